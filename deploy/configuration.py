@@ -51,7 +51,7 @@ def container_text() -> str:
         host = f"node{process.number}" if process.kind is NODE else process.kind.name
         for key, address in process.addresses.items():
             addresses.setdefault(key, []).append(f"{host}:{address.port}")
-    addresses["rerequest"] = [f"marketdata:{config.addresses.rerequest.port}"]
+    addresses["rerequest"] = [f"marketdata:{config.addresses.rerequest[0].port}"]
     values = _VALUES | {
         f"addresses.{key}": hosts if len(hosts) > 1 else hosts[0]
         for key, hosts in addresses.items()

@@ -118,7 +118,7 @@ _OF_MACHINE: Final = Format.UNCHECKED, Backup.LEFT_OUT, Restore.KEPT, Rescue.KEP
 _FIX: Final = ("gateway-fix*", "gateway-drop-copy")
 _OUCH: Final = "gateway-ouch-*/sessions"
 _JOURNAL: Final = "gateway-web-*/events.db"
-_CANDLES: Final = "marketdata/candles-*.sqlite3"
+_CANDLES: Final = "marketdata*/candles-*.sqlite3"
 _NOTIFICATIONS: Final = "notifications/notifications.db"
 _SHORT_CODES: Final = "short-codes/short-codes.db"
 _HISTORY: Final = "history/days.db"
@@ -306,7 +306,7 @@ KINDS: Final = (
         Format.UNCHECKED,
         *(Backup.LEFT_OUT, Restore.ABSENT, Rescue.KEPT, Reset.SET_ASIDE),
     ),
-    Kind("feed messages for re-requests", ("marketdata/itch-*.messages",), *_TRANSIENT),
+    Kind("feed messages for re-requests", ("marketdata*/itch-*.messages",), *_TRANSIENT),
     Kind(
         "the exchange of a folder",
         ("gateway-*/exchange-id", "operations*/exchange-id"),
@@ -350,7 +350,7 @@ KINDS: Final = (
             *(
                 "gateway-*/*.sent/*.tmp",
                 "operations*/*.tmp",
-                "marketdata/*.tmp",
+                "marketdata*/*.tmp",
                 "*.key.tmp",
                 "gateway-ouch-*/day",
             ),

@@ -77,7 +77,7 @@ def new_config(*, with_pages: bool, with_prices: bool = False) -> Config:
         operations=(Address(LOOPBACK, 8090),),
         posttrade=Address(LOOPBACK, 8095),
         posttrade_web=Address(LOOPBACK, 8096),
-        itch=ITCH,
+        itch=(ITCH,),
         fix_market_data=(Address(LOOPBACK, 9003),),
         fix_market_data_http=(Address(LOOPBACK, 9204),),
     )

@@ -447,7 +447,7 @@ class Supervisor:
             "leader": leader,
             "not_ready": not_ready,
             **{key: [str(each) for each in getattr(addresses, key)] for key in shown},
-            "marketdata": str(addresses.marketdata_http),
+            "marketdata": str(addresses.marketdata_http[0]),
             "nodes": {node.name: str(node.http) for node in self._config.processes(NODE)},
             "pids": self._pids(),
             "data_dir": str(self._config.data_dir),

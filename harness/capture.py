@@ -70,4 +70,4 @@ def capture_of(config: Config) -> FeedCapture:
     first of addresses.feed_receivers."""
     addresses = config.addresses
     listen = None if addresses.multicast else addresses.feed_receivers[0]
-    return FeedCapture(line_settings(config, listen), addresses.rerequest)
+    return FeedCapture(line_settings(config, listen), addresses.rerequest[0])

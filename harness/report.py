@@ -52,7 +52,7 @@ async def check_running(
 
 async def _check_books(exchange: LocalExchange, capture: FeedCapture) -> list[str]:
     """Wait until market data and the capture have the same messages, then compare their books."""
-    http = exchange.config.addresses.marketdata_http
+    http = exchange.config.addresses.marketdata_http[0]
 
     async def level() -> int:
         status = await get_json(http, "/status")

@@ -36,7 +36,7 @@ def book(config: Config, symbol: str, depth: int) -> None:
 
 
 async def _read(config: Config, symbol: str, depth: int) -> Any:
-    address = config.addresses.marketdata_http
+    address = config.addresses.marketdata_http[0]
     try:
         symbols = [each["symbol"] for each in (await get_json(address, "/symbols"))["symbols"]]
         if symbol not in symbols and symbol.upper() in symbols:

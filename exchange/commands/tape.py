@@ -86,7 +86,7 @@ def tape(
     if listen is not None and (tcp or source is not None):
         raise click.UsageError("--listen excludes --tcp and FILE")
     if not (config.addresses.multicast or listen or source or tcp):
-        if config.addresses.itch is None:
+        if not config.addresses.itch:
             raise click.UsageError(
                 "addresses.multicast is false: give --listen with one of "
                 "addresses.feed_receivers, or set addresses.itch"
@@ -190,7 +190,7 @@ class _Validation:
 async def _first_kept(config: Config) -> int:
     """The number of the oldest stored message; 1 if market data does not answer."""
     try:
-        status = await get_json(config.addresses.marketdata_http, "/status")
+        status = await get_json(config.addresses.marketdata_http[0], "/status")
         return int(status["first_kept"])
     except (*CONNECT_ERRORS, ValueError, LookupError, TypeError):
         return 1
@@ -211,7 +211,7 @@ async def _over_lines(
     config: Config, first: int | None, on_gap: Callable[[Gap], None], listen: Address | None = None
 ) -> Messages:
     lines = line_settings(config, listen)
-    messages = live(lines, rerequest=config.addresses.rerequest, start_at=first, on_gap=on_gap)
+    messages = live(lines, rerequest=config.addresses.rerequest[0], start_at=first, on_gap=on_gap)
     if not await node_statuses(config.node_addresses("node_http")):
         where = f"{lines.line_a} and {lines.line_b}"
         say(f"no node answers; waiting for messages on {where}")
@@ -222,8 +222,8 @@ async def _over_lines(
 
 def _over_tcp(config: Config) -> Callable[[int | None, Callable[[Gap], None]], Messages]:
     """Ask for the password if it is needed. Raises ConfigError if the feed has no TCP port."""
-    address, keys = config.addresses.itch, config.marketdata
-    if address is None:
+    addresses, keys = config.addresses.itch, config.marketdata
+    if not addresses:
         problem = "is not set, so the market-data process does not serve the feed over TCP"
         raise ConfigError("addresses.itch", problem, f'"{ITCH}"')
     password = keys.glimpse_password
@@ -242,7 +242,7 @@ def _over_tcp(config: Config) -> Callable[[int | None, Callable[[Gap], None]], M
         except (OSError, ValueError) as error:
             raise Failed(f"tape: --tcp needs the certificate {certificate}: {error}") from error
     return lambda first, on_gap: read_stream(
-        address,
+        addresses[0],
         keys.glimpse_username,
         password,
         start_at=first or 0,

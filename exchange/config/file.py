@@ -627,6 +627,14 @@ def _check_addresses(config: Config) -> None:
                 problem = f"{found} addresses, but addresses.{first} has {count}"
                 example = toml_text(getattr(Addresses(), name))
                 raise ConfigError(f"addresses.{name}", problem, example)
+    count = len(config.addresses.glimpse)
+    for name in ("rerequest", "itch"):
+        if (found := len(config.addresses_of(name))) not in (0, count):
+            problem = f"{found} addresses, but addresses.glimpse has {count}"
+            port = config.addresses_of(name)[0].port
+            hosts = (each.host for each in config.addresses.glimpse)
+            example = toml_text([Address(host, port + n) for n, host in enumerate(hosts)])
+            raise ConfigError(f"addresses.{name}", problem, example)
     udp = _named_addresses(config, ("line_a", "line_b", "rerequest"))
     for named in (tcp_addresses(config), udp + unicast_addresses(config)):
         seen: dict[Address, str] = {}

@@ -161,6 +161,11 @@ def _gateways(least: int, read_one: Reader = _read_address) -> Reader:
     return lambda value: read([value] if isinstance(value, str) else value)
 
 
+def _one_or_list(addresses: Sequence[Address]) -> str:
+    """Releases with a single market-data process read no list, and may share the file."""
+    return toml_text(addresses if len(addresses) > 1 else next(iter(addresses), None))
+
+
 def _read_hash(value: Any) -> PasswordHash:
     return PasswordHash.parse(_read_text(value))
 
@@ -307,7 +312,22 @@ GROUP = Kind(
     '"239.10.10.1:5001"',
 )
 _RECEIVER: Final = "host:port with the name or IPv4 address of one machine"
-RECEIVER_OR_NOTHING = Kind(or_nothing(_read_receiver), f'{_RECEIVER}, or ""', '"10.0.1.20:5001"')
+_PER_PROCESS: Final = "or a list with one per market-data process"
+MARKET_DATA = Kind(
+    _gateways(least=1), f"{ADDRESS.allowed}, {_PER_PROCESS}", '"127.0.0.1:8081"', _one_or_list
+)
+MARKET_DATA_OR_NOTHING = Kind(
+    lambda value: _gateways(least=0)([] if value == "" else value),
+    f'{MARKET_DATA.allowed}, or ""',
+    '"127.0.0.1:5301"',
+    _one_or_list,
+)
+MARKET_DATA_RECEIVERS = Kind(
+    lambda value: _gateways(0, _read_receiver)([] if value == "" else value),
+    f'{_RECEIVER}, {_PER_PROCESS}, or ""',
+    '"10.0.1.20:5001"',
+    _one_or_list,
+)
 GATEWAY_RECEIVERS = Kind(
     _gateways(0, _read_receiver),
     f"{_RECEIVER}, or a list with one per gateway, which may be empty",

@@ -132,22 +132,23 @@ class Addresses:
     multicast: bool = True
     """false: the nodes send nothing to line_a and line_b, and the feed reaches only the unicast
     addresses of the next three keys."""
-    marketdata_feed: Annotated[Address | None, keys.RECEIVER_OR_NOTHING] = None
-    """Where the market-data process gets the feed by unicast: line A at this UDP port, and line B
+    marketdata_feed: Annotated[tuple[Address, ...], keys.MARKET_DATA_RECEIVERS] = ()
+    """Where each market-data process gets the feed by unicast: line A at this UDP port, and line B
     at the next one. "": it joins the multicast groups."""
     fix_market_data_feed: Annotated[tuple[Address, ...], keys.GATEWAY_RECEIVERS] = ()
     """The same for the market-data gateways; []: they join the multicast groups."""
     feed_receivers: Annotated[tuple[Address, ...], keys.RECEIVERS] = ()
     """Further receivers that get both lines by unicast, such as members or `exchange market tape
     --listen`."""
-    rerequest: Address = feed.REREQUEST
+    rerequest: Annotated[tuple[Address, ...], keys.MARKET_DATA] = (feed.REREQUEST,)
     """MoldUDP64 re-requests (UDP)."""
-    glimpse: Address = feed.GLIMPSE
-    """GLIMPSE: snapshots of all books over SoupBinTCP."""
-    itch: Address | None = None
+    glimpse: Annotated[tuple[Address, ...], keys.MARKET_DATA] = (feed.GLIMPSE,)
+    """GLIMPSE: snapshots of all books over SoupBinTCP. One market-data process runs for each
+    address. All of them serve, and clients may use any."""
+    itch: Annotated[tuple[Address, ...], keys.MARKET_DATA_OR_NOTHING] = ()
     """The ITCH feed over SoupBinTCP, with the login and the certificate of GLIMPSE; "": it is not
     served. `exchange init` writes "127.0.0.1:5301"."""
-    marketdata_http: Address = feed.HTTP
+    marketdata_http: Annotated[tuple[Address, ...], keys.MARKET_DATA] = (feed.HTTP,)
     """Market data over HTTP: /book/SYMBOL /trades/SYMBOL."""
 
 

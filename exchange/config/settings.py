@@ -240,8 +240,8 @@ def trading_days(config: Config) -> TradingDays | None:
     day = config.trading_day
     if not day.enabled:
         return None
-    subscribed = (each.client_id for each in config.places(kinds.FIX_MARKET_DATA))
-    readers = (config.marketdata.client_id, config.fix.drop_copy_id, *subscribed)
+    of_feed = config.processes(kinds.MARKET_DATA, kinds.FIX_MARKET_DATA)
+    readers = (config.fix.drop_copy_id, *(each.client_id for each in of_feed))
     # A due phase waits for the next tick.
     outage_ms = OUTAGE_S * 1_000 + config.cluster.clock_tick_ms
     return TradingDays(
@@ -346,7 +346,7 @@ def web_gateway_settings(config: Config, number: int) -> WebGatewaySettings:
         rate_classes=config.rate_classes,
         post_trade=_post_trade_settings(config, process),
         kyc_secret_file=config.kyc.webhook_secret_file,
-        marketdata=config.addresses.marketdata_http,
+        marketdata=config.addresses.marketdata_http[0],
         time_zone=config.trading_day.time_zone,
         company_names=names_in(config),
     )
@@ -395,7 +395,7 @@ def operations_settings(config: Config, number: int) -> OperationsSettings:
         nodes=node_addresses(config),
         processes=watched_processes(config),
         processes_now=processes_now,
-        marketdata=config.addresses.marketdata_http,
+        marketdata=config.addresses.marketdata_http[0],
         company_names=names_in(config),
         token_key=config.data_dir / "operations-logins.key",
         factor_key=config.data_dir / OPERATIONS_FACTORS_KEY,
@@ -444,19 +444,20 @@ def lines_of(config: Config, process: Process) -> LineSettings:
     return line_settings(config, listen)
 
 
-def marketdata_settings(config: Config) -> MarketDataSettings:
-    """Settings of the market-data process."""
+def marketdata_settings(config: Config, number: int = 1) -> MarketDataSettings:
+    """Settings of one market-data process. Raises ConfigError for one that is not configured."""
+    process = config.process(kinds.MARKET_DATA, number)
     return MarketDataSettings(
-        **_same(MarketDataSettings, config.marketdata),
+        **_same(MarketDataSettings, replace(config.marketdata, client_id=process.client_id)),
         nodes=node_addresses(config),
-        store_dir=config.data_dir / kinds.MARKET_DATA.name,
+        store_dir=config.data_dir / process.name,
         store_bytes=config.cluster.day_files_bytes,
         time_zone=config.trading_day.time_zone,
-        lines=lines_of(config, config.process(kinds.MARKET_DATA)),
-        rerequest_bind=config.bind("rerequest"),
-        http_bind=config.bind("marketdata_http"),
+        lines=lines_of(config, process),
+        rerequest_bind=config.bind("rerequest", number),
+        http_bind=config.bind("marketdata_http", number),
         http_names=http_names(config),
         notes_arrivals=bool(config.trace.one_in),
-        glimpse_bind=config.bind("glimpse"),
-        itch_bind=config.bind("itch") if config.addresses.itch else None,
+        glimpse_bind=config.bind("glimpse", number),
+        itch_bind=config.bind("itch", number) if config.addresses.itch else None,
     )

@@ -89,7 +89,8 @@ def _ports(machine: Machine) -> Iterator[Port]:
             for line in unicast_lines(config.bind(feed, process.number)):
                 yield Port(process.name, feed, line, socket.SOCK_DGRAM)
         if process.kind is MARKET_DATA:
-            yield Port(process.name, "rerequest", config.bind("rerequest"), socket.SOCK_DGRAM)
+            bind = config.bind("rerequest", process.number)
+            yield Port(process.name, "rerequest", bind, socket.SOCK_DGRAM)
 
 
 def _names(machine: Machine) -> Iterator[Fault]:

@@ -184,7 +184,8 @@ def market_data(config: Config, process: Process) -> Factory:
     """Books, trades and the feed's history."""
     from marketdata.server import MarketDataServer
 
-    own, tls = settings.marketdata_settings(config), settings.client_tls(config, process.name)
+    own = settings.marketdata_settings(config, process.number)
+    tls = settings.client_tls(config, process.name)
     return partial(MarketDataServer, own, tls=tls, cluster_id=configured_exchange(config))
 
 

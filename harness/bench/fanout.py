@@ -74,7 +74,7 @@ async def _measure(setup: Setup, fanout: Fanout) -> Facts:
         subscriber = stack.enter_context(child(_listen, line_settings(config)))
         readers = None
         if fanout.readers:
-            work = (fanout.readers, config.addresses.marketdata_http, fanout.symbol_names)
+            work = (fanout.readers, config.addresses.marketdata_http[0], fanout.symbol_names)
             readers = stack.enter_context(child(read_slowly, *work))
         counts = await count_commands(setup.exchange)
         begun_ns = time.perf_counter_ns() + int(fanout.warm_up_s * NS_PER_S)

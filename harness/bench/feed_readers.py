@@ -49,13 +49,13 @@ async def _cost_us(
 ) -> float:
     """CPU time per message of the feed, in us. Without `client` the readers replay all of it."""
     addresses, loop = exchange.config.addresses, asyncio.get_running_loop()
-    assert addresses.itch is not None, "the exchange was made WITH_ITCH"
+    assert addresses.itch, "the exchange was made WITH_ITCH"
 
     async def sequence() -> int:
-        return int((await get_json(addresses.marketdata_http, "/status"))["sequence"])
+        return int((await get_json(addresses.marketdata_http[0], "/status"))["sequence"])
 
     async def are_live() -> bool:
-        status = (await get_json(addresses.marketdata_http, "/status"))["itch"]
+        status = (await get_json(addresses.marketdata_http[0], "/status"))["itch"]
         return bool(status["readers"]["live"] == status["connections"] == readers)
 
     def cpu_ns() -> int:
@@ -63,7 +63,7 @@ async def _cost_us(
 
     begun_ns, first = cpu_ns(), 0
     connections = [
-        await loop.create_connection(lambda: _Reader(int(client is None)), *addresses.itch)
+        await loop.create_connection(lambda: _Reader(int(client is None)), *addresses.itch[0])
         for _ in range(readers)
     ]
     await wait_for(are_live, "all readers are live", 120.0, poll_s=0.2)

@@ -64,7 +64,7 @@ async def feed_facts(exchange: LocalExchange) -> Facts:
     `problems` lists missing messages. Raises LocalExchangeError."""
     await exchange.wait_until_level()
     next_number = int(await ask_node(exchange, await exchange.leader(), "itch", "position"))
-    http = exchange.config.addresses.marketdata_http
+    http = exchange.config.addresses.marketdata_http[0]
 
     async def complete() -> bool:
         status = await get_json(http, "/status")

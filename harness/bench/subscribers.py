@@ -148,7 +148,7 @@ async def _metrics(http: Address) -> dict[str, int]:
 
 async def _differences(setup: Setup, load: Subscribers, books: Books) -> list[str]:
     """Compare a subscriber's books and trades with those of the market-data process."""
-    http, problems = setup.exchange.config.addresses.marketdata_http, []
+    http, problems = setup.exchange.config.addresses.marketdata_http[0], []
     for symbol, (bids, offers, shares) in books.items():
         book = await get_json(http, f"/v1/book/{symbol}?depth={load.depth or 1_000}")
         sides = [[tuple(level.values()) for level in book[side]] for side in ("bids", "asks")]

@@ -62,7 +62,7 @@ class MarketData:
     first_day: int = 1
 
     async def get(self, path: str) -> Any:
-        url = f"http://{self.addresses.marketdata_http}{path}"
+        url = f"http://{self.addresses.marketdata_http[0]}{path}"
         async with self.world.http.get(url, raise_for_status=True) as response:
             return await response.json()
 

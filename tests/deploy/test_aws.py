@@ -268,7 +268,7 @@ async def trade(lab, config, children) -> None:
         await client.stop()
 
     async def has_both() -> bool:
-        book = await get_json(config.addresses.marketdata_http, "/book/AAPL", 30)
+        book = await get_json(config.addresses.marketdata_http[0], "/book/AAPL", 30)
         return [level["quantity"] for level in book["bids"]] == [150]
 
     await wait_for(has_both, "market data has both orders", 30)

@@ -166,7 +166,7 @@ async def test_restored_elsewhere_it_is_what_the_exchange_was_at_that_event(
     assert len(sent(data / "gateway-fix")) > 100
 
     async with started(EmbeddedExchange(load(config))) as exchange:
-        market_data = exchange.config.addresses.marketdata_http
+        market_data = exchange.config.addresses.marketdata_http[0]
         for symbol, bids, asks, *_ in then["books"]:
             book = await get_json(market_data, f"/book/{symbol}?depth=1000")
             orders = [sum(level["orders"] for level in book[side]) for side in ("bids", "asks")]

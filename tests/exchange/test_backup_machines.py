@@ -59,7 +59,7 @@ class Machines:
             assert (await self.web.ask(key, "POST", "/v1/orders", order)).status == 201
 
     async def market_data(self, path):
-        address = self.apart.config.addresses.marketdata_http
+        address = self.apart.config.addresses.marketdata_http[0]
         async with self.http.get(f"http://{address}{path}") as response:
             return response.status, json.loads(await response.read())
 

@@ -110,9 +110,9 @@ def addresses_of(exchange: EmbeddedExchange) -> tuple[list[tuple[str, int]], lis
     tcp = [
         *addresses.node_raft, *addresses.node_client, *addresses.node_http,
         *addresses.fix, *addresses.fix_http, *addresses.ouch, *addresses.ouch_http,
-        addresses.glimpse, addresses.marketdata_http,
+        addresses.glimpse[0], addresses.marketdata_http[0],
     ]  # fmt: skip
-    udp = [addresses.line_a, addresses.line_b, addresses.rerequest]
+    udp = [addresses.line_a, addresses.line_b, addresses.rerequest[0]]
     return [tuple(address) for address in tcp], [tuple(address) for address in udp]
 
 

@@ -48,10 +48,10 @@ async def test_nothing_is_lost_or_doubled_when_the_leader_and_market_data_are_ki
 ) -> None:
     async with embedded_exchange(tmp_path, WITH_ITCH) as exchange:
         config, found = exchange.config, []
-        http = config.addresses.marketdata_http
+        http = config.addresses.marketdata_http[0]
 
         async def follow() -> None:
-            stream = read_stream(config.addresses.itch, "GLIMPS", "password", start_at=1)
+            stream = read_stream(config.addresses.itch[0], "GLIMPS", "password", start_at=1)
             async with aclosing(stream):
                 async for numbered in stream:
                     found.append(numbered)

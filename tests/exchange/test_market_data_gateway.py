@@ -33,7 +33,7 @@ async def subscribed(local, comp_id, version="FIX.4.4"):
 
 
 async def has_the_books_of_the_feed(local, client, *, has_all_trades):
-    http = local.config.addresses.marketdata_http
+    http = local.config.addresses.marketdata_http[0]
     await local.settle()
     for symbol in SYMBOLS:
         book = await get_json(http, f"/book/{symbol}?depth=1000")

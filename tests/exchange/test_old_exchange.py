@@ -57,7 +57,7 @@ async def test_new_processes_and_members_need_no_first_event(tmp_path, kept_days
         await trade(local, "OUCH1", "CLIENT1", day)
         await wait_for(lambda: len(copies.told("CLIENT1")) == 2, "the reports are copied", 30)
         await copies.client.stop()
-        book = await get_json(local.config.addresses.marketdata_http, "/book/AAPL")
+        book = await get_json(local.config.addresses.marketdata_http[0], "/book/AAPL")
         assert book["last_price"] == "100.00"
         busted = json.loads(await local.output("bust", "1-2", "--json"))["busted"]
         assert [row["match_number"] for row in busted] == [1, 2]

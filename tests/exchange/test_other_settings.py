@@ -128,7 +128,7 @@ async def test_a_test_system_in_the_same_network_changes_nothing(tmp_path: Path)
         for name, base_port, changes in (("production", higher, {}), ("test", lower, groups))
     )
     assert production.config.addresses.line_a == test.config.addresses.line_a
-    books = production.config.addresses.marketdata_http
+    books = production.config.addresses.marketdata_http[0]
 
     async with started(production), started(test):
         await ordered(production, "CLIENT1", "AAPL", "99.00")

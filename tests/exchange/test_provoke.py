@@ -51,7 +51,7 @@ async def test_an_operator_provokes_faults_and_every_view_agrees(tmp_path: Path)
             verb("provoke fill CLIENT1 --quantity 61")
 
         await exchange.settle()
-        book = await get_json(config.addresses.marketdata_http, "/book/AAPL")
+        book = await get_json(config.addresses.marketdata_http[0], "/book/AAPL")
         assert (book["last_price"], [each["quantity"] for each in book["bids"]]) == ("100.00", [60])
         for account, shares in (("ACC1", 40), ("TESTPARTY", -40)):
             (position,) = verb(f"accounts show {account}")["positions"]

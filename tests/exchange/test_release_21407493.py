@@ -154,7 +154,7 @@ class Opened:
         """Market data, the web gateway, the operations page and the compliance view."""
         pages, addresses = self.expected["pages"], self.config.addresses
         for path, page in pages["marketdata"].items():
-            assert_keeps(await get_json(addresses.marketdata_http, path, scaled(20)), page, path)
+            assert_keeps(await get_json(addresses.marketdata_http[0], path, scaled(20)), page, path)
         for path, page in pages["web"].items():
             assert_keeps((await self.web.ask(self.ann, "GET", path)).body, page, path)
         url = f"http://{addresses.operations[0]}"

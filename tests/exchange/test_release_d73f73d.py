@@ -121,7 +121,7 @@ class Opened:
     async def check_market_data(self) -> None:
         """Books, last prices and candles."""
         for path, page in self.expected["pages"]["marketdata"].items():
-            found = await get_json(self.config.addresses.marketdata_http, path, scaled(20))
+            found = await get_json(self.config.addresses.marketdata_http[0], path, scaled(20))
             if "sequence" in page:
                 assert found["sequence"] >= page["sequence"]
                 found["sequence"] = page["sequence"]

@@ -70,7 +70,7 @@ def test_a_folder_of_a_release_opens_whole(
 
     async def look() -> None:
         for symbol in ("AAPL", "MSFT"):
-            found = await get_json(config.addresses.marketdata_http, f"/book/{symbol}")
+            found = await get_json(config.addresses.marketdata_http[0], f"/book/{symbol}")
             assert found == expected(exchange, symbol)
         (sessions,) = [
             await get_json(address, "/sessions") for address in config.addresses.fix_http

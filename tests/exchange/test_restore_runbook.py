@@ -105,7 +105,7 @@ class Venue(WebLab):
             writer.close()
 
     async def feed_position(self):
-        return (await get_json(self.config.addresses.marketdata_http, "/status"))["sequence"]
+        return (await get_json(self.config.addresses.marketdata_http[0], "/status"))["sequence"]
 
     async def feed_after(self, position):
         """The number of the message that a receiver gets next, or its failure."""
@@ -113,7 +113,7 @@ class Venue(WebLab):
         receiver = FeedReceiver(
             line_settings(self.config),
             on_messages=lambda first, _: firsts.append(first),
-            rerequest=self.config.addresses.rerequest,
+            rerequest=self.config.addresses.rerequest[0],
             start_at=position + 1,
         )
         await receiver.start()
@@ -126,7 +126,7 @@ class Venue(WebLab):
     async def has_volume(self, shares):
         async def is_reached():
             path = "/v1/history/AAPL?interval=1d"
-            candles = (await get_json(self.config.addresses.marketdata_http, path))["candles"]
+            candles = (await get_json(self.config.addresses.marketdata_http[0], path))["candles"]
             return sum(candle["volume"] for candle in candles) == shares
 
         await wait_for(is_reached, f"the candles have {shares} shares", 30, 0.1)

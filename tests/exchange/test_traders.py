@@ -26,7 +26,7 @@ async def test_a_start_cleans_up_after_a_killed_process_and_sigterm_leaves_no_or
     exchange = new_local_exchange(tmp_path, with_prices=True)
     exchange.up_options = ["--traders"]
     config = exchange.config
-    market_data = config.addresses.marketdata_http
+    market_data = config.addresses.marketdata_http[0]
 
     async def state_of_intc_is(state):
         return (await books(market_data, depth=1))["INTC"]["tradingState"] == state
@@ -69,7 +69,7 @@ async def test_a_start_cleans_up_after_a_killed_process_and_sigterm_leaves_no_or
 async def test_the_traders_keep_a_market_through_faults_and_changes(tmp_path):
     async with embedded_exchange(tmp_path, with_prices=True) as exchange:
         config, prices = exchange.config, dict(SAMPLE_PRICES)
-        market_data = config.addresses.marketdata_http
+        market_data = config.addresses.marketdata_http[0]
         traders = await exchange.start_traders(*QUICK)
         await books_trade(market_data, prices)
         await exchange.kill(f"node-{await exchange.leader()}")
@@ -115,7 +115,7 @@ async def test_an_exchange_with_tls_gets_simulated_money_only_on_request(tmp_pat
     async with started(exchange):
         assert "traders --add-accounts" in await exchange.refusal("traders")
         traders = await exchange.start_traders("--add-accounts", "--symbols", "AAPL", *QUICK)
-        await books_trade(exchange.config.addresses.marketdata_http, {"AAPL": 100})
+        await books_trade(exchange.config.addresses.marketdata_http[0], {"AAPL": 100})
         traders.interrupt()
         await traders.outcome()
 

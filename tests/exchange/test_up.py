@@ -165,7 +165,7 @@ def test_a_whole_exchange_from_init_to_the_death_of_its_leader(tmp_path: Path) -
 @pytest.mark.embedded
 async def test_market_data_that_starts_again_has_the_books_of_the_nodes(tmp_path: Path) -> None:
     async with embedded_exchange(tmp_path) as exchange:
-        where = exchange.config.addresses.marketdata_http
+        where = exchange.config.addresses.marketdata_http[0]
         ledger, client = await client_of(exchange, "CLIENT1")
         for number in range(20):
             ledger.enter(f"buy {number}", "AAPL", "1", 100, f"{95 + number % 3}.00")
@@ -279,7 +279,7 @@ async def test_orders_are_accepted_and_announced_while_market_data_is_not_ready(
     told: list[dict[str, Any]] = []
 
     async def ready(address: Address, *, has_https: bool) -> bool:
-        is_late = address == config.addresses.marketdata_http and not books_are_complete.is_set()
+        is_late = address == config.addresses.marketdata_http[0] and not books_are_complete.is_set()
         return not is_late and await is_ready(address)
 
     monkeypatch.setattr(supervisor, "is_ready", ready)

@@ -264,7 +264,7 @@ class BusyDay:
         await self.exchange.wait_until_level()
 
         async def level() -> bool:
-            status = await get_json(self.config.addresses.marketdata_http, "/status")
+            status = await get_json(self.config.addresses.marketdata_http[0], "/status")
             same = status["sequence"] == len(feed.messages)
             return bool(same and status["missing"] == feed.receiver.missing == 0)
 

@@ -48,7 +48,7 @@ class Traded(NamedTuple):
 
 
 async def feed_position(lab):
-    return (await get_json(lab.exchange.config.addresses.marketdata_http, "/status"))["sequence"]
+    return (await get_json(lab.exchange.config.addresses.marketdata_http[0], "/status"))["sequence"]
 
 
 async def trade(lab, symbols):

@@ -82,10 +82,10 @@ async def trade_and_compare(local, books_of_engine):
     addresses = local.config.addresses
     feed = BooksFromSnapshot(
         line_settings(local.config),
-        addresses.glimpse,
+        addresses.glimpse[0],
         "GLIMPS",
         "password",
-        rerequest=addresses.rerequest,
+        rerequest=addresses.rerequest[0],
     )
     await feed.start()
     traders = [Trader(f"CLIENT{n}", addresses.fix[0], n, SYMBOLS, rate_per_s=150) for n in (1, 2)]

@@ -142,7 +142,7 @@ def test_it_reads_a_whole_snapshot_from_glimpse(busy: BusyDay) -> None:
         await feed.start()
         try:
             await busy.wait_until_level(feed)
-            session = await log_in(config.addresses.glimpse, config.marketdata.glimpse_username)
+            session = await log_in(config.addresses.glimpse[0], config.marketdata.glimpse_username)
             assert session.session_id.session == config.marketdata.feed_session
             return await read_snapshot(session), feed.depth
         finally:
@@ -168,7 +168,9 @@ def test_it_replays_the_feed_from_a_number(busy: BusyDay, day: Day, is_to_the_en
     config, expected = busy.config, published[first - 1 :][:2_500]
 
     async def test() -> None:
-        session = await log_in(config.addresses.itch, "GLIMPS", first, client_heartbeat_interval=1)
+        session = await log_in(
+            config.addresses.itch[0], "GLIMPS", first, client_heartbeat_interval=1
+        )
         assert session.session_id.session == config.marketdata.feed_session
         assert await read_messages(session, len(expected)) == expected
         await session.close()
@@ -178,7 +180,7 @@ def test_it_replays_the_feed_from_a_number(busy: BusyDay, day: Day, is_to_the_en
 
 
 def test_it_hears_heartbeats_of_the_feed_and_understands_a_refusal(busy: BusyDay) -> None:
-    address = busy.config.addresses.itch
+    address = busy.config.addresses.itch[0]
 
     async def test() -> None:
         session = await log_in(address, "GLIMPS", 0, session_factory=CountingSession)

@@ -224,7 +224,7 @@ async def test_every_reader_follows_an_exchange_without_multicast(tmp_path: Path
             assert waiting(group) == []
         lines = feed.receiver.counters.lines.values()
         await wait_for(lambda: all(each.received for each in lines), "both lines", 30.0)
-        await wait_for(lambda: is_ready(addresses.marketdata_http), "market data is ready", 30.0)
+        await wait_for(lambda: is_ready(addresses.marketdata_http[0]), "market data is ready", 30.0)
 
         async def gateway_hears_the_lines() -> bool:
             metrics = await get_text(addresses.fix_market_data_http[0], "/metrics")

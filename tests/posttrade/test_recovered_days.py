@@ -106,7 +106,7 @@ async def records(operator, period):
     for day in found["history list"]["days"]:
         del day["files"]  # they are written later
     for path in "/v1/history/AAPL?interval=1m", "/v1/history/MSFT?interval=1d", "/trades/AAPL":
-        found[path] = await get_json(operator.config.addresses.marketdata_http, path)
+        found[path] = await get_json(operator.config.addresses.marketdata_http[0], path)
         assert found[path], path
     for table, *row in contents(operator.location):
         found.setdefault(table, []).append(row)

@@ -127,7 +127,7 @@ async def routes_of_ports(lab: OperationsLab) -> list[tuple[Address, dict, list[
             reason | {"scope": "account", "name": "ACC9"},
         ),
     ]
-    async with web.http.get(f"http://{addresses.marketdata_http}/") as answer:
+    async with web.http.get(f"http://{addresses.marketdata_http[0]}/") as answer:
         names = ["symbols", "depth", "limit", "interval", "from", "to"]
         of_market = [("GET", path, names, {}) for path in (await answer.json())["paths"]]
     paths = ("/", "/healthz", "/readyz", "/metrics", "/status", "/sessions", "/{any}")
@@ -138,7 +138,7 @@ async def routes_of_ports(lab: OperationsLab) -> list[tuple[Address, dict, list[
     return [
         (addresses.web[0], (await web.add_user("fay")).headers, of_gateway),
         (addresses.operations[0], page, of_page),
-        (addresses.marketdata_http, {}, of_market),
+        (addresses.marketdata_http[0], {}, of_market),
         *((each[0], {}, monitoring) for each in others),
     ]
 
@@ -202,7 +202,7 @@ async def test_an_invalid_origin_is_a_foreign_one(lab: OperationsLab, origin: st
     at_gateway = await lab.web.ask(None, "POST", "/v1/login", login, headers=headers)
     at_page = await lab.ask("", "POST", "/v1/login", login, **headers)
     assert [at_gateway.body["code"], at_page.body["code"]] == [Code.FOREIGN_PAGE] * 2
-    url = f"http://{lab.web.exchange.config.addresses.marketdata_http}/v1/ticks"
+    url = f"http://{lab.web.exchange.config.addresses.marketdata_http[0]}/v1/ticks"
     async with lab.web.http.get(url, headers=headers) as answer:
         assert (answer.status, "Origin" in (await answer.json())["error"]) == (403, True)
 

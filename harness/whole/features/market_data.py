@@ -63,7 +63,7 @@ async def books(at: MarketData) -> Rows:
 async def snapshot(at: MarketData) -> Rows:
     """GLIMPSE has each displayed order. One that has returned from another venue rests under a new
     reference number, which no event of the order has."""
-    messages = (await fetch_snapshot(at.addresses.glimpse, "GLIMPS", "password")).messages
+    messages = (await fetch_snapshot(at.addresses.glimpse[0], "GLIMPS", "password")).messages
     added: list[Any] = [itch50.decode(message) for message in messages if message[:1] == b"A"]
     seen = [(one.order_reference_number, one.stock, one.price, one.shares) for one in added]
     shown, returned = at.world.truth.displayed(), at.world.truth.returned
