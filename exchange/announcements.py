@@ -53,7 +53,7 @@ def as_sentences(config: Config, event: Event, *, is_detached: bool = False) -> 
         tell(_SENTENCES[event["event"]].format_map(event))
     else:
         places = dict.fromkeys(  # several gateways may share a public URL
-            (title, _address(config, process))
+            (f"{title} spare" if process.is_spare else title, _address(config, process))
             for kind, title in _TITLES.items()
             for process in config.processes(kind)
         )

@@ -55,6 +55,20 @@ WITH_ARCHIVE: Final[dict[str, object]] = {
     "store.kept_days": 400,
 }
 """What `exchange init` adds. The store may forget old days, because the archive has them."""
+SPARES: Final[dict[str, object]] = {
+    "addresses.fix_spare": [f"{LOOPBACK}:9051"],
+    "addresses.fix_spare_http": [f"{LOOPBACK}:9251"],
+    "addresses.drop_copy_spare": f"{LOOPBACK}:9052",
+    "addresses.drop_copy_spare_http": f"{LOOPBACK}:9253",
+    "addresses.posttrade_spare": f"{LOOPBACK}:8097",
+    "addresses.posttrade_spare_web": f"{LOOPBACK}:8098",
+    # Both market-data processes serve.
+    "addresses.rerequest": [f"{LOOPBACK}:5101", f"{LOOPBACK}:5102"],
+    "addresses.glimpse": [f"{LOOPBACK}:5201", f"{LOOPBACK}:5202"],
+    "addresses.itch": [f"{LOOPBACK}:5301", f"{LOOPBACK}:5302"],
+    "addresses.marketdata_http": [f"{LOOPBACK}:8081", f"{LOOPBACK}:8083"],
+}
+"""What `exchange init --spares` adds."""
 
 
 def new_config(*, with_pages: bool, with_prices: bool = False) -> Config:

@@ -189,10 +189,13 @@ def _verb_of(config: Config, name: str) -> tuple[str, ...]:
 
 
 def _has_verb(arguments: list[str], verb: tuple[str, ...]) -> bool:
-    """Whether the arguments run that verb, with --id in any position or as --id=1."""
+    """Whether the arguments run that verb, with its options in any position, also as --id=1."""
     words: list[str] = []
     for argument in arguments:
         words += argument.split("=", 1) if argument.startswith("--") else [argument]
+    if ("--spare" in words) != ("--spare" in verb):
+        return False
+    verb = tuple(word for word in verb if word != "--spare")
     option = verb.index("--id") if "--id" in verb else len(verb)
     return all(
         any(tuple(words[at : at + len(part)]) == part for at in range(len(words)))

@@ -15,15 +15,16 @@ from cluster.admin import Unreachable, ask_follower
 from cluster.build import run_module
 from cluster.server.tls import is_node_name
 from cluster.sites import losses
+from exchange import pairs
 from exchange.announcements import Event, as_json, ending
 from exchange.config.differences import DIFFERS, differences, zone_warning
 from exchange.config.file import Config, is_loopback, with_learned
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import NODE, PROCESSES, WEB, Process
-from exchange.config.settings import client_tls, has_https, node_addresses
+from exchange.config.settings import client_tls, node_addresses
 from exchange.config.shared_keys import with_present_gateways
 from exchange.config.sites import check_here
-from exchange.http_client import is_ready, leader_of, node_statuses
+from exchange.http_client import leader_of, node_statuses
 from exchange.node_queries import configuration
 from exchange.processes import command_line, find_process, has_started, running_pid, traders_line
 from exchange.roll import control
@@ -333,11 +334,13 @@ class Supervisor:
     async def _until_stopped(self) -> int:
         """Report when orders are accepted and when each late process is ready. There is no time
         limit: a node may have a long log to replay while the others already work."""
-        order_entry = {each.name for each in self._processes if each.kind.takes_orders}
+        order_entry = [each for each in self._processes if each.kind.takes_orders]
         started_s = told_s = time.monotonic()
         while True:
-            waits = await self._not_ready()
-            leader = await self._leader() if order_entry.isdisjoint(waits) else None
+            reasons = await self._reasons()
+            waits = [*pairs.not_ready(reasons)]
+            is_open = all(pairs.is_served(self._config, each, reasons) for each in order_entry)
+            leader = await self._leader() if is_open else None
             if leader is not None:
                 break
             if self._stop.is_set():
@@ -370,7 +373,7 @@ class Supervisor:
         self._announce(leader, waits, _seconds_since(started_s))
         await self._compare()
         while waits and not await self._stopped_within(LATE_POLL_S):
-            late = await self._not_ready()
+            late = [*pairs.not_ready(await self._reasons())]
             if TRADERS in waits and not self._has_started(TRADERS):
                 late.append(TRADERS)
             for name in waits:
@@ -408,19 +411,10 @@ class Supervisor:
         return self._stop.is_set()
 
     def _has_started(self, name: str) -> bool:
-        """Whether the child has started. Until then, another exchange might answer at its
-        address."""
         return name in self._children and has_started(self._config, name, self._children[name].pid)
 
-    async def _not_ready(self) -> list[str]:
-        async def one(process: Process) -> bool:
-            tls = has_https(self._config, process)
-            is_up = self._has_started(process.name)
-            return is_up and await is_ready(process.http, has_https=tls)
-
-        processes = self._processes
-        ready = await asyncio.gather(*map(one, processes))
-        return [each.name for each, good in zip(processes, ready, strict=True) if not good]
+    async def _reasons(self) -> pairs.Reasons:
+        return await pairs.reasons_of(self._config, self._processes, self._has_started)
 
     async def _leader(self) -> int | None:
         nodes = self._config.processes(NODE)
@@ -443,6 +437,7 @@ class Supervisor:
         addresses = self._config.addresses
         shown = [kind.ports[0] for kind in PROCESSES if kind.takes_orders]
         shown += ["operations"] if addresses.operations else []
+        shown += ["fix_spare"] if addresses.fix_spare else []
         facts = {
             "leader": leader,
             "not_ready": not_ready,

@@ -17,11 +17,13 @@ from typing import Any
 from cluster.admin import state_hash
 from cluster.build import run_module
 from cluster.settings import Address
+from exchange import pairs
 from exchange.config import file as configuration
 from exchange.config.file import Config
-from exchange.config.settings import client_tls, has_https, node_addresses
-from exchange.http_client import is_ready, leader_of, node_statuses
-from exchange.new_folder import write_exchange_folder
+from exchange.config.keys import toml_text
+from exchange.config.settings import client_tls, node_addresses
+from exchange.http_client import leader_of, node_statuses
+from exchange.new_folder import SPARES, write_exchange_folder
 from exchange.output import say
 from exchange.processes import (
     command_line,
@@ -58,6 +60,10 @@ WITH_FIX_MARKET_DATA = {
     "addresses.fix_market_data_http": '["127.0.0.1:9204"]',
 }
 """Changes for an exchange with a market-data gateway. Its sessions go into `more`."""
+WITH_SPARES = WITH_POST_TRADE | {key: toml_text(value) for key, value in SPARES.items()}
+"""Changes for an exchange with a post-trade process, and all that `exchange init --spares` adds."""
+WITH_FIX_SPARES = {key: text for key, text in WITH_SPARES.items() if re.search("fix|drop", key)}
+"""Changes for an exchange whose FIX gateway and drop copy gateway have spares."""
 WITH_ROUTER = {"addresses.router_http": '"127.0.0.1:9206"'}
 """Changes for an exchange with a router. Its venues go into `more`."""
 WITH_OBSERVER = {
@@ -139,6 +145,19 @@ class WatchedExchange:
         """The highest term of all nodes that answer."""
         statuses = await self.statuses()
         return max((int(status["term"]) for status in statuses.values()), default=0)
+
+    async def whole_pair(self, name: str, timeout_s: float = 30.0) -> tuple[str, str]:
+        """Wait until one of a pair serves and the other is ready to take over, and return their
+        names in this order. `name` is either of the two."""
+        pair = pairs.pair_of(self.config, find_process(self.config, name))
+
+        async def find() -> tuple[str, ...]:
+            reasons = await pairs.reasons_of(self.config, pair)
+            is_whole = not pairs.not_ready(reasons) and [*reasons.values()].count("") == 1
+            return tuple(sorted(reasons, key=reasons.__getitem__)) if is_whole else ()
+
+        serves, waits = await wait_for(find, f"{name} serves or waits, with its spare", timeout_s)
+        return serves, waits
 
     async def state_hashes(self, timeout_s: float = 20.0) -> dict[int, tuple[int, str] | None]:
         """(event_seq, state hash) of each node, once all are level; None for a silent one."""
@@ -384,13 +403,12 @@ class SeparateExchange(LocalExchange):
             for name, child in children.items():
                 if child.returncode is not None:
                     raise LocalExchangeError(f"{name} ended with code {child.returncode}")
-            if not all(has_started(self.config, name, c.pid) for name, c in children.items()):
-                return False
-            ready = (
-                is_ready(process.http, has_https=has_https(self.config, process))
-                for process in processes
+            reasons = await pairs.reasons_of(
+                self.config,
+                processes,
+                lambda name: has_started(self.config, name, children[name].pid),
             )
-            return all(await asyncio.gather(*ready))
+            return not pairs.not_ready(reasons)
 
         await wait_for(all_ready, "every process is ready", READY_TIMEOUT_S, poll_s=0.05)
         pids = {name: child.pid for name, child in children.items()}
@@ -441,7 +459,9 @@ def _omit_newer_keys(path: Path, program: Path, more: str) -> None:
     """Take each key that the other program does not know out of the file. Raises LocalExchangeError
     if it is the address of a process, or a key of the members in `more`."""
     omitted: list[str] = []
-    used = [key for each in configuration.load(path).processes() for key in each.addresses]
+    used = [
+        one.key_of(key) for one in configuration.load(path).processes() for key in one.addresses
+    ]
     while found := _UNKNOWN_KEY.search(_output(program, "check-config", "--config", str(path))):
         key = re.sub(r"\[\d+\]", "", found[1])
         is_needed = key.removeprefix("addresses.") in used or _without(key, more) != more

@@ -21,7 +21,7 @@ from exchange.config.keys import keys_of, toml_text
 from exchange.config.members import InstrumentSection
 from exchange.config.settings import AUTHORITY, certificate_names, trading_days
 from exchange.config.warnings import exchange_warnings, port_warnings, warnings
-from exchange.new_folder import PASSWORDS, WITH_ARCHIVE, write_exchange_folder
+from exchange.new_folder import PASSWORDS, SPARES, WITH_ARCHIVE, write_exchange_folder
 from exchange.output import (
     LONGEST_LIST,
     Table,
@@ -69,6 +69,12 @@ from protocols.fix import NS_PER_SECOND
     default=True,
     help="Keep every day in DIR/archive, and 400 days in the store.  [default: --archive]",
 )
+@click.option(
+    "--spares",
+    is_flag=True,
+    help="Add a spare to the FIX gateway, the drop copy gateway and the post-trade process, and "
+    "a second market-data process (docs/operate/spares.md).",
+)
 @report_option
 def init(
     folder: Path,
@@ -78,12 +84,14 @@ def init(
     symbols: Path | None,
     columns: tuple[str, ...],
     archive: bool,
+    spares: bool,
 ) -> None:
     """Create DIR with exchange.toml and a data folder."""
     if columns and symbols is None:
         raise click.UsageError("--column describes the file of --symbols: give that, too")
     changes = {"instrument_columns": toml_text(columns)} if columns else {}
     changes |= {key: toml_text(value) for key, value in WITH_ARCHIVE.items() if archive}
+    changes |= {key: toml_text(value) for key, value in SPARES.items() if spares}
     if tls:
         from exchange.operators import check_name, login_name
 
@@ -114,6 +122,12 @@ def init(
     ):
         command = f"{program()} users add {words} --config {shlex.quote(str(path))}"
         lines.append(f"{what} at {scheme}://localhost:{port} after adding a user: {command}")
+    if spares:
+        fix = joined(map(str, (*config.addresses.fix, *config.addresses.fix_spare)))
+        lines.append(
+            f"FIX clients need both addresses, {fix}. To survive the loss of a machine, give each "
+            "spare another host than its process in [addresses]."
+        )
     if tls:
         add = f"{program()} cluster access add NAME"
         lines += [

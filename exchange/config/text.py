@@ -78,6 +78,8 @@ _RETENTIONS: Final = {
     "holds_events": "the nodes delete no event that the store or the ledger lacks",
     "folder": "every day, for replays and rebuilds; best on another disk",
     "fix_market_data": "books and trades over FIX",
+    "fix_spare": "each spare belongs on another machine than its process",
+    "drop_copy_spare": "runs once there are [[drop_copy_sessions]]",
     "posttrade": "the store of orders and trades",
     "second_factor_limits_keys": "roles that need 2FA can use only API keys that expire",
     "settled_cash": "only settled cash can be withdrawn",

@@ -18,7 +18,7 @@ from exchange.config.file import CSV_LISTS, FILE_NAME, LISTS, TABLES, Config, lo
 from exchange.config.keys import ConfigError
 from exchange.config.text import default_text
 from exchange.config.text_file import read_text_file
-from exchange.new_folder import RETENTIONS, SAMPLE_PRICES, new_config
+from exchange.new_folder import RETENTIONS, SAMPLE_PRICES, SPARES, new_config
 from exchange.output import listed
 from oms.price import format_price
 from replicated_exchange.embedded.ports import free_base_port
@@ -57,6 +57,7 @@ def write_configuration(
     accounts: Members | None,
     settings: Mapping[str, Any],
     is_virtual: bool,
+    spares: bool = False,
 ) -> Config:
     """Write FOLDER/exchange.toml with free ports, and load it. Raises ValueError."""
     sample = tomllib.loads(default_text(config=new_config(with_pages=True, with_prices=True)))
@@ -67,6 +68,8 @@ def write_configuration(
         _update(document, {"addresses": sample["addresses"], **own, **_SHARED_LOOP})
         _update(document, {"store.holds_events": True})
         _update(document, (_VIRTUAL_TIME if is_virtual else {}) | ({} if source else RETENTIONS))
+        if spares:
+            _update(document, SPARES | {"fix.test_exchange": False})
         if instruments is not None:
             document["instruments"] = _members("instruments", instruments)
         if accounts is not None:
@@ -75,8 +78,9 @@ def write_configuration(
             if source is None:
                 document |= _clients_of(resolved(_plain(document), folder))
         _update(document, settings)
-        ports = resolved(_plain(document) | {"base_port": 0}, folder).processes()
-        own_ports = (address.port for each in ports for address in each.addresses.values())
+        unshifted = resolved(_plain(document) | {"base_port": 0}, folder)
+        own_ports = [one.port for each in unshifted.processes() for one in each.addresses.values()]
+        own_ports += [one.port for one in unshifted.addresses.rerequest]
         if not document.get("base_port"):
             document["base_port"] = free_base_port(own_ports)
         write_file(folder / FILE_NAME, _toml(_plain(document)).encode(), PRIVATE)

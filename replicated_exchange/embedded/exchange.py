@@ -19,8 +19,9 @@ from typing import Any, Final, NamedTuple, Self
 from cluster import system
 from cluster.settings import Address
 from exchange.config.file import FILE_NAME, Config
-from exchange.config.process_table import NODE, WEB
+from exchange.config.process_table import FIX, NODE, WEB
 from exchange.output import listed
+from exchange.pairs import pair_of
 from exchange.processes import started_mark_path
 from replicated_exchange.embedded.commands import Command, Outcome
 from replicated_exchange.embedded.configuration import Members, write_configuration, write_positions
@@ -72,7 +73,7 @@ class Exchange:
     that accounts start with: {"ACC1": {"AAPL": 100}}. `settings` are keys of exchange.toml, such as
     {"trading_day.enabled": True}, and `config` is such a file. `traders` starts simulated traders:
     True, or the options of `exchange sim traders`. `folder` is an empty folder that keeps the data
-    and logs afterwards.
+    and logs afterwards. `spares` adds those of `exchange init --spares`; `provoke` then refuses.
 
     Raises ValueError for a wrong argument, and EmbeddedError if a service does not start.
     """
@@ -89,6 +90,7 @@ class Exchange:
         config: str | Path | None = None,
         traders: bool | str = False,
         folder: str | Path | None = None,
+        spares: bool = False,
         **unknown: object,
     ) -> None:
         _check_arguments(unknown, start, seed, settings, traders)
@@ -112,6 +114,7 @@ class Exchange:
                     accounts=accounts,
                     settings=settings or {},
                     is_virtual=start is not None,
+                    spares=spares,
                 )
 
             self._services = self._driver.run(_prepare(write, start, syncs=folder is not None))
@@ -135,8 +138,15 @@ class Exchange:
 
     @property
     def fix_address(self) -> Address:
-        """Host and port of order entry over FIX."""
-        return self._config.addresses.fix[0]
+        """Host and port of order entry over FIX. With spares, of the gateway that serves now."""
+        first = self._config.process(FIX)
+        serving = self._services.serving(first)
+        return (serving.process if serving else first).addresses["fix"]
+
+    @property
+    def fix_addresses(self) -> list[Address]:
+        """Those of the FIX gateway and of its spare, for a client that fails over."""
+        return [each.addresses["fix"] for each in pair_of(self._config, self._config.process(FIX))]
 
     @property
     def ouch_address(self) -> Address:

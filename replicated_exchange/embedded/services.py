@@ -12,11 +12,9 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster import process_metrics, system
 from cluster.http import CONDITION_S
 from cluster.server.http_library import forget_servers
-from exchange import processes
+from exchange import pairs, processes
 from exchange.config.file import Config, load
-from exchange.config.process_table import NODE, POST_TRADE
-from exchange.config.settings import has_https
-from exchange.http_client import readiness
+from exchange.config.process_table import NODE, POST_TRADE, Process
 from exchange.wiring.running import build_labels
 from oms.events.schema import as_json
 from oms.events.table import RECORDED, kinds_of
@@ -94,16 +92,15 @@ class Services:
         return started
 
     async def until_ready(self, name: str) -> None:
-        """Wait until a service answers /readyz with 200. Raises EmbeddedError."""
+        """Wait until a service serves, or is ready to take over. Raises EmbeddedError."""
         started = self.running[name]
         process = started.process
 
         async def obstacle() -> str:
             if not started.runs:
                 raise EmbeddedError(self._ending_of(started)) from started.error
-            if not started.has_started:
-                return f"{name} is starting"
-            why = await readiness(process.http, has_https=has_https(self.config, process))
+            reasons = await pairs.reasons_of(self.config, [process], lambda _: started.has_started)
+            why = pairs.not_ready(reasons).get(name, "")
             return why and f"{name} is not ready ({why})"
 
         await self._until_none(obstacle)
@@ -123,6 +120,11 @@ class Services:
     def resume(self, name: str) -> None:
         """As SIGCONT."""
         self.loop.resume(self.service(name).host)
+
+    def serving(self, process: Process) -> RunningService | None:
+        """The service of a pair that has started and is not paused, or that of a single process."""
+        pair = {each.name for each in pairs.pair_of(self.config, process)}
+        return next((e for e in self._awake() if e.process.name in pair and e.has_started), None)
 
     def service(self, name: str) -> RunningService:
         """Raises ValueError unless a service of this name runs."""
@@ -272,7 +274,7 @@ class Services:
         self.check()
         for started in self._awake():
             pending: int = getattr(started.service, "pending", 0)
-            if pending or not started.has_started:
+            if pending or not (started.has_started or self.serving(started.process)):
                 return f"{started.process.name} waits for the nodes"
         if (leader := self.leader_now()) is None:
             return "there is no leader"

@@ -278,11 +278,11 @@ async def test_orders_are_accepted_and_announced_while_market_data_is_not_ready(
     books_are_complete = asyncio.Event()
     told: list[dict[str, Any]] = []
 
-    async def ready(address: Address, *, has_https: bool) -> bool:
+    async def ready(address: Address, *, has_https: bool) -> str:
         is_late = address == config.addresses.marketdata_http[0] and not books_are_complete.is_set()
-        return not is_late and await is_ready(address)
+        return "" if not is_late and await is_ready(address) else "late"
 
-    monkeypatch.setattr(supervisor, "is_ready", ready)
+    monkeypatch.setattr("exchange.pairs.readiness", ready)
 
     up = asyncio.create_task(supervisor.Supervisor(config, emit=told.append).run())
     await wait_for(lambda: told or up.done(), "orders are accepted", 30)
