@@ -4,6 +4,16 @@ locals {
   operator      = nonsensitive(try(regex("(?m)^operator\\s*=\\s*\"([\\w-]+)\"", var.exchange_toml)[0], "operator"))
   has_drop_copy = nonsensitive(can(regex("(?m)^\\s*\\[\\[drop_copy_sessions\\]\\]", var.exchange_toml)))
 
+  # The machine that has the spare of each FIX gateway. Neighbors exchange their spares, and with an
+  # odd count the last three form a ring. So each machine has one spare, from another zone.
+  spare_at = { for n in range(1, var.gateway_count + 1) : n => (
+    var.gateway_count % 2 == 1 && n > var.gateway_count - 3
+    ? (n == var.gateway_count ? n - 2 : n + 1)
+    : (n % 2 == 1 ? n + 1 : n - 1)
+  ) if var.spares }
+
+  services_secrets = tolist(["members.pem", "members.key", "operations-factors.key", "client-${local.operator}.pem", "client-${local.operator}.key"])
+
   # `processes` has the name in the certificate of each process.
   roles = concat(
     [for n in range(1, var.node_count + 1) : {
@@ -13,12 +23,15 @@ locals {
     }],
     [for n in range(1, var.gateway_count + 1) : {
       name = "gateway-${n}", role = "gateway", place = n - 1, host = 20 + n
-      processes = tomap({
-        (n == 1 ? "gateway-fix" : "gateway-fix-${n}")                 = "client-fix-${n}"
-        "gateway-ouch-${n}"                                           = "client-ouch-${n}"
-        "gateway-web-${n}"                                            = "client-web-${n}"
-        (n == 1 ? "gateway-market-data" : "gateway-market-data-${n}") = n == 1 ? "client-fix-md" : "client-fix-md-${n}"
-      })
+      processes = tomap(merge(
+        {
+          (n == 1 ? "gateway-fix" : "gateway-fix-${n}")                 = "client-fix-${n}"
+          "gateway-ouch-${n}"                                           = "client-ouch-${n}"
+          "gateway-web-${n}"                                            = "client-web-${n}"
+          (n == 1 ? "gateway-market-data" : "gateway-market-data-${n}") = n == 1 ? "client-fix-md" : "client-fix-md-${n}"
+        },
+        { for of, at in local.spare_at : (of == "1" ? "gateway-fix-spare" : "gateway-fix-${of}-spare") => "client-fix-${of}" if at == n },
+      ))
       secrets = tolist(["members.pem", "members.key", "web-logins.key", "web-factors.key"])
     }],
     [{
@@ -27,7 +40,15 @@ locals {
         { marketdata = "client-md-1", posttrade = "client-posttrade", operations = "client-operations" },
         local.has_drop_copy ? { gateway-drop-copy = "client-drop-copy" } : {},
       ))
-      secrets = tolist(["members.pem", "members.key", "operations-factors.key", "client-${local.operator}.pem", "client-${local.operator}.key"])
+      secrets = local.services_secrets
+    }],
+    [for _ in range(var.spares ? 1 : 0) : {
+      name = "services-2", role = "services", place = 0, host = 32
+      processes = tomap(merge(
+        { marketdata-2 = "client-md-2", posttrade-spare = "client-posttrade", operations-2 = "client-operations-2" },
+        local.has_drop_copy ? { gateway-drop-copy-spare = "client-drop-copy" } : {},
+      ))
+      secrets = local.services_secrets
     }],
   )
 
@@ -77,7 +98,8 @@ locals {
 
   # The port of each key of [addresses], and the sources that may reach it.
   inside = ["node", "gateway", "services"]
-  ports = {
+  ports  = merge(local.usual_ports, { for key, entry in local.fix_spare_ports : key => entry if var.spares })
+  usual_ports = {
     node_raft            = { role = "node", port = 7001, from = ["node"] }
     node_client          = { role = "node", port = 7101, from = concat(local.inside, ["operators"]) }
     node_http            = { role = "node", port = 7201, from = concat(local.inside, ["operators", "monitoring"]) }
@@ -99,12 +121,32 @@ locals {
     marketdata_http      = { role = "services", port = 8081, from = concat(local.inside, ["members", "operators", "monitoring"]) }
     operations           = { role = "services", port = 8090, from = concat(local.inside, ["operators", "monitoring"]) }
     posttrade            = { role = "services", port = 8095, from = concat(local.inside, ["operators", "monitoring"]) }
-    posttrade_web        = { role = "services", port = 8096, from = ["gateway", "operators"] }
+    posttrade_web        = { role = "services", port = 8096, from = concat(["gateway", "operators"], var.spares ? ["services"] : []) }
+  }
+  fix_spare_ports = {
+    fix_spare      = merge(local.usual_ports.fix, { port = 9051 })
+    fix_spare_http = merge(local.usual_ports.fix_http, { port = 9251 })
   }
 
-  addresses = { for key, entry in local.ports : key => [
+  # The keys whose port on services-2 belongs to a spare, and the key of that port.
+  spare_keys = {
+    drop_copy      = "drop_copy_spare"
+    drop_copy_http = "drop_copy_spare_http"
+    posttrade      = "posttrade_spare"
+    posttrade_web  = "posttrade_spare_web"
+  }
+
+  of_role = { for key, entry in local.usual_ports : key => [
     for machine in local.roles : "${local.machines[machine.name].address}:${entry.port}" if machine.role == entry.role
   ] }
+
+  addresses = merge(
+    { for key, all in local.of_role : key => contains(keys(local.spare_keys), key) ? [all[0]] : all },
+    { for key, of_spare in local.spare_keys : of_spare => [local.of_role[key][1]] if var.spares },
+    { for key, entry in local.fix_spare_ports : key => [
+      for at in values(local.spare_at) : "${local.machines["gateway-${at}"].address}:${entry.port}"
+    ] if var.spares },
+  )
 
   # A table reaches to the next line that starts with "[".
   without_addresses = replace(var.exchange_toml, "/(?ms)^\\[addresses\\].*?(^\\[|\\z)/", "$1")
@@ -112,9 +154,10 @@ locals {
 
   configuration = templatefile("${path.module}/exchange.toml.tftpl", {
     market         = replace(local.without_tables, "/(?m)^(data_dir|base_port)\\s*=.*\\n/", "")
-    addresses      = { for key, entry in local.ports : key => entry.role == "services" ? jsonencode(local.addresses[key][0]) : jsonencode(local.addresses[key]) }
+    addresses      = { for key, all in local.addresses : key => length(all) == 1 && try(local.ports[key].role, "services") == "services" ? jsonencode(all[0]) : jsonencode(all) }
     feed_receivers = var.feed_receivers
     host_names     = var.host_names
     pin_cores      = var.pin_cores
+    fix_spares     = [for name in flatten(values(local.machines)[*].processes) : name if can(regex("^gateway-fix.*-spare$", name))]
   })
 }

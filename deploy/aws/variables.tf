@@ -67,6 +67,17 @@ variable "gateway_count" {
   }
 }
 
+variable "spares" {
+  description = "Give each FIX gateway a spare on another gateway machine, and add the machine services-2 in another zone. No client then depends on one machine."
+  type        = bool
+  default     = false
+
+  validation {
+    condition     = !var.spares || var.gateway_count >= 2
+    error_message = "spares needs a second gateway machine: raise gateway_count to 2."
+  }
+}
+
 # --- the network ----------------------------------------------------------------------------------
 
 variable "layout" {

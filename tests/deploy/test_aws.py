@@ -21,6 +21,7 @@ from exchange.config.file import load, unicast_addresses
 from exchange.config.settings import certificate_names, has_https
 from exchange.http_client import get_json, is_ready
 from exchange.new_folder import write_exchange_folder
+from exchange.pairs import pair_of
 from exchange.processes import command_line, find_process
 from harness import machines
 from harness.deadlines import scaled
@@ -79,13 +80,13 @@ def check_config(path: Path, *words: str) -> None:
     assert result.exit_code == 0, (result.output, result.exception)
 
 
-@pytest.mark.parametrize("run", ["cluster", "zones"])
+@pytest.mark.parametrize("run", ["cluster", "zones", "spares"])
 def test_machines_rules_and_rights_fit_the_rendered_configuration(lab, run):
     plan, path = lab.plans[run], rendered(lab, run)
     check_config(path)
     config, planned = load(path), plan.outputs["machines"]
     assert (config.base_port, config.tuning.other_cores) == (0, "")
-    assert bool(config.tuning.cores) == (run == "cluster")
+    assert bool(config.tuning.cores) == (run != "zones")
     machine_of = {process: name for name, one in planned.items() for process in one["processes"]}
     assert sorted(machine_of) == sorted(each.name for each in config.processes())
     roles = {one["address"]: name.partition("-")[0] for name, one in planned.items()}
@@ -96,7 +97,8 @@ def test_machines_rules_and_rights_fit_the_rendered_configuration(lab, run):
         machine = machine_of[process.name]
         role, key = machine.partition("-")[0], f"/{certificate_names(config)[process.name]}.key"
         assert {each.host for each in process.addresses.values()} == {planned[machine]["address"]}
-        assert [name for name, policy in policies.items() if key in policy] == [machine]
+        holders = {name for name, policy in policies.items() if key in policy}
+        assert holders == {machine_of[each.name] for each in pair_of(config, process)}
         assert plan.allows(OPERATORS, role, "tcp", process.http.port)
         for name, address in process.addresses.items():
             is_public = name in ("fix", "ouch", "web", "fix_market_data", "glimpse", "itch")
@@ -110,6 +112,17 @@ def test_machines_rules_and_rights_fit_the_rendered_configuration(lab, run):
     for instance in plan.all("aws_instance.machine").values():
         assert len(instance["user_data"].encode()) < USER_DATA_BYTES_MAX
         assert "scrypt" not in instance["user_data"]
+
+
+def test_with_spares_no_client_depends_on_one_zone(lab):
+    planned = lab.plans["spares"].outputs["machines"].values()
+    zone_of = {process: one["zone"] for one in planned for process in one["processes"]}
+    config = load(rendered(lab, "spares"))
+    for process in config.processes():
+        others = (
+            pair_of(config, process) if process.kind.spare_ports else config.places(process.kind)
+        )
+        assert len({zone_of[each.name] for each in others}) > 1, process.name
 
 
 def test_only_nodes_that_share_a_zone_are_spread_and_they_reserve_nothing(lab):

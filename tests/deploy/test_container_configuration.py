@@ -6,16 +6,61 @@ import tomllib
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+import yaml
 from click.testing import CliRunner
 
-from deploy.configuration import PATH, container_text
+from deploy.configuration import (
+    PATH,
+    SPARES_TARGETS,
+    WITH_SPARES,
+    container_text,
+    service_of,
+    spares_targets,
+)
 from exchange.cli import cli
 from exchange.config.file import load
+from exchange.container_keys import share
 
 
 def test_the_file_has_what_its_generator_writes() -> None:
     found, wanted = tomllib.loads(PATH.read_text()), tomllib.loads(container_text())
     assert found == wanted, "run python -m deploy.configuration"
+    assert WITH_SPARES.read_text() == container_text(has_spares=True)
+    assert SPARES_TARGETS.read_text() == spares_targets()
+
+
+def test_with_spares_each_kind_of_process_is_on_two_machines() -> None:
+    files = PATH.parent.parent, WITH_SPARES.parent
+    usual, added = (yaml.safe_load((each / "docker-compose.yml").read_text()) for each in files)
+    config, machines = load(WITH_SPARES), {}
+    mounts = [
+        *usual["services"]["certificates"]["volumes"],
+        *added["services"]["certificates"]["volumes"],
+    ]
+    for process in config.processes():
+        name = service_of(process)
+        own = added["services"][name]
+        machines.setdefault(process.kind, set()).add(own["labels"]["exchange.machine"])
+        assert added["x-configuration"] in own["volumes"]
+        assert f"{name}-tls:/tls/{process.name}" in mounts
+        if name not in usual["services"]:
+            assert own["command"] == list(process.verb)
+            assert f"127.0.0.1:{process.http.port}:{process.http.port}" in own["ports"]
+    assert min(map(len, machines.values())) == 2
+    for anchor in ("x-container", "x-process"):
+        assert added[anchor] == usual[anchor]
+
+
+@pytest.mark.parametrize("owner", ["1", "2"])
+def test_both_containers_of_a_page_get_the_keys_that_one_has(tmp_path: Path, owner: str) -> None:
+    for name in ("web/1", "web/2", "operations/1", "operations/2"):
+        (tmp_path / name).mkdir(parents=True)
+    (tmp_path / "web" / owner / "web-factors.key").write_text("ab" * 32)
+    assert len(share(tmp_path)) == 7
+    assert [path.read_text() for path in tmp_path.glob("*/*/web-factors.key")] == ["ab" * 32] * 2
+    assert len({path.read_text() for path in tmp_path.glob("*/*/*.key")}) == 4
+    assert share(tmp_path) == []
 
 
 def test_only_places_and_ids_differ_from_a_new_folder(tmp_path: Path) -> None:

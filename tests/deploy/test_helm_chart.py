@@ -54,9 +54,10 @@ def render(folder: Path, text: str, *words: str, release: str = "venue"):
     return run(folder, "helm", "template", release, CHART, "--kube-version=1.34.0", given, *words)
 
 
-def test_the_pods_get_the_users_file_with_other_places(tmp_path: Path, text: str) -> None:
+@pytest.mark.parametrize("spares", ["false", "true"])
+def test_the_pods_get_the_users_file_with_other_places(tmp_path: Path, text: str, spares) -> None:
     counts = "fix.replicas=2,fixMarketData.replicas=2,operations.replicas=2,node.replicas=5"
-    counts += ",router.replicas=1"
+    counts += f",router.replicas=1,spares={spares}"
     done = render(tmp_path, text, "--set", counts, "--set", "certificates.source=existing")
     assert done.returncode == 0, done.stderr
     encoded = re.search(r"exchange\.toml: (\S+)", done.stdout)[1]
@@ -66,6 +67,7 @@ def test_the_pods_get_the_users_file_with_other_places(tmp_path: Path, text: str
     assert {each.kind for each in found.processes()} == set(PROCESSES) - {WITNESS}
     for kind in set(PROCESSES) - {WITNESS}:  # the chart has one site
         assert all(found.addresses_of(key) for key in kind.optional_ports), kind
+        assert {bool(found.addresses_of(key)) for key in kind.spare_ports} <= {spares == "true"}
     assert found.addresses.feed_receivers == given.addresses.feed_receivers != ()
     mounted = set(re.findall(r'path: "\w+/([\w-]+)\.key"', done.stdout))
     assert mounted == {*certificate_names(found).values(), "members"}
@@ -85,7 +87,7 @@ def test_the_pods_get_the_users_file_with_other_places(tmp_path: Path, text: str
 def test_the_alerts_see_only_this_exchange_and_count_missing_pods(
     tmp_path: Path, text: str
 ) -> None:
-    values = "fix.replicas=2,certificates.source=existing"
+    values = "fix.replicas=2,spares=true,certificates.source=existing"
     done = render(
         tmp_path, text, f"--set-file=monitoring.rules={MONITORING / RULES}", "--set", values
     )
@@ -113,6 +115,7 @@ def test_the_alerts_see_only_this_exchange_and_count_missing_pods(
     cases = [
         case(set(), "", other="0"),
         case({"node-1", "gateway-fix-2"}, "NodeDown ProcessDown"),
+        case({"gateway-fix-2-spare"}, "ProcessDown"),
         case({"node-1", "node-3"}, "NodeDown MajorityLost"),
     ]
     tests = {"rule_files": [str(rules)], "evaluation_interval": "1m", "tests": cases}

@@ -110,6 +110,26 @@ run "role" {
   }
 }
 
+run "spares" {
+  command = plan
+
+  variables {
+    spares        = true
+    gateway_count = 7
+  }
+}
+
+run "spares_need_two_gateways" {
+  command = plan
+
+  variables {
+    spares        = true
+    gateway_count = 1
+  }
+
+  expect_failures = [var.spares]
+}
+
 run "eight_members_exceed_the_default_quota" {
   command = plan
 

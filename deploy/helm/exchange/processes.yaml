@@ -2,12 +2,14 @@
 # exchange/config/process_table.py.
 #
 # verb      of `exchange`; with dashes it names the StatefulSet
-# single    there is one process at most, and the verb has no --id
+# single    one process has no --id, and its addresses are no lists
+# anyServes clients may use any of its pods, so with `spares` there are at least two
 # clientId  the key of its name at the nodes in exchange.toml, and the default
 # listener  the table and the prefix of the keys of the certificate that it presents to clients
 # keys      the files of the Secret RELEASE-keys that it needs in its data folder
 # ports     key: in [addresses]. The probes use the port `http`. open: who may connect, see
 #           templates/network-policies.yaml. A `lines` port also takes the next one.
+#           spare: the key of that port at the spare
 node:
   verb: [node]
   ports:
@@ -19,10 +21,11 @@ fix:
   clientId: {table: fix, key: gateway_id, default: fix-1}
   listener: {table: fix, prefix: tls_}
   ports:
-    - {key: fix, name: fix, port: 9001, open: clients}
-    - {key: fix_http, name: http, port: 9201, open: monitoring}
+    - {key: fix, spare: fix_spare, name: fix, port: 9001, open: clients}
+    - {key: fix_http, spare: fix_spare_http, name: http, port: 9201, open: monitoring}
 ouch:
   verb: [gateway, ouch]
+  anyServes: true
   clientId: {table: ouch, key: gateway_id, default: ouch, alwaysNumbered: true}
   listener: {table: ouch, prefix: tls_}
   ports:
@@ -30,6 +33,7 @@ ouch:
     - {key: ouch_http, name: http, port: 9202, open: monitoring}
 web:
   verb: [gateway, web]
+  anyServes: true
   clientId: {table: web, key: gateway_id, default: web, alwaysNumbered: true}
   listener: {table: web, prefix: tls_}
   keys: [web-logins.key, web-factors.key]
@@ -42,10 +46,11 @@ dropCopy:
   clientId: {table: fix, key: drop_copy_id, default: drop-copy}
   listener: {table: fix, prefix: tls_}
   ports:
-    - {key: drop_copy, name: fix, port: 9002, open: clients}
-    - {key: drop_copy_http, name: http, port: 9203, open: monitoring}
+    - {key: drop_copy, spare: drop_copy_spare, name: fix, port: 9002, open: clients}
+    - {key: drop_copy_http, spare: drop_copy_spare_http, name: http, port: 9203, open: monitoring}
 marketData:
   verb: [marketdata]
+  anyServes: true
   single: true
   clientId: {table: marketdata, key: client_id, default: md-1}
   listener: {table: marketdata, prefix: glimpse_tls_}
@@ -57,6 +62,7 @@ marketData:
     - {key: marketdata_feed, name: lines, port: 5001, udp: true, open: nodes}
 fixMarketData:
   verb: [gateway, market-data]
+  anyServes: true
   clientId: {table: fix, key: market_data_id, default: fix-md}
   listener: {table: fix, prefix: tls_}
   ports:
@@ -74,10 +80,11 @@ postTrade:
   single: true
   clientId: {table: posttrade, key: client_id, default: posttrade}
   ports:
-    - {key: posttrade, name: http, port: 8095, open: monitoring}
-    - {key: posttrade_web, name: records, port: 8096, open: exchange}
+    - {key: posttrade, spare: posttrade_spare, name: http, port: 8095, open: monitoring}
+    - {key: posttrade_web, spare: posttrade_spare_web, name: records, port: 8096, open: exchange}
 operations:
   verb: [operations]
+  anyServes: true
   clientId: {table: operations, key: client_id, default: operations}
   listener: {table: operations, prefix: tls_}
   keys: [operations-logins.key, operations-factors.key]

@@ -19,6 +19,11 @@ image:
 
 clusterDomain: cluster.local
 
+# true: no client depends on one machine. The FIX gateways, the drop copy gateway and the post-trade
+# process each get a spare, and every other kind that clients use gets at least two pods. They are
+# spread by node.topologyKey.
+spares: false
+
 # true: each pod mounts its files and runs no process, for a restore or a rescue.
 maintenance: false
 
@@ -110,6 +115,7 @@ web:
   replicas: 2
 dropCopy: {}  # runs if exchange.toml has [[drop_copy_sessions]]
 marketData:
+  replicas: 1
   storage: {size: 40Gi}
 fixMarketData:
   replicas: 1

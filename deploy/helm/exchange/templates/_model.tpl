@@ -3,6 +3,7 @@ The kinds that run, as JSON: each entry of processes.yaml with its values, and w
   component  gateway-fix
   name       RELEASE-gateway-fix, the StatefulSet
   pods       for each pod: number, name, host, and the name in its certificate
+  spares     for the spare of each pod: number, name and host. The StatefulSet is NAME-spare
 */}}
 {{- define "exchange.kinds" -}}
 {{- $file := include "exchange.given" . | fromToml -}}
@@ -17,9 +18,12 @@ The kinds that run, as JSON: each entry of processes.yaml with its values, and w
   {{- end -}}
   {{- $count := int (dig "replicas" 1 $values) -}}
   {{- if and (eq $key "dropCopy") (not $file.drop_copy_sessions) }}{{ $count = 0 }}{{ end -}}
+  {{- if and $.Values.spares $kind.anyServes (eq $count 1) }}{{ $count = 2 }}{{ end -}}
   {{- $component := join "-" $kind.verb -}}
   {{- $name := printf "%s-%s" $.Release.Name $component -}}
+  {{- $domain := printf "%s.%s.svc.%s" $.Release.Name $.Release.Namespace $.Values.clusterDomain -}}
   {{- $pods := list -}}
+  {{- $spares := list -}}
   {{- range $number := untilStep 1 (int (add1 $count)) 1 -}}
     {{- $certificate := printf "node-%d" $number -}}
     {{- with $kind.clientId -}}
@@ -29,11 +33,15 @@ The kinds that run, as JSON: each entry of processes.yaml with its values, and w
       {{- $certificate = printf "client-%s" $id -}}
     {{- end -}}
     {{- $pod := printf "%s-%d" $name $number -}}
-    {{- $host := printf "%s.%s.%s.svc.%s" $pod $.Release.Name $.Release.Namespace $.Values.clusterDomain -}}
-    {{- $pods = append $pods (dict "number" $number "name" $pod "host" $host "certificate" $certificate) -}}
+    {{- $pods = append $pods (dict "number" $number "name" $pod "host" (print $pod "." $domain) "certificate" $certificate) -}}
+    {{- if and $.Values.spares (first $kind.ports).spare -}}
+      {{- $spare := printf "%s-spare-%d" $name $number -}}
+      {{- $spares = append $spares (dict "number" $number "name" $spare "host" (print $spare "." $domain)) -}}
+    {{- end -}}
   {{- end -}}
   {{- if $pods -}}
-    {{- $_ := set $kinds $key (merge (dict "values" $values "component" $component "name" $name "pods" $pods) $kind) -}}
+    {{- $_ := set $kind "single" (and (eq $kind.single true) (eq $count 1)) -}}
+    {{- $_ = set $kinds $key (merge (dict "values" $values "component" $component "name" $name "pods" $pods "spares" $spares) $kind) -}}
   {{- end -}}
 {{- end -}}
 {{- toJson $kinds -}}
@@ -71,11 +79,11 @@ its exchange.toml -> its operator, and whether it holds the personal data.
 {{- toJson $pods -}}
 {{- end -}}
 
-{{/* The names of the Services of one kind, as JSON: name -> its pod, or "" for all. */}}
+{{/* The names of the Services of one kind, as JSON: name -> the number of its pod, or "" for all. */}}
 {{- define "exchange.services" -}}
 {{- $services := dict -}}
 {{- if eq .component "gateway-fix" -}}
-  {{- range .pods }}{{ $_ := set $services .name .name }}{{ end -}}
+  {{- range .pods }}{{ $_ := set $services .name (toString .number) }}{{ end -}}
 {{- else if ne .component "node" -}}
   {{- $_ := set $services .name "" -}}
 {{- end -}}
@@ -105,9 +113,11 @@ its exchange.toml -> its operator, and whether it holds the personal data.
 {{- $_ = set $addresses "monitoring_hosts" (uniq $hosts) -}}
 {{- range $kind := include "exchange.kinds" $root | fromJson -}}
   {{- range $port := $kind.ports -}}
-    {{- $all := list -}}
-    {{- range $kind.pods }}{{ $all = append $all (printf "%s:%d" .host (int $port.port)) }}{{ end -}}
-    {{- $_ = set $addresses $port.key (ternary (first $all) $all (eq $kind.single true)) -}}
+    {{- range $key, $pods := dict $port.key $kind.pods ($port.spare | default "") $kind.spares -}}
+      {{- $all := list -}}
+      {{- range $pods }}{{ $all = append $all (printf "%s:%d" .host (int $port.port)) }}{{ end -}}
+      {{- if $all }}{{ $_ = set $addresses $key (ternary (first $all) $all (eq $kind.single true)) }}{{ end -}}
+    {{- end -}}
   {{- end -}}
 {{- end -}}
 {{- range $root.Files.Get "processes.yaml" | fromYaml -}}

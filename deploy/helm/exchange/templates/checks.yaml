@@ -23,6 +23,9 @@
     {{- fail (printf "FIX session %s belongs to gateway %d: raise fix.replicas" .comp_id (int .gateway)) -}}
   {{- end -}}
 {{- end -}}
+{{- if and .Values.spares (dig "fix" "test_exchange" false $file) -}}
+  {{- fail "the FIX gateway of a test exchange can have no spare: set spares=false, or remove fix.test_exchange" -}}
+{{- end -}}
 {{- if and $file.base_port (dig "addresses" "feed_receivers" list $file) -}}
   {{- fail "the chart does not add base_port to addresses.feed_receivers: write the receivers' real ports, and set base_port = 0" -}}
 {{- end -}}

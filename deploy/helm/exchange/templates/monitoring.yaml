@@ -11,7 +11,9 @@
   {{- range $kind.pods }}
     {{- $process := printf "%s-%d" $kind.component (int .number) }}
     {{- if not $isNumbered }}{{ $process = trimSuffix "-1" $process }}{{ end }}
-    {{- $targets = append $targets (printf `job="exchange", exchange=%q, kind=%q, process=%q` $exchange $kind.component $process) }}
+    {{- range empty $kind.spares | ternary (list $process) (list $process (print $process "-spare")) }}
+      {{- $targets = append $targets (printf `job="exchange", exchange=%q, kind=%q, process=%q` $exchange $kind.component .) }}
+    {{- end }}
   {{- end }}
 {{- end }}
 
@@ -24,6 +26,11 @@
   (dict "targetLabel" "instance" "sourceLabels" (list "__meta_kubernetes_pod_name"))
   (dict "targetLabel" "process" "sourceLabels" (list "instance") "regex" (printf "%s-(.+)" .Release.Name))
   (dict "targetLabel" "process" "sourceLabels" (list "process") "regex" (printf "(%s)-1" (join "|" $unnumbered))) }}
+{{- if .Values.spares }}
+  {{- $relabelings = concat $relabelings (list
+    (dict "targetLabel" "process" "sourceLabels" (list "process") "regex" "(.+-spare)-1")
+    (dict "targetLabel" "process" "sourceLabels" (list "process") "regex" "(.+)-spare-([0-9]+)" "replacement" "${1}-${2}-spare")) }}
+{{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor

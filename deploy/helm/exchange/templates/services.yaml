@@ -13,7 +13,7 @@ spec:
 {{- range $kind.ports }}
   {{- if has .open (list "clients" "operators") }}{{ $ports = append $ports . }}{{ end }}
 {{- end }}
-{{- range $name, $pod := include "exchange.services" $kind | fromJson }}
+{{- range $name, $number := include "exchange.services" $kind | fromJson }}
 {{- if $ports }}
 ---
 apiVersion: v1
@@ -32,8 +32,10 @@ spec:
   selector:
     {{- include "exchange.selector" $ | nindent 4 }}
     app.kubernetes.io/component: {{ $kind.component }}
-    {{- with $pod }}
-    statefulset.kubernetes.io/pod-name: {{ . }}
+    {{- if and $number $kind.spares }}
+    apps.kubernetes.io/pod-index: {{ quote $number }}  # of the two pods, only the serving one is ready
+    {{- else if $number }}
+    statefulset.kubernetes.io/pod-name: {{ $name }}
     {{- end }}
   ports:
     {{- range $ports }}

@@ -5,12 +5,16 @@
 {{- $isNode := eq $key "node" }}
 {{- $values := $kind.values }}
 {{- $kycSecret := and (eq $key "web") $.Values.kyc.webhookSecretName }}
-{{- $selector := printf "%s\napp.kubernetes.io/component: %s" (include "exchange.selector" $) $kind.component | fromYaml | toJson }}
+{{- $labels := printf "%s\napp.kubernetes.io/component: %s" (include "exchange.selector" $) $kind.component | fromYaml }}
+{{- $selector := toJson $labels }}
+{{- /* A spare has the labels of its process too, so the same Service and policy apply to it. */}}
+{{- range $isSpare := empty $kind.spares | ternary (list false) (list false true) }}
+{{- $own := merge (ternary (dict "exchange/spare" "true") dict $isSpare) $labels | toJson }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  {{- include "exchange.metadata" (dict "root" $ "name" $kind.name) | nindent 2 }}
+  {{- include "exchange.metadata" (dict "root" $ "name" (print $kind.name (ternary "-spare" "" $isSpare))) | nindent 2 }}
     app.kubernetes.io/component: {{ $kind.component }}
   {{- if $isNode }}
   annotations:
@@ -25,10 +29,10 @@ spec:
   # An upgrade disconnects no client by itself: `exchange cluster roll` restarts the pods in order.
   updateStrategy: {type: OnDelete}
   selector:
-    matchLabels: {{ $selector }}
+    matchLabels: {{ $own }}
   template:
     metadata:
-      labels: {{ $selector }}
+      labels: {{ $own }}
       annotations:
         {{- toYaml (merge (dict "exchange/settings" (toToml $settings | sha256sum)) $values.podAnnotations) | nindent 8 }}
     spec:
@@ -38,13 +42,25 @@ spec:
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
       {{- end }}
+      {{- if and $.Values.spares $kind.anyServes }}
+      topologySpreadConstraints:  # no machine has all of these pods
+        - topologyKey: {{ $.Values.node.topologyKey }}
+          labelSelector: {matchLabels: {{ $selector }}}
+          maxSkew: {{ sub (len $kind.pods) 1 }}
+          minDomains: 2
+          whenUnsatisfiable: DoNotSchedule
+      {{- end }}
       affinity:
         podAntiAffinity:
-          {{- if $isNode }}
+          {{- if or $isNode $kind.spares }}
           requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: {{ $values.topologyKey }}
+            - topologyKey: {{ $.Values.node.topologyKey }}
               labelSelector: {matchLabels: {{ $selector }}}
-          {{- else }}
+              {{- if $kind.spares }}
+              matchLabelKeys: [apps.kubernetes.io/pod-index]
+              {{- end }}
+          {{- end }}
+          {{- if not $isNode }}
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
@@ -109,7 +125,7 @@ spec:
           command: {{ include "exchange.idle" . }}
           {{- else }}
           command: [exchange]
-          args: {{ concat $kind.verb (eq $kind.single true | ternary list (list "--id" "$(POD_NUMBER)")) | toJson }}
+          args: {{ concat $kind.verb (eq $kind.single true | ternary list (list "--id" "$(POD_NUMBER)")) (ternary (list "--spare") list $isSpare) | toJson }}
           {{- $scheme := and (eq $key "operations") $.Values.clientTls.enabled | ternary "HTTPS" "HTTP" }}
           startupProbe:  # 15 minutes to read a snapshot and the journal
             httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
@@ -123,9 +139,15 @@ spec:
             failureThreshold: 6
           readinessProbe:  # a failover is shorter than two periods
             httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
+            {{- if $kind.spares }}
+            periodSeconds: 1  # after a takeover, the Service waits for this probe
+            timeoutSeconds: 2
+            failureThreshold: 4
+            {{- else }}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
+            {{- end }}
           {{- if $isNode }}
           lifecycle:
             preStop:
@@ -189,7 +211,9 @@ spec:
         {{- end }}
   volumeClaimTemplates:
     - {{- include "exchange.claim" (dict "name" "data" "storage" $values.storage) | nindent 6 }}
-{{- if gt (len $kind.pods) 1 }}
+{{- end }}
+{{- /* One pod of each pair is never ready, so a budget would refuse every eviction of the other. */}}
+{{- if and (gt (len $kind.pods) 1) (not $kind.spares) }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
