@@ -132,7 +132,8 @@ def check_introduction(
         raise _without_role(client_id)
     named = frozenset(grant.sessions)
     for owner in (EVERYBODY,) if owners is None else sorted(owners):
-        if _may_receive(grant.role, named, owner, access):
+        is_own = _is_own(client_id, grant, owner, access)
+        if is_own or _may_receive(grant.role, named, owner, access):
             continue
         refusal = f"{client_id} ({grant.role}) may not receive"
         for role, of_logins in access.login_owners.items():
@@ -150,6 +151,11 @@ def is_search_of_page(grant: Grant, kinds: Iterable[int] | None, access: Service
     """Whether a reader is an operations page that names only the kinds which it may read of all
     sessions."""
     return grant.role == Role.PAGE and kinds is not None and access.page_kinds.issuperset(kinds)
+
+
+def _is_own(client_id: str, grant: Grant, session: str, access: ServiceAccess) -> bool:
+    is_named = access.own_prefix is not None and session == access.own_prefix + client_id
+    return is_named and grant.role in (Role.GATEWAY, Role.READER)
 
 
 def _may_receive(role: str, named: frozenset[str], owner: str, access: ServiceAccess) -> bool:
@@ -208,16 +214,18 @@ def check_submission(
 ) -> None:
     """Raise Denied unless this grant allows commands of these sessions. Commands of a session need
     its gateway; all others ("") need an operator, and must pass check_operator, too."""
-    denied = [session for session in sessions if not _may_submit(grant, session, access)]
+    denied = [session for session in sessions if not _may_submit(client_id, grant, session, access)]
     if denied or ("" in sessions and len(sessions) > 1):
         first = min(denied or sessions)
         what = f"commands of session {first}" if first else "commands of operators"
         raise Denied(f"{client_id} ({grant.role}) may not submit {what}")
 
 
-def _may_submit(grant: Grant, session: str, access: ServiceAccess) -> bool:
+def _may_submit(client_id: str, grant: Grant, session: str, access: ServiceAccess) -> bool:
     if not session:
         return grant.role in _OF_OPERATORS
+    if access.own_prefix is not None and session.startswith(access.own_prefix):
+        return _is_own(client_id, grant, session, access)
     if session in access.recorder_sessions:
         return _records_all(grant)
     if session in access.login_owners.values():

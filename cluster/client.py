@@ -608,6 +608,10 @@ class ClusterClient:
             self._lose_leader()
             self._hello(leader)
 
+    def deliver_to(self, on_batch: Callable[[EventBatch], None]) -> None:
+        """Replace the constructor's `on_batch`."""
+        self._on_batch = on_batch
+
     def claim_again(self, claim: Claim) -> None:
         """Repeat the claim of the name, in this form."""
         if not self._opened:

@@ -92,6 +92,8 @@ class ServiceAccess:
     """The sessions whose commands only a recorder of all sessions may submit."""
     named_sessions: ClassVar[frozenset[str]] = frozenset()
     """The sessions whose commands need a grant that names them, not one for all sessions."""
+    own_prefix: ClassVar[str | None] = None
+    """With a client's name it gives a session that only this gateway or reader may act for."""
     operator_kinds: ClassVar[frozenset[int]] = frozenset()
     """The kinds of events with owner "" that only operators and their page receive."""
     page_commands: ClassVar[frozenset[int]] = frozenset()

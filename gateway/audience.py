@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TypeAlias, TypeVar
 
 from native.events import NumberedEvents
@@ -22,6 +22,15 @@ class WithWebSessions(dict[str, list[Reader]]):
 
     def __missing__(self, owner: str) -> list[Reader]:
         return self.get(ALL_WEB_SESSIONS, []) if owner.startswith(web_session("")) else []
+
+
+def audience_of(readers: Iterable[tuple[Reader, Iterable[str]]]) -> dict[str, list[Reader]]:
+    """The readers of each owner, from the owners of each reader."""
+    audience: dict[str, list[Reader]] = {}
+    for reader, owners in readers:
+        for owner in owners:
+            audience.setdefault(owner, []).append(reader)
+    return WithWebSessions(audience) if ALL_WEB_SESSIONS in audience else audience
 
 
 def events_by_reader(

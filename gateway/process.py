@@ -147,6 +147,10 @@ class GatewayProcess(ABC, Generic[Settings]):
         """Whether a client has yet to confirm the end of its session."""
         return False
 
+    def _awaits_answers(self, cluster: ClusterClient) -> bool:
+        """Whether a gateway that closes still waits for the nodes or for a client."""
+        return bool(cluster.pending) or self._awaits_clients()
+
     def _further_pages(self) -> dict[str, Callable[[web.Request], Awaitable[web.Response]]]:
         """The protocol's own pages for operators, by path."""
         return {}
@@ -221,18 +225,23 @@ class GatewayProcess(ABC, Generic[Settings]):
         if not stopped.done():
             self._send_first_commands()
         # The answers to these first commands follow all earlier events.
-        while not await _until(
-            lambda: stopped.done() or self._has_first_answers(cluster), _PROGRESS_S
-        ):
-            logger.info("reading earlier events; clients are accepted afterwards")
-        if stopped.done():
-            stopped.result()  # raises a failure
+        await self._until_answered(cluster)
         await self._on_caught_up()
         await listener.start(settings.bind)
         self._listener = listener
         await self._on_listening(cluster)
         self._tick()
         logger.info("%s gateway %s listens on %s", self.protocol, settings.gateway_id, self.address)
+
+    async def _until_answered(self, cluster: ClusterClient) -> None:
+        stopped = self._stopped
+        assert stopped is not None, "start() comes first"
+        while not await _until(
+            lambda: stopped.done() or self._has_first_answers(cluster), _PROGRESS_S
+        ):
+            logger.info("reading earlier events; clients are accepted afterwards")
+        if stopped.done():
+            stopped.result()  # raises a failure
 
     async def run(self) -> None:
         """Wait until close(), or raise the failure that stopped the gateway."""
@@ -255,7 +264,7 @@ class GatewayProcess(ABC, Generic[Settings]):
             if self._listener is not None:
                 await self._end_clients()
             # Commands that stay unanswered have an unknown outcome, and their clients resend them.
-            await _until(lambda: not (cluster.pending or self._awaits_clients()), _CLOSE_TIMEOUT_S)
+            await _until(lambda: not self._awaits_answers(cluster), _CLOSE_TIMEOUT_S)
             if cluster.pending:
                 logger.warning("%d commands remain unanswered", cluster.pending)
             await cluster.close()

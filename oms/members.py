@@ -228,6 +228,7 @@ _COMMANDS: Final = (
     MemberCommand(Kind.STATE_LOANS, arrears.state_loans, may_wait=False),
     MemberCommand(Kind.STATE_RECEIVABLES, state_receivables, may_wait=False),
     MemberCommand(Kind.REPORT_KYC, _overtaking(kyc.report_kyc), may_wait=False),
+    MemberCommand(Kind.SESSION_RECORD, sessions.pass_record, may_wait=False),
     MemberCommand(Kind.REPORT_VENUE, routing.report_venue, may_wait=False),
     MemberCommand(Kind.FILL_CHILD, children.take_report, may_wait=False),
     MemberCommand(Kind.END_CHILD, children.take_report, may_wait=False),

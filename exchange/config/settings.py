@@ -289,21 +289,24 @@ def _fix_gateway(config: Config, process: Process, **clients: Any) -> FixGateway
         schedule=schedule,
         market_zone=config.trading_day.time_zone if config.trading_day.enabled else None,
         sender_comp_id=fix.comp_id,
+        has_spare=config.spare_of(process) is not None,
         **clients,
     )
 
 
-def fix_gateway_settings(config: Config, number: int = 1) -> FixGatewaySettings:
+def fix_gateway_settings(
+    config: Config, number: int = 1, *, is_spare: bool = False
+) -> FixGatewaySettings:
     """Settings of one FIX gateway. Raises ConfigError for one that is not configured."""
-    process = config.process(kinds.FIX, number)
+    process = config.process(kinds.FIX, number, is_spare=is_spare)
     sessions = clients_of(config, process)
-    gateways = [f"{each.name} ({each.addresses['fix']})" for each in config.processes(kinds.FIX)]
+    gateways = [f"{each.name} ({each.addresses['fix']})" for each in config.places(kinds.FIX)]
     others = (item for item in config.fix_sessions if item.gateway != number)
     elsewhere = {item.comp_id: gateways[item.gateway - 1] for item in others}
     return _fix_gateway(config, process, sessions=sessions, elsewhere=elsewhere)
 
 
-def drop_copy_settings(config: Config) -> FixGatewaySettings:
+def drop_copy_settings(config: Config, *, is_spare: bool = False) -> FixGatewaySettings:
     """Settings of the drop copy gateway. It may have no sessions left when it is reloaded."""
     readers = {
         name: FixSessionSettings(
@@ -311,7 +314,15 @@ def drop_copy_settings(config: Config) -> FixGatewaySettings:
         )
         for name, item in config.by_name("drop_copy_sessions").items()
     }
-    return _fix_gateway(config, config.places(kinds.DROP_COPY)[0], sessions=readers)
+    [first] = config.places(kinds.DROP_COPY)
+    return _fix_gateway(config, (is_spare and config.spare_of(first)) or first, sessions=readers)
+
+
+def session_gateway_settings(config: Config, process: Process) -> FixGatewaySettings:
+    """Settings of a FIX gateway, the drop copy, or the spare of one of them."""
+    if process.kind is kinds.FIX:
+        return fix_gateway_settings(config, process.number, is_spare=process.is_spare)
+    return drop_copy_settings(config, is_spare=process.is_spare)
 
 
 def market_data_gateway_settings(config: Config, number: int = 1) -> FixGatewaySettings:

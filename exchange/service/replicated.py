@@ -118,6 +118,7 @@ class ExchangeService(Service):
         int(CommandKind.REMOVE_TEAM): NewCommand(6),
         int(CommandKind.SET_ROUND_TIMER): NewCommand(6),
         int(CommandKind.WORK_BRIEFLY): NewCommand(6),
+        int(CommandKind.SESSION_RECORD): NewCommand(6),
     }
     commands = SUBMITTED_COMMANDS
     operator_commands = OPERATOR_COMMANDS

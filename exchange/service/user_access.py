@@ -9,6 +9,7 @@ from gateway.records.rows import STEPS
 from oms.events import EventKind, UsersReported
 from oms.events.clearing import OF_THE_LEDGER
 from oms.events.routing import OF_THE_ROUTER
+from oms.events.sessions import RECORDS_PREFIX
 from oms.events.users import ALL_WEB_SESSIONS, TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
 from oms.operators.declaration import Sender
 from oms.operators.table import DECLARED
@@ -24,6 +25,7 @@ class UserAccess(ServiceAccess):
     all_web_sessions = ALL_WEB_SESSIONS
     recorder_sessions = frozenset({OF_THE_LEDGER})
     named_sessions = frozenset({OF_THE_ROUTER})
+    own_prefix = RECORDS_PREFIX
     operator_kinds = frozenset(
         {
             EventKind.OPERATOR_ACTED,

@@ -85,25 +85,29 @@ def fix_gateway(config: Config, process: Process) -> Factory:
     """Order entry over FIX."""
     from gateway.fix.server import FaultyFixGateway, FixGateway
 
-    settings_of = partial(settings.fix_gateway_settings, number=process.number)
-    gateway = FaultyFixGateway if config.fix.test_exchange else FixGateway
-    return _reloadable(config, process, _with_notes(config, process, gateway), settings_of)
+    return _with_stores(
+        config, process, FaultyFixGateway if config.fix.test_exchange else FixGateway
+    )
 
 
 def drop_copy_gateway(config: Config, process: Process) -> Factory:
     """Copies of reports over FIX."""
     from gateway.fix.server import DropCopyGateway
 
-    gateway = _with_notes(config, process, DropCopyGateway)
-    return _reloadable(config, process, gateway, settings.drop_copy_settings)
+    return _with_stores(config, process, DropCopyGateway)
 
 
-def _with_notes(
-    config: Config, process: Process, gateway: Callable[..., Service]
-) -> Callable[..., Service]:
+def _with_stores(config: Config, process: Process, gateway: Callable[..., Service]) -> Factory:
+    from exchange.wiring.fix_spare import GatewayWithSpare, uses_the_log
     from exchange.wiring.notes import notes_of
 
-    return partial(gateway, notes=partial(notes_of, config, process))
+    read = partial(settings.session_gateway_settings, process=process)
+    with_notes = partial(gateway, notes=partial(notes_of, config, process))
+    single = _reloadable(config, process, with_notes, read)
+    client = partial(_cluster_client(config, process), fills_gaps=True)
+    reread = partial(reread_settings, config, process, read)
+    paired = partial(GatewayWithSpare, config, process, client, reread, single)
+    return lambda: paired() if uses_the_log(config, process) else single()
 
 
 def market_data_gateway(config: Config, process: Process) -> Factory:

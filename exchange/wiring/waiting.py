@@ -13,7 +13,6 @@ import dataclasses
 import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, Protocol
-from urllib.parse import quote
 
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.folders import make_folder
@@ -31,6 +30,7 @@ from exchange.config.process_table import DROP_COPY, FIX, POST_TRADE, Process
 from exchange.config.shared_keys import with_present_clients
 from exchange.config.sites import waiting_text
 from exchange.records.posttrade_status import STANDBY_PATH
+from exchange.wiring.races import first_of
 from exchange.wiring.waiting_pages import waiting_pages
 
 if TYPE_CHECKING:
@@ -90,7 +90,7 @@ class AtActiveSite:
             if self._copies is not None:
                 await self._copies.take_over()
             service = self._make(self._config)
-            await service.start()
+            await first_of(service.start(), self._has_moved.wait())  # a spare may wait for long
         except BaseException:
             await self.close()
             raise
@@ -98,6 +98,8 @@ class AtActiveSite:
 
     async def run(self) -> None:
         assert self.service is not None, "start() comes first"
+        if self._has_moved.is_set():
+            return
         running = asyncio.ensure_future(self.service.run())
         moving = asyncio.create_task(self._has_moved.wait())
         restart = self._copies.must_restart if self._copies else asyncio.Event()
@@ -177,7 +179,14 @@ class AtActiveSite:
         async with waiting_pages(config, process, lambda: sentence, metrics, facts):
             if process.kind is POST_TRADE:
                 await self._keep_records()
+            elif process.kind in (FIX, DROP_COPY) and config.spare_of(process):
+                await self._keep_stores()
             await self._is_active.wait()
+
+    async def _keep_stores(self) -> None:
+        from exchange.wiring.fix_spare import follow_at_waiting_site
+
+        await first_of(follow_at_waiting_site(self._config, self._process), self._is_active.wait())
 
     async def _keep_records(self) -> None:
         """From when the other site is known to be active, until this one is. The files are closed
@@ -200,19 +209,21 @@ class AtActiveSite:
 
     async def _note_move(self, facts: Facts) -> None:
         """Make FIX clients restart their numbers if they may have been at the other site since this
-        gateway has served them. Raises OSError."""
+        gateway has served them, unless the log has their numbers. Raises OSError."""
         from gateway.fix.restores import forget_deleted_position, mark_as_moved
+        from gateway.fix.session_layer.store import store_path
+        from gateway.fix.spare import checkpoint
 
         folder = self._config.data_dir / self._process.name
         noted, present = folder / SITE_EPOCH, b"%d\n" % facts.site_epoch
         if (noted.read_bytes() if noted.exists() else b"0\n") == present:
             return
         make_folder(folder)
-        names = settings.clients_of(self._config, self._process)
-        paths = {folder / f"{quote(name, safe='')}.store" for name in names}
-        for path in paths.union(folder.glob("*.store")):
-            mark_as_moved(path, is_planned=facts.site_epoch != facts.promotion_epoch)
-        forget_deleted_position(folder, await self._oldest_event())
+        if not (folder / checkpoint.FILE_NAME).exists():
+            names = settings.clients_of(self._config, self._process)
+            for path in {*(store_path(folder, name) for name in names), *folder.glob("*.store")}:
+                mark_as_moved(path, is_planned=facts.site_epoch != facts.promotion_epoch)
+            forget_deleted_position(folder, await self._oldest_event())
         write_file(noted, present)
 
     async def _oldest_event(self) -> int:

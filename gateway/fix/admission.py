@@ -171,13 +171,15 @@ class ConnectionAdmission(Generic[Session]):
         problem: str,
     ) -> None:
         """Start a password check. A wrong password gets no answer, which would consume a number,
-        unless the password is configured in clear. A `problem` is refused as late as a wrong
-        password, so timing does not reveal whether the CompID exists."""
+        unless the password is configured in clear. With a spare it never does, because the answer
+        would enter the log. A `problem` is refused as late as a wrong password, so timing does not
+        reveal whether the CompID exists."""
+        is_answered = isinstance(stored, str) and not self.settings.has_spare
 
         def tell(verdict: str) -> None:
             if connection.closing_since_ns:
                 return
-            if verdict == RIGHT or (verdict == WRONG and isinstance(stored, str)):
+            if verdict == RIGHT or (verdict == WRONG and is_answered):
                 # A password that was changed during the check is checked again.
                 connection.was_password_checked = stored == _password_of(self._sessions[comp_id])
                 connection.drain()

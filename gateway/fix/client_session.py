@@ -316,9 +316,9 @@ class ClientSession:
             period_s=period_s, reset_pending=True, is_version_open=not unsent
         )
         store.reset(event_seq, numbering, self._renumbered(unsent, sending_time))
+        self.fix.restart_numbers(period_s * NS_PER_SECOND)
         if not unsent:
             store.append_unsent(1)
-        self.fix.restart_numbers(period_s * NS_PER_SECOND)
         self._describe_sender()
         self.unanswered = Unanswered()  # their numbers no longer exist
 
@@ -392,6 +392,11 @@ class ClientSession:
                 self.set_version(other.version)  # its reports need not be made again
 
     # ---- connections ----
+
+    @property
+    def unsent_from(self) -> int:
+        """The first message that the client still has to get."""
+        return self.store.unsent_from or self.fix.unsent_from
 
     def note_unsent(self) -> None:
         """Record the first message that the client has not received. If it was not logged on yet,

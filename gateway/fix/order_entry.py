@@ -31,13 +31,12 @@ import logging
 from collections.abc import Awaitable, Collection, Mapping
 from functools import partial
 from typing import Any, Final
-from urllib.parse import quote
 
 import native
 from cluster.client import COMMANDS_PER_FRAME, EventBatch
 from cluster.codec import FROM_OLDEST_EVENT
 from cluster.folders import make_folder
-from gateway.audience import Numbered, WithWebSessions, events_by_reader
+from gateway.audience import Numbered, audience_of, events_by_reader
 from gateway.control import Refused
 from gateway.fix.admission import ConnectionAdmission, Counters
 from gateway.fix.application.open_requests import (
@@ -88,14 +87,19 @@ from gateway.fix.session_layer.session import (
 )
 from gateway.fix.session_layer.session import Event as SessionEvent
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from gateway.fix.session_layer.store import PROGRESS_FILE, ProgressFile, SessionStore, StoreError
+from gateway.fix.session_layer.store import (
+    PROGRESS_FILE,
+    ProgressFile,
+    SessionStore,
+    StoreError,
+    store_path,
+)
 from gateway.order_entry import BaseOrderEntry, PastEvent
 from gateway.outage import expire_stale
 from native.events import NumberedEvents
 from oms.commands import CommandKind, OpenSession
 from oms.events import Event, EventKind, SessionClosed, SessionOpened, SessionRefused
 from oms.events.table import decode
-from oms.events.users import ALL_WEB_SESSIONS
 from protocols.fix import (
     NS_PER_SECOND,
     FixMessage,
@@ -187,26 +191,25 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         try:
             for comp_id in settings.sessions:
                 if comp_id not in self.sessions:
-                    path = settings.data_dir / f"{quote(comp_id, safe='')}.store"
-                    stores[comp_id] = SessionStore(
-                        path, sync=settings.store_sync, clock_ns=self.clock_ns
-                    )
+                    stores[comp_id] = self._open_store(comp_id)
         except StoreError:
             for store in stores.values():
                 store.close()
             raise
-        self.settings, self._audience = settings, {}
+        self.settings = settings
         for comp_id, client in settings.sessions.items():
             if comp_id in stores:
                 self.sessions[comp_id] = ClientSession(
                     client, settings, stores[comp_id], self.counters, self.receipts.of(comp_id)
                 )
-            session = self.sessions[comp_id]
-            session.settings = client
-            for owner in self._owners(client):
-                self._audience.setdefault(owner, []).append(session)
-        if ALL_WEB_SESSIONS in self._audience:
-            self._audience = WithWebSessions(self._audience)
+            self.sessions[comp_id].settings = client
+        self._audience = audience_of(
+            (self.sessions[name], self._owners(each)) for name, each in settings.sessions.items()
+        )
+
+    def _open_store(self, comp_id: str) -> SessionStore:
+        path = store_path(self.settings.data_dir, comp_id)
+        return SessionStore(path, sync=self.settings.store_sync, clock_ns=self.clock_ns)
 
     def _owners(self, client: FixSessionSettings) -> tuple[str, ...]:
         """The trading sessions whose events this client receives: its own."""
@@ -277,13 +280,16 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self._admission.settings = settings
         self._periods.until_ns = 0  # new sessions need their period
         self._follow_schedule(now_ns)
+        self._report_past(past, now_ns)
+        for session in self.sessions.values():
+            self._flush(session, now_ns)
+
+    def _report_past(self, past: list[PastEvent], now_ns: int) -> None:
         for event_seq, time_ns, event in past:
             if event_seq <= self.last_event_seq:
                 times = self._times(time_ns, now_ns)
                 for session in self._audience[decode(event).owner]:
                     self._on_event(session, event_seq, event, times, is_past=True)
-        for session in self.sessions.values():
-            self._flush(session, now_ns)
 
     def log_out_removed(self, name: str) -> None:
         if self.sessions[name].connection is not None:

@@ -111,7 +111,7 @@ class Redelivery:
 
     def _copy(self, message: StoredMessage, sending_time: str) -> None:
         event_seq, seq = message.event_seq, self._file.next_out
-        if message.frame.startswith(self._begin):
+        if is_copy := message.frame.startswith(self._begin):
             frame = possible_resend(message.frame, seq, sending_time)
         elif event_seq in self._events:
             time_ns, event = self._events[event_seq]
@@ -121,7 +121,7 @@ class Redelivery:
         else:
             self._is_complete = False
             return
-        self._file.append(frame, event_seq)
+        self._file.append(frame, event_seq, is_copy=is_copy)
         self.report_count += 1
 
     def finish(self, now_ns: int) -> NextFile:

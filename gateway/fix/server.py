@@ -52,7 +52,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         "and start it again; the clients then log on with ResetSeqNumFlag(141)=Y, get the "
         "reports that the nodes still have, and query the status of their orders"
     )
-    _order_entry_class: type[OrderEntry] = OrderEntry
+    _order_entry_class: Callable[..., OrderEntry] = OrderEntry
     _currency_query: asyncio.Task[None] | None = None
     _names_query: asyncio.Task[None] | None = None
 

@@ -32,3 +32,14 @@ class GatewayLost(NamedTuple):
 
     kind: int
     gateway_id: str
+
+
+class SessionRecord(NamedTuple):
+    """A part of a record that a FIX gateway leaves for its spare. It changes no state, and becomes
+    a SessionRecorded. `session` is the result of oms.events.sessions.records_of."""
+
+    kind: int
+    session: str
+    is_first: bool
+    is_last: bool
+    data: bytes

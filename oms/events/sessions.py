@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
-from typing import (
-    NamedTuple,
-)
+from typing import Final, NamedTuple
+
+RECORDS_PREFIX: Final = "spare="
+"""No member can have such a name, because of the equals sign."""
+
+
+def records_of(gateway_id: str) -> str:
+    """The session of a gateway's SessionRecord commands, and the owner of their events."""
+    return RECORDS_PREFIX + gateway_id
 
 
 class SessionOpened(NamedTuple):
@@ -59,3 +65,14 @@ class EmergencyClosed(NamedTuple):
     owner: str
     symbol: str
     reason: str
+
+
+class SessionRecorded(NamedTuple):
+    """A part of a record that a FIX gateway leaves for its spare. The owner is `spare=` and the
+    gateway's name. Only these two processes read `data`."""
+
+    kind: int
+    owner: str
+    is_first: bool
+    is_last: bool
+    data: bytes

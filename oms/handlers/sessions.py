@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from oms.commands import Command
 from oms.events import CancelReason, Event, EventKind, RejectReason
+from oms.events.sessions import RECORDS_PREFIX
 from oms.state.exchange_state import ExchangeState
 from oms.state.sessions import Session
 from oms.trading.cancels import answer_now, start_cancel
@@ -61,3 +62,11 @@ def _end_session(state: ExchangeState, session: Session) -> list[Event]:
         return [answer]
     reason = CancelReason.SESSION_CLOSED
     return start_cancel(state, reason, session=session.name, spares_lasting=True, answer=answer)
+
+
+def pass_record(state: ExchangeState, command: Command) -> list[Event]:
+    """Pass on a SessionRecord. One in the name of a trading session has no effect."""
+    _, session, is_first, is_last, data = command
+    if not session.startswith(RECORDS_PREFIX):
+        return []
+    return [(int(EventKind.SESSION_RECORDED), session, is_first, is_last, data)]

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from gateway.fix.session_layer.closed_files import FOLDER_SUFFIX, files_of, remove
-from gateway.fix.session_layer.session import FixSession
 from gateway.fix.session_layer.settings import FixGatewaySettings
 from gateway.fix.session_layer.store import SessionStore
 from protocols.fix import NS_PER_SECOND
@@ -24,8 +23,11 @@ _STORES_PER_TICK: Final = 16
 class StoredSession(Protocol):
     """What retention needs of a client's session."""
 
-    store: SessionStore
-    fix: FixSession
+    @property
+    def store(self) -> SessionStore: ...
+    @property
+    def unsent_from(self) -> int:
+        """The first message that the client still has to get."""
 
 
 class Retention:
@@ -46,9 +48,8 @@ class Retention:
         if not self._due and not 0 <= now_ns - self._round_ns < _ROUND_NS:
             self._due, self._round_ns = deque(sessions), now_ns
         for _ in range(min(len(self._due), _STORES_PER_TICK)):
-            store, fix = self._due[0].store, self._due[0].fix
+            store, unsent_from = self._due[0].store, self._due[0].unsent_from
             # A client that returns after any time still gets the reports that it has missed.
-            unsent_from = store.unsent_from or fix.unsent_from
             needed_from = max(unsent_from, store.next_out - settings.max_backlog_messages)
             if store.tidy(settings.kept_days, needed_from):
                 return

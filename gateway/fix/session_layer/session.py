@@ -322,6 +322,8 @@ class FixSession:
         """Whether messages that are in the store must go out before new ones."""
         self.is_silent = False
         """For a test exchange: it sends no heartbeats of its own, and answers no TestRequest."""
+        self.lacks_requested = False
+        """Set when the peer has requested a message that is no longer kept."""
         self._store = store
         self._is_acceptor = role is Role.ACCEPTOR
         self._comp_id = comp_id
@@ -486,6 +488,7 @@ class FixSession:
             first, last = resends.popleft()
             last = min(last, self._sent_through)
             # One gap fill covers all that is no longer kept.
+            self.lacks_requested |= first < self._store.oldest_seq
             piece_last = min(max(first, self._store.oldest_seq) + _RESENT_PER_PIECE - 1, last)
             if piece_last < last:
                 resends.appendleft((piece_last + 1, last))

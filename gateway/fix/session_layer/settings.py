@@ -125,5 +125,7 @@ class FixGatewaySettings(FixSettings, ProcessSettings):
     """Session hours, and whether numbers restart every day."""
     market_zone: tzinfo | None = None
     """Time zone of ExpireDate(432) until the exchange has a zone; None: that of `schedule`."""
+    has_spare: bool = False
+    """Whether the gateway is one of two processes with its name (gateway/fix/spare)."""
     gateway_id: str = "fix-1"
     sender_comp_id: str = "EXCH"

@@ -47,6 +47,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
+from urllib.parse import quote
 
 from crc32c import crc32c
 
@@ -107,6 +108,14 @@ _PROGRESS_SLOT = struct.Struct("<QQI")
 
 Reports: TypeAlias = Iterable[tuple[int, bytes]]
 """(event, frame) of messages."""
+Outline: TypeAlias = list[int | tuple[bytes, int, bool]]
+"""The first messages after a reset: the event of a report that is copied from the earlier numbers,
+or (frame, event, is_admin)."""
+
+
+def store_path(folder: Path, comp_id: str) -> Path:
+    """The file of a session in a gateway's folder."""
+    return folder / f"{quote(comp_id, safe='')}.store"
 
 
 class Numbering(NamedTuple):
@@ -360,6 +369,11 @@ class SessionStore:
         return self._closed.remove_one(kept_days and now_s - kept_days * _DAY_S, needed_from)
 
     @property
+    def first_seq(self) -> int:
+        """The first message of the present file."""
+        return self._first_seq
+
+    @property
     def oldest_seq(self) -> int:
         """The oldest message that is kept; `next_out` if there is none."""
         return self._closed.first_seq or self._first_seq
@@ -482,6 +496,7 @@ class NextFile:
 
     def __init__(self, store: SessionStore) -> None:
         self.offsets = array("Q")
+        self.outline: Outline = []
         self.size = FIRST_RECORD_AT
         self._store_path = store.path
         self._path = store.path.with_suffix(".next.tmp")
@@ -494,8 +509,11 @@ class NextFile:
     def next_out(self) -> int:
         return len(self.offsets) + 1
 
-    def append(self, frame: bytes, event_seq: int, *, is_admin: bool = False) -> None:
-        """Add the message `next_out`."""
+    def append(
+        self, frame: bytes, event_seq: int, *, is_admin: bool = False, is_copy: bool = False
+    ) -> None:
+        """Add the message `next_out`. `is_copy`: the store has this report."""
+        self.outline.append(event_seq if is_copy else (frame, event_seq, is_admin))
         payload = SENT.pack(KIND_SENT, self.next_out, event_seq, 0, is_admin) + frame
         self.offsets.append(self.size)
         self.size += self._file.write(record(payload))

@@ -1,0 +1,1 @@
+"""A FIX session that survives its machine: see README.md."""

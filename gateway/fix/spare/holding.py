@@ -1,0 +1,61 @@
+"""A connection whose output waits until the log has the records that precede it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+
+from gateway.fix.connection import Connection, Endpoint
+
+
+class HoldingConnection(Connection):
+    """To its session the delay looks like a slow network. So it also holds resends and gap fills,
+    and a Logout together with the end of the connection."""
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        super().__init__(endpoint)
+        self._awaited = 0
+        """The number of the latest command for which output waits; 0: none."""
+        self._held: deque[tuple[int, bytes]] = deque()
+        self._writes_on = self._closes = False
+
+    def hold(self, number: int) -> None:
+        """Keep all further output until the command with this number is answered."""
+        self._awaited, self.core_writes = number, False
+
+    def release(self, answered: int) -> None:
+        """The commands up to this number are committed."""
+        transport, ready = self.transport, []
+        while self._held and self._held[0][0] <= answered:
+            ready.append(self._held.popleft()[1])
+        if transport is None or transport.is_closing():
+            return
+        if ready:
+            transport.write(b"".join(ready))
+        if 0 < self._awaited <= answered:
+            self._awaited, self.core_writes = 0, self.is_logged_on
+            if self._closes:
+                transport.close()
+        if self._writes_on and (ready or not self._awaited):
+            self._writes_on = False
+            super()._write_later()
+
+    def _write(self, transport: asyncio.Transport, data: bytes, now_ns: int) -> None:
+        if self._awaited:
+            self._held.append((self._awaited, data))
+        else:
+            transport.write(data)
+
+    def _write_later(self) -> None:
+        """A backlog stays in the store while its last piece is held."""
+        if self._held:
+            self._writes_later = self._writes_on = True
+        else:
+            super()._write_later()
+
+    def close(self) -> None:
+        if self._held:
+            self._end()
+            self._closes = True
+        else:
+            super().close()

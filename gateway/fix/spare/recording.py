@@ -1,0 +1,242 @@
+"""The order entry of a gateway that has a spare. It puts its changes of the stores into the log.
+
+A record is submitted at once, so it precedes every later command of the session. The output of the
+session then waits for its commit (holding.py). Orders and their reports pass none of this code.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from cluster import system
+from cluster.client import EventBatch
+from gateway.fix.application.texts import news
+from gateway.fix.client_session import ClientSession
+from gateway.fix.drop_copy import DropCopy
+from gateway.fix.order_entry import OrderEntry
+from gateway.fix.session_layer.session import SessionState
+from gateway.fix.session_layer.settings import FixGatewaySettings
+from gateway.fix.session_layer.store import NextFile, Numbering, Outline, Reports, store_path
+from gateway.fix.spare import checkpoint
+from gateway.fix.spare.checkpoint import Checkpoint, KeptStore
+from gateway.fix.spare.holding import HoldingConnection
+from gateway.fix.spare.records import (
+    Client,
+    Counts,
+    Marked,
+    Progress,
+    Record,
+    Restarted,
+    Row,
+    Sent,
+    commands_of,
+)
+from gateway.order_entry import PastEvent
+from gateway.outage import TICKS_PER_S
+from oms.events.sessions import records_of
+from protocols.fix import format_utc_timestamp
+
+_FULL_EVERY_TICKS: Final = 300 * TICKS_PER_S
+"""A spare with an empty folder needs a full record among the events that the nodes keep."""
+_NO_LIMIT: Final = 1 << 30
+NOT_KEPT: Final = news(
+    "Some earlier messages cannot be sent again",
+    "Request the status of your orders, and compare your trades with your statement",
+)
+
+_Recorder: TypeAlias = Callable[..., None]
+"""Takes the class of a record, the counts before the change, and the record's own fields."""
+
+
+class RecordedStore(KeptStore):
+    """Reports each change to `recorder`, except a report in the order of the events."""
+
+    recorder: _Recorder | None = None
+    is_late = False
+    """The reports that are added now are not in that order."""
+
+    def append_sent(
+        self, seq: int, frame: bytes, *, event_seq: int, answered_seq: int, is_admin: bool
+    ) -> None:
+        if self.recorder and (self.is_late or not event_seq):
+            self.recorder(Sent, Counts.of(self), frame, event_seq, is_admin)
+        super().append_sent(
+            seq, frame, event_seq=event_seq, answered_seq=answered_seq, is_admin=is_admin
+        )
+
+    def append_numbering(self, numbering: Numbering) -> None:
+        if self.recorder:
+            self.recorder(Marked, Counts.of(self), numbering, self.unsent_from)
+        super().append_numbering(numbering)
+
+    def append_unsent(self, from_seq: int) -> None:
+        if self.recorder:
+            self.recorder(Marked, Counts.of(self), self.numbering, from_seq)
+        super().append_unsent(from_seq)
+
+    def reset(self, event_seq: int, numbering: Numbering, reports: Reports = ()) -> None:
+        before = Counts.of(self)
+        outline: Outline = []
+
+        def noted() -> Iterator[tuple[int, bytes]]:
+            for report in reports:
+                outline.append(report[0])
+                yield report
+
+        super().reset(event_seq, numbering, noted())
+        if self.recorder:
+            self.recorder(Restarted, before, event_seq, numbering, outline)
+
+    def continue_in(self, file: NextFile, event_seq: int, numbering: Numbering) -> None:
+        if self.recorder:
+            self.recorder(Restarted, Counts.of(self), event_seq, numbering, file.outline)
+        super().continue_in(file, event_seq, numbering)
+
+
+class _Uncommitted(NamedTuple):
+    """A record, by the number of its last command, and what follows its commit."""
+
+    number: int
+    then: Callable[[], None]
+
+
+class RecordingOrderEntry(OrderEntry):
+    """`stores` are open already, by their paths. Nothing is recorded before `begin`."""
+
+    def __init__(
+        self, settings: FixGatewaySettings, *, stores: dict[Path, RecordedStore], **options: Any
+    ) -> None:
+        self.is_recording = False
+        self._inherited = stores
+        self._stores: dict[str, RecordedStore] = {}
+        self._owner = records_of(settings.gateway_id)
+        self._uncommitted: deque[_Uncommitted] = deque()
+        self._command_counts: Counter[ClientSession] = Counter()
+        """Of the uncommitted records."""
+        self._rows: dict[str, Row] = {}
+        """The latest that were recorded."""
+        self._clients: dict[str, Client] = {}
+        self._ticks = 0
+        super().__init__(settings, **options)
+
+    def _open_store(self, comp_id: str) -> RecordedStore:
+        path = store_path(self.settings.data_dir, comp_id)
+        store = self._inherited.pop(path, None)
+        store = store or RecordedStore(path, sync=self.settings.store_sync, clock_ns=self.clock_ns)
+        self._stores[comp_id] = store
+        return store
+
+    @property
+    def queue_capacity(self) -> int:
+        """A record cannot wait for room. `_is_full` bounds those that clients cause."""
+        return _NO_LIMIT
+
+    def _is_full(self, session: ClientSession | None = None) -> bool:
+        count = 0 if session is None else self._command_counts[session]
+        return count >= self.settings.max_pending_per_session or super()._is_full(session)
+
+    # ---- the changes of one store ----
+
+    def _record_change(
+        self, session: ClientSession, kind: Callable[..., Record], counts: Counts, *fields: Any
+    ) -> None:
+        record = kind(session.settings.comp_id, counts, session.fix.next_in - 1, *fields)
+        both = session.connection, session.leaving
+        held = [each for each in both if isinstance(each, HoldingConnection)]
+        before = self._queue.pending
+
+        def release() -> None:
+            self._command_counts[session] -= count
+            for connection in held:
+                connection.release(number)
+
+        number = self._submit(record, release)
+        count = self._queue.pending - before
+        self._command_counts[session] += count
+        for connection in held:
+            connection.hold(number)
+
+    def _submit(self, record: Record, then: Callable[[], None]) -> int:
+        number = self._queue.submit_all([*commands_of(self._owner, record)])
+        self._uncommitted.append(_Uncommitted(number, then))
+        self._queue.deliver_to(self._on_batch_with_records)
+        return number
+
+    def _on_batch_with_records(self, batch: EventBatch) -> None:
+        """Takes the place of on_batch() while records are uncommitted."""
+        waiting = self._uncommitted
+        while waiting and waiting[0].number <= batch.answered and not self.is_abandoned:
+            waiting.popleft().then()
+        if not waiting:
+            self._queue.deliver_to(self.on_batch)
+        self.on_batch(batch)
+
+    # ---- progress ----
+
+    def begin(self, *, is_continued: bool) -> None:
+        """Record the state of all sessions, and each change from now on."""
+        self.is_recording = True
+        for name, session in self.sessions.items():
+            self._stores[name].recorder = partial(self._record_change, session)
+        self._clients = {
+            name: Client(self._owners(each), str(each.version), each.extension_packs)
+            for name, each in self.settings.sessions.items()
+        }
+        self._record_progress(is_full=True, is_continued=is_continued)
+
+    def _record_progress(self, *, is_full: bool, is_continued: bool = True) -> None:
+        rows = {name: _row_of(session) for name, session in self.sessions.items()}
+        changed = {name: row for name, row in rows.items() if self._rows.get(name) != row}
+        if not (changed or is_full):
+            return
+        self._rows = rows
+        held = (each.held[0].event_seq - 1 for each in self.sessions.values() if each.held)
+        through, record_id = min(held, default=self.last_event_seq), system.chance().getrandbits(62)
+        record = Progress(record_id, through, changed)
+        if is_full:
+            record = Progress(record_id, through, rows, self._clients, is_continued)
+        places = {name: self._stores[name].place for name in self.sessions}
+        reached = Checkpoint(record_id, through, self._clients, places)
+        folder, sync = self.settings.data_dir, self.settings.store_sync
+        self._submit(record, partial(checkpoint.write, folder, reached, self._stores, sync))
+
+    def on_time(self) -> None:
+        super().on_time()
+        self._ticks += 1
+        if self._ticks % TICKS_PER_S or self.is_abandoned:
+            return
+        for session in self.sessions.values():
+            if session.fix.lacks_requested and session.fix.state is SessionState.ACTIVE:
+                session.fix.lacks_requested, now_ns = False, self.clock_ns()
+                self._send(session, *NOT_KEPT, format_utc_timestamp(now_ns))
+                self._flush(session, now_ns)
+        self._record_progress(is_full=self._ticks % _FULL_EVERY_TICKS == 0)
+
+    # ---- reload ----
+
+    def _set_clients(self, settings: FixGatewaySettings) -> None:
+        super()._set_clients(settings)
+        if self.is_recording:
+            self.begin(is_continued=True)
+
+    def _report_past(self, past: list[PastEvent], now_ns: int) -> None:
+        for store in self._stores.values():
+            store.is_late = True
+        super()._report_past(past, now_ns)
+        for store in self._stores.values():
+            store.is_late = False
+
+
+class RecordingDropCopy(RecordingOrderEntry, DropCopy):
+    """The same for drop copies."""
+
+
+def _row_of(session: ClientSession) -> Row:
+    store, receipt = session.store, session.receipt
+    proven = receipt.event_seq, receipt.is_owed, receipt.version
+    received = session.fix.next_in - 1
+    return Row(Counts.of(store), received, store.numbering, store.unsent_from, proven)
