@@ -48,8 +48,8 @@ class _Name(Generic[C]):
     """Until the name is free."""
     heard_s: float = 0.0
     """When its holder has last sent something; 0: it has none."""
-    claimants: dict[C, tuple[Claim, int]] = field(default_factory=dict)
-    """Each with the tick of its arrival."""
+    claimants: dict[C, int] = field(default_factory=dict)
+    """Each with the tick until which it leaves a free name to the others."""
 
 
 class Claims(Generic[C]):
@@ -91,7 +91,7 @@ class Claims(Generic[C]):
             led_ticks = int((self._runtime.time() - self._leads_since_s) / _TICK_S)
             self._names[name] = _Name(max(_SILENT_TICKS - led_ticks, _LEFT_TICKS) * was_held)
         one = self._names[name]
-        one.claimants[claimant] = claim, self._ticks
+        one.claimants[claimant] = self._ticks + _DEFERRED_TICKS if claim is Claim.DEFERS else 0
         self._name_of[claimant] = name
         self._follow(name, one, 0)
         self._tick_later()
@@ -119,21 +119,15 @@ class Claims(Generic[C]):
         if heard_s > one.heard_s:
             one.ticks_left = _SILENT_TICKS
             for claimant in one.claimants:
+                one.claimants[claimant] = 0
                 claimant.stand_by()
         elif one.heard_s and not heard_s:
             one.ticks_left = min(one.ticks_left, _LEFT_TICKS)
         else:
             one.ticks_left -= passed_ticks
         one.heard_s = heard_s
-        if one.ticks_left > 0:
-            return
-        due = [
-            claimant
-            for claimant, (claim, since) in one.claimants.items()
-            if claim is not Claim.DEFERS or self._ticks - since >= _DEFERRED_TICKS
-        ]
-        if due:
-            chosen = min(due, key=lambda each: one.claimants[each][0] is Claim.DEFERS)
+        chosen = min(one.claimants, key=one.claimants.__getitem__, default=None)
+        if one.ticks_left <= 0 and chosen is not None and one.claimants[chosen] <= self._ticks:
             logger.info("the name %s is free, and goes to a process that claims it", name)
             self.remove(chosen)
             one.ticks_left = _SILENT_TICKS  # for the opening to be committed

@@ -95,6 +95,11 @@ class GatewayWithSpare:
         self._reader = partial(EventReader, own.gateway_id, own.nodes, **options)
         self.gateway: FixGateway | None = None
 
+    @property
+    def pending(self) -> int:
+        """The number of commands that the nodes have not answered."""
+        return 0 if self.gateway is None else self.gateway.pending
+
     async def start(self) -> None:
         """Return when this process serves."""
         while self.gateway is None:

@@ -101,10 +101,12 @@ class FixClient:
         server_hostname: str | None = None,
         target_comp_id: str = TARGET_COMP_ID,
         messages_kept: int | None = None,
+        spare: Address | None = None,
     ) -> None:
         """With `tls` the gateway's certificate must carry `server_hostname`; None: its host.
-        `messages_kept` bounds the messages that can be resent."""
-        self.address = address
+        `messages_kept` bounds the messages that can be resent. With `spare` the client tries the
+        two addresses in turn, and waits at each for one heartbeat interval at most."""
+        self.address, self._spare = address, spare
         self.comp_id = comp_id
         self.clock_ns = system.time_ns
         self.traffic = Traffic()
@@ -205,9 +207,10 @@ class FixClient:
         while not self._stopping:
             self._closed.clear()
             try:
-                _, connection = await loop.create_connection(
-                    lambda: Connection(self), *self.address, **self._tls
-                )
+                async with asyncio.timeout(self._spare and self._heartbeat_s):
+                    _, connection = await loop.create_connection(
+                        lambda: Connection(self), *self.address, **self._tls
+                    )
             except OSError:
                 if not self.reconnect:
                     raise
@@ -218,15 +221,19 @@ class FixClient:
                     connection.abort()
             if not self.reconnect:
                 return
+            if self._spare is not None:
+                self.address, self._spare = self._spare, self.address
             await asyncio.sleep(RECONNECT_DELAY_S)
 
     async def _keep_alive(self, connection: Connection) -> None:
+        logon_due_s = system.monotonic() + self._heartbeat_s
         while not self._closed.is_set():
             with contextlib.suppress(TimeoutError):
                 turn_s = min(1.0, self._heartbeat_s / TURNS_PER_HEARTBEAT)
                 await asyncio.wait_for(self._closed.wait(), turn_s)
             now_ns = self.clock_ns()
-            if self._session.on_time(now_ns) is not None:
+            is_late = self._spare and not self.is_logged_on and system.monotonic() > logon_due_s
+            if self._session.on_time(now_ns) is not None or is_late:
                 connection.abort()
             connection.flush(now_ns)
         if self._failure is not None:
