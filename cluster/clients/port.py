@@ -773,8 +773,10 @@ class ClientConnection(TcpConnection):
             return
         host.client_joined(self.hello.client_id)
         welcome = (FrameKind.WELCOME, host.node_id, host.term, record.last_number, last_event_seq)
-        count = 2 if self.hello.claim else self.hello.cluster_id is not None
-        self.write((*welcome, *(host.cluster_id, host.raft.applied_index)[:count]))
+        if self.hello.claim:
+            self.write((*welcome, host.cluster_id, host.raft.applied_index))
+        else:
+            self.write(welcome if self.hello.cluster_id is None else (*welcome, host.cluster_id))
         self.stream.start(self.hello, self._filter(self.hello.client_id, self.hello.owners))
 
     def _answered(self) -> int:

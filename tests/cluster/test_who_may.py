@@ -124,6 +124,7 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.SELL_OUT: "operator",
     CommandKind.STATE_DEBTS: "gateway",  # as STATE_FAILS
     CommandKind.STATE_LOANS: "gateway",
+    CommandKind.SESSION_RECORD: "gateway",  # without effect under the name of a trading session
     CommandKind.NOTE_CLEARING: "operator",
     CommandKind.NOTE_SURVEILLANCE: "operator",
     CommandKind.WORK_CASE: "operator",

@@ -103,6 +103,7 @@ OF_A_SESSION: Final = {
     EventKind.SESSION_OPENED,
     EventKind.SESSION_CLOSED,
     EventKind.SESSION_REFUSED,
+    EventKind.SESSION_RECORDED,  # of one FIX gateway
     EventKind.SESSION_WAITS,
     EventKind.SESSION_CONTINUES,
     EventKind.SESSION_REMOVED,
