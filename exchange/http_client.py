@@ -10,6 +10,7 @@ import asyncio
 import json
 import re
 import ssl
+from collections.abc import Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -123,6 +124,29 @@ async def _post(folder: Path, route: str, body: dict[str, str], timeout_s: float
 async def is_ready(address: Address, timeout_s: float = 1.0, *, has_https: bool = False) -> bool:
     """Whether /readyz answers 200."""
     return not await readiness(address, timeout_s, has_https=has_https)
+
+
+async def one_ready(addresses: Sequence[Address], timeout_s: float = 1.0) -> Address:
+    """Of processes that all serve, the first to answer that it is ready. Without one, it is any
+    that answers, or else the first address."""
+    if len(addresses) == 1:
+        return addresses[0]
+
+    async def ask(address: Address) -> tuple[Address, str]:
+        return address, await readiness(address, timeout_s)
+
+    asking, found = [asyncio.create_task(ask(each)) for each in addresses], addresses[0]
+    try:
+        for answer in asyncio.as_completed(asking):
+            address, reason = await answer
+            if not reason:
+                return address
+            if reason != "no answer":
+                found = address
+        return found
+    finally:
+        for task in asking:
+            task.cancel()
 
 
 async def readiness(address: Address, timeout_s: float = 1.0, *, has_https: bool = False) -> str:

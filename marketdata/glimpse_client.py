@@ -20,7 +20,7 @@ from typing import NamedTuple
 from cluster.settings import Address
 from marketdata.depth import FeedError, MarketDepth
 from marketdata.receiver import FeedReceiver
-from marketdata.settings import LineSettings
+from marketdata.settings import LineSettings, each_of
 from protocols import itch50, soupbintcp
 from protocols.itch50 import ItchError
 from protocols.soupbintcp import Direction, PacketReader, SoupBinTCPError
@@ -44,7 +44,7 @@ class Snapshot(NamedTuple):
 
 
 async def fetch_snapshot(
-    address: Address,
+    address: Address | Sequence[Address],
     username: str,
     password: str,
     session: str = "",
@@ -54,19 +54,38 @@ async def fetch_snapshot(
     server_hostname: str | None = None,
 ) -> Snapshot:
     """Log in and fetch a snapshot; `session` "" is the current one. With `tls` the server's
-    certificate must carry `server_hostname` (None: its host).
+    certificate must carry `server_hostname` (None: its host). Several addresses are tried in turn.
 
-    Raises GlimpseError, also if the server is unreachable or silent for `silence_s`.
+    Raises GlimpseError, also if the servers are unreachable or silent for `silence_s`.
     """
     try:
         login = soupbintcp.encode_login_request(
             username, password, session, soupbintcp.FIRST_MESSAGE
         )
+    except SoupBinTCPError as error:
+        raise GlimpseError(f"GLIMPSE at {address}: {error}") from error
+    errors = []
+    for server in each_of(address):
+        try:
+            return await _fetch(server, login, silence_s, tls, server_hostname)
+        except GlimpseError as error:
+            errors.append(error)
+    raise GlimpseError("; ".join(dict.fromkeys(map(str, errors)))) from errors[-1]
+
+
+async def _fetch(
+    address: Address,
+    login: bytes,
+    silence_s: float,
+    tls: ssl.SSLContext | None,
+    server_hostname: str | None,
+) -> Snapshot:
+    try:
         async with asyncio.timeout(silence_s):
             reader, writer = await asyncio.open_connection(
                 *address, ssl=tls, server_hostname=server_hostname
             )
-    except (OSError, TimeoutError, SoupBinTCPError) as error:
+    except (OSError, TimeoutError) as error:
         raise GlimpseError(f"GLIMPSE at {address}: {error or 'no answer'}") from error
     heartbeats = asyncio.create_task(send_heartbeats(writer))
     try:
@@ -133,11 +152,11 @@ class BooksFromSnapshot:
     def __init__(
         self,
         lines: LineSettings,
-        glimpse: Address,
+        glimpse: Address | Sequence[Address],
         username: str,
         password: str,
         *,
-        rerequest: Address | None = None,
+        rerequest: Address | Sequence[Address] | None = None,
         on_messages: Callable[[int, list[bytes]], None] | None = None,
         on_snapshot: Callable[[Snapshot], None] | None = None,
         tls: ssl.SSLContext | None = None,

@@ -359,7 +359,7 @@ class FeedReceiver(Arbitrator):
         *,
         on_messages: OnMessages,
         request: Request | None = None,
-        rerequest: Address | None = None,
+        rerequest: Address | Sequence[Address] | None = None,
         start_at: int | None = 1,
         skip_after: int | None = None,
         timing: GapTiming | None = None,
@@ -369,7 +369,7 @@ class FeedReceiver(Arbitrator):
         on_gap: Callable[[Gap], None] = lambda _: None,
         on_lost: Callable[[str], None] = lambda _: None,
     ) -> None:
-        """Missing messages are asked of `request`, or else of the re-request server `rerequest`.
+        """Missing messages are asked of `request`, or else of the re-request servers `rerequest`.
         Without either, or after `skip_after` unanswered requests for the same messages, the stream
         continues after the gap and `counters.lost` counts the loss.
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import gzip
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from itertools import groupby, islice
@@ -75,16 +75,18 @@ def excerpt(messages: Iterable[bytes], from_ns: int, until_ns: int | None) -> It
         message = next(remaining, None)
 
 
-def conflict(replay: LineSettings, rerequest: Address, live: LineSettings, own: Address) -> str:
-    """Why a receiver could take a replay for the live feed, whose re-request server is at `own`;
+def conflict(
+    replay: LineSettings, rerequest: Address, live: LineSettings, own: Sequence[Address]
+) -> str:
+    """Why a receiver could take a replay for the live feed, whose re-request servers are at `own`;
     "" if none can."""
     if replay.session.upper() == live.session.upper():
         return f"{replay.session} is the session of the live feed: choose another name"
     for line in (replay.line_a, replay.line_b):
         if line.host in (live.line_a.host, live.line_b.host):
             return f"{line.host} is a multicast group of the live feed: choose another group"
-    if rerequest.port == own.port:
-        return f"{own.port} is the port of the live feed's re-requests: choose another port"
+    if any(rerequest.port == each.port for each in own):
+        return f"{rerequest.port} is the port of the live feed's re-requests: choose another port"
     return ""
 
 

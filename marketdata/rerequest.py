@@ -18,7 +18,8 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
 
@@ -26,7 +27,7 @@ from cluster import system
 from cluster.gaps import Gaps
 from cluster.settings import Address
 from marketdata.message_store import MessageStore
-from marketdata.settings import ServerSettings
+from marketdata.settings import ServerSettings, each_of
 from protocols import moldudp64
 from protocols.moldudp64 import DataPacket, EndOfSession, Heartbeat, MoldUDP64Error
 
@@ -220,7 +221,8 @@ class ReRequestClient(asyncio.DatagramProtocol):
     """Sends re-requests and delivers the answers as (first number, messages).
 
     `request` has the signature that FeedReceiver expects. An answer may be partial or lost, also
-    to an unreachable port; the caller must repeat the request.
+    to an unreachable port; the caller must repeat the request. A repetition goes to the next
+    server, if there are several.
     """
 
     def __init__(
@@ -234,22 +236,32 @@ class ReRequestClient(asyncio.DatagramProtocol):
         self._session = session
         self._session_field = moldudp64.session_field(session)
         self._on_messages = on_messages
-        self._transport: asyncio.DatagramTransport | None = None
+        self._transports: deque[asyncio.DatagramTransport] = deque()
 
-    async def start(self, server: Address) -> None:
-        """Open a socket towards `server`; datagrams from elsewhere are dropped by the kernel."""
-        loop = asyncio.get_running_loop()
-        self._transport, _ = await loop.create_datagram_endpoint(lambda: self, remote_addr=server)
+    async def start(self, server: Address | Sequence[Address]) -> None:
+        """Open a socket towards each server; datagrams from elsewhere are dropped by the kernel.
+        Raises OSError if none can be opened. The name of a lost machine may have no address."""
+        loop, errors = asyncio.get_running_loop(), []
+        for address in each_of(server):
+            try:
+                opened, _ = await loop.create_datagram_endpoint(lambda: self, remote_addr=address)
+                self._transports.append(opened)
+            except OSError as error:
+                errors.append(error)
+        if not self._transports:
+            raise errors[0]
 
     def close(self) -> None:
-        if self._transport is not None:
-            self._transport.close()
+        for transport in self._transports:
+            transport.close()
 
     def request(self, first: int, count: int, attempt: int = 1) -> None:
         """Ask for `count` messages from `first` on."""
-        assert self._transport is not None, "request before start"
+        assert self._transports, "request before start"
+        if attempt > 1:
+            self._transports.rotate(-1)
         count = min(count, moldudp64.MAX_MESSAGES)
-        self._transport.sendto(moldudp64.encode_request(self._session_field, first, count))
+        self._transports[0].sendto(moldudp64.encode_request(self._session_field, first, count))
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
         """Deliver an answer; ignore anything else."""

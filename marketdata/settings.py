@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, tzinfo
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 from msgspec import Meta
 
@@ -27,6 +28,15 @@ DEFAULT_DEPTH, MAX_DEPTH = 10, 1_000
 """Prices on each side of a book over HTTP."""
 SMALLEST_PAYLOAD = moldudp64.HEADER_LENGTH + 2 + itch50.MAX_MESSAGE_LENGTH
 LARGEST_PAYLOAD = 65_507  # UDP over IPv4
+
+
+def each_of(servers: Address | Sequence[Address]) -> list[Address]:
+    """The addresses of the market-data processes, of which a caller may name one or several. Raises
+    ValueError for none."""
+    if not servers:
+        raise ValueError("name the address of at least one market-data process")
+    listed: Any = [servers] if isinstance(servers[0], str) else servers
+    return [Address(*each) for each in listed]
 
 
 def unicast_lines(receiver: Address) -> tuple[Address, Address]:

@@ -7,18 +7,22 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
+from itertools import cycle
 
 from cluster import system
 from cluster.gaps import Gap
 from cluster.settings import Address
 from marketdata.glimpse_client import READ_BYTES, SILENCE_S, send_heartbeats
+from marketdata.settings import each_of
 from protocols import soupbintcp
 from protocols.soupbintcp import Direction, Packet, PacketReader, SoupBinTCPError
 
 RETRY_S = 0.25
 RECONNECT_S = 60.0
+SILENCE_OF_SEVERAL_S = 5.0
+"""With another server to go to, a silent one is left sooner."""
 
 
 class StreamError(Exception):
@@ -26,7 +30,7 @@ class StreamError(Exception):
 
 
 async def read_stream(
-    address: Address,
+    address: Address | Sequence[Address],
     username: str,
     password: str,
     *,
@@ -42,14 +46,18 @@ async def read_stream(
     `start_at` 0 is the next message, and `session` "" is the current one. `tls` and
     `server_hostname` are those of fetch_snapshot(). `on_gap` is called where a restore has skipped
     numbers. If the server has answered once, a lost connection is made again for `reconnect_s`.
-    Raises StreamError.
+    Several addresses are used in turn. Raises StreamError.
     """
     number, has_answered, deadline_s = start_at, False, None
-    while True:
+    servers = each_of(address)
+    silence_s = SILENCE_OF_SEVERAL_S if len(servers) > 1 else SILENCE_S
+    for attempt, server in enumerate(cycle(servers), 1):
         is_accepted, reason = False, ""
         try:
             login = soupbintcp.encode_login_request(username, password, session, number)
-            async with aclosing(_packets(address, login, tls, server_hostname)) as packets:
+            async with aclosing(
+                _packets(server, login, silence_s, tls, server_hostname)
+            ) as packets:
                 async for packet_type, payload in packets:
                     has_answered = True
                     if packet_type == soupbintcp.SEQUENCED_DATA:
@@ -71,24 +79,28 @@ async def read_stream(
                     elif packet_type == soupbintcp.LOGIN_REJECTED:
                         code = soupbintcp.decode_login_rejected(payload).name
                         text = reason or code.lower().replace("_", " ")
-                        raise StreamError(f"ITCH at {address}: login refused: {text}")
+                        raise StreamError(f"ITCH at {server}: login refused: {text}")
                     elif packet_type == soupbintcp.END_OF_SESSION:
                         break
         except SoupBinTCPError as error:
-            raise StreamError(f"ITCH at {address}: {error}") from error
+            raise StreamError(f"ITCH at {server}: {error}") from error
         except OSError as error:
-            reason = reason or str(error) or f"no answer for {SILENCE_S:.0f} s"
+            reason = reason or str(error) or f"no answer for {silence_s:.0f} s"
         deadline_s = deadline_s or system.monotonic() + reconnect_s
-        if not has_answered or system.monotonic() >= deadline_s:
-            raise StreamError(f"ITCH at {address}: {reason or 'the server closed the connection'}")
+        if attempt >= len(servers) and (not has_answered or system.monotonic() >= deadline_s):
+            raise StreamError(f"ITCH at {server}: {reason or 'the server closed the connection'}")
         await asyncio.sleep(RETRY_S)
 
 
 async def _packets(
-    address: Address, login: bytes, tls: ssl.SSLContext | None, server_hostname: str | None
+    address: Address,
+    login: bytes,
+    silence_s: float,
+    tls: ssl.SSLContext | None,
+    server_hostname: str | None,
 ) -> AsyncGenerator[Packet, None]:
     """The packets of one connection. Raises OSError and SoupBinTCPError."""
-    async with asyncio.timeout(SILENCE_S):
+    async with asyncio.timeout(silence_s):
         reader, writer = await asyncio.open_connection(
             *address, ssl=tls, server_hostname=server_hostname
         )
@@ -97,7 +109,7 @@ async def _packets(
     decoder = PacketReader(Direction.SERVER_TO_CLIENT)
     try:
         while True:
-            async with asyncio.timeout(SILENCE_S):
+            async with asyncio.timeout(silence_s):
                 data = await reader.read(READ_BYTES)
             if not data:
                 return

@@ -145,7 +145,7 @@ def read_capture(
 async def live(
     lines: LineSettings,
     *,
-    rerequest: Address | None = None,
+    rerequest: Address | Sequence[Address] | None = None,
     start_at: int | None = None,
     on_gap: Callable[[Gap], None] = lambda _: None,
 ) -> AsyncIterator[tuple[int, bytes]]:

@@ -191,7 +191,8 @@ class TickStream:
         for topic in topics:
             if topic not in self._topics:
                 self._topics[topic] = _Published(self._pacer)
-                self._update(topic, self._topics[topic])
+            # A reader that comes from another process must not get an older state than it has.
+            self._update(topic, self._topics[topic])
             self._readers[reader].add(topic)
             reader.follow(self._topics[topic], interval_ms)
 

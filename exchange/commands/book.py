@@ -11,7 +11,7 @@ from cluster import system
 from exchange.commands.options import EXIT_UNREACHABLE, ExitWith, check_symbol, cli, config_verb
 from exchange.config.file import Config
 from exchange.console.ladder import print_book
-from exchange.http_client import CONNECT_ERRORS, get_json, readiness
+from exchange.http_client import CONNECT_ERRORS, get_json, one_ready, readiness
 from exchange.output import config_words, print_json, program, wants_json, warn
 from marketdata.settings import DEFAULT_DEPTH, MAX_DEPTH
 
@@ -36,7 +36,7 @@ def book(config: Config, symbol: str, depth: int) -> None:
 
 
 async def _read(config: Config, symbol: str, depth: int) -> Any:
-    address = config.addresses.marketdata_http[0]
+    address = await one_ready(config.addresses.marketdata_http)
     try:
         symbols = [each["symbol"] for each in (await get_json(address, "/symbols"))["symbols"]]
         if symbol not in symbols and symbol.upper() in symbols:

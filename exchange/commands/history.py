@@ -262,7 +262,7 @@ def replay(
             line_a=line_a or moved(REPLAY_LINE_A),
             line_b=line_b or moved(REPLAY_LINE_B),
         )
-    if conflict := replays.conflict(lines, rerequest, live, config.addresses.rerequest[0]):
+    if conflict := replays.conflict(lines, rerequest, live, config.addresses.rerequest):
         raise click.UsageError(conflict)
     for address, key in unicast_addresses(config):
         if address in (lines.line_a, lines.line_b):

@@ -28,7 +28,7 @@ from exchange.commands.options import (
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError, several
 from exchange.config.settings import line_settings
-from exchange.http_client import CONNECT_ERRORS, get_json, node_statuses
+from exchange.http_client import CONNECT_ERRORS, get_json, node_statuses, one_ready
 from exchange.output import print_json, print_table, say, wants_json
 from marketdata.settings import ITCH
 from marketdata.stream_client import StreamError, read_stream
@@ -190,7 +190,7 @@ class _Validation:
 async def _first_kept(config: Config) -> int:
     """The number of the oldest stored message; 1 if market data does not answer."""
     try:
-        status = await get_json(config.addresses.marketdata_http[0], "/status")
+        status = await get_json(await one_ready(config.addresses.marketdata_http), "/status")
         return int(status["first_kept"])
     except (*CONNECT_ERRORS, ValueError, LookupError, TypeError):
         return 1
@@ -211,7 +211,7 @@ async def _over_lines(
     config: Config, first: int | None, on_gap: Callable[[Gap], None], listen: Address | None = None
 ) -> Messages:
     lines = line_settings(config, listen)
-    messages = live(lines, rerequest=config.addresses.rerequest[0], start_at=first, on_gap=on_gap)
+    messages = live(lines, rerequest=config.addresses.rerequest, start_at=first, on_gap=on_gap)
     if not await node_statuses(config.node_addresses("node_http")):
         where = f"{lines.line_a} and {lines.line_b}"
         say(f"no node answers; waiting for messages on {where}")
@@ -242,7 +242,7 @@ def _over_tcp(config: Config) -> Callable[[int | None, Callable[[Gap], None]], M
         except (OSError, ValueError) as error:
             raise Failed(f"tape: --tcp needs the certificate {certificate}: {error}") from error
     return lambda first, on_gap: read_stream(
-        addresses[0],
+        addresses,
         keys.glimpse_username,
         password,
         start_at=first or 0,

@@ -357,7 +357,7 @@ def web_gateway_settings(config: Config, number: int) -> WebGatewaySettings:
         rate_classes=config.rate_classes,
         post_trade=_post_trade_settings(config, process),
         kyc_secret_file=config.kyc.webhook_secret_file,
-        marketdata=config.addresses.marketdata_http[0],
+        marketdata=config.addresses.marketdata_http,
         time_zone=config.trading_day.time_zone,
         company_names=names_in(config),
     )
@@ -406,7 +406,7 @@ def operations_settings(config: Config, number: int) -> OperationsSettings:
         nodes=node_addresses(config),
         processes=watched_processes(config),
         processes_now=processes_now,
-        marketdata=config.addresses.marketdata_http[0],
+        marketdata=config.addresses.marketdata_http,
         company_names=names_in(config),
         token_key=config.data_dir / "operations-logins.key",
         factor_key=config.data_dir / OPERATIONS_FACTORS_KEY,

@@ -20,10 +20,10 @@ from cluster.reader import EventReader
 from cluster.timings import percentile_us
 from cluster.topology import problems, topology
 from exchange.config.file import Config
-from exchange.config.process_table import MARKET_DATA, NODE, Process
+from exchange.config.process_table import NODE, Process
 from exchange.config.settings import client_tls, has_https, node_addresses
 from exchange.exchange_ids import configured_exchange
-from exchange.http_client import CONNECT_ERRORS, get_json, get_text, readiness
+from exchange.http_client import CONNECT_ERRORS, get_json, get_text, one_ready, readiness
 from gateway.operations.health import leader_of
 from gateway.operations.history import Measurement
 from gateway.operations.sampler import Reading, Sampler
@@ -58,7 +58,6 @@ class Monitor:
             "cluster_id": configured_exchange(config),
         }
         self._others = [each for each in config.processes() if each.kind is not NODE]
-        self._market_data = config.process(MARKET_DATA).http
         self._before = Reading(0.0, {})
         self._measured: deque[Measurement] = deque()
         self._answers: dict[str, deque[tuple[float, dict[float, float]]]] = {}
@@ -215,7 +214,8 @@ class Monitor:
         return known
 
     async def _get(self, path: str) -> Any:
-        return await get_json(self._market_data, path, 2 * _TIMEOUT_S)
+        address = await one_ready(self._config.addresses.marketdata_http, _TIMEOUT_S)
+        return await get_json(address, path, 2 * _TIMEOUT_S)
 
 
 def _per_s(measured: Measurement, *names: str) -> float | None:

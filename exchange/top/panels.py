@@ -252,8 +252,10 @@ def _missing(market: Facts) -> Text:
 
 
 def is_market_current(cluster: Facts) -> bool:
-    """Whether the market-data process reports its books as complete."""
-    return any(each["name"] == "marketdata" and each["ready"] for each in cluster["processes"])
+    """Whether a market-data process reports its books as complete."""
+    return any(
+        one["name"].startswith("marketdata") and one["ready"] for one in cluster["processes"]
+    )
 
 
 def report(cluster: Facts, market: Facts, zone: tzinfo, width: int, depth: int) -> Iterable[Text]:

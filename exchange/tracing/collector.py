@@ -13,7 +13,7 @@ from cluster.traces import NODE_PAGE, SAMPLES_KEPT, TRACES_QUERY, ClientSample, 
 from exchange.config.file import Config
 from exchange.config.process_table import MARKET_DATA, NODE, Process
 from exchange.config.settings import client_tls
-from exchange.http_client import CONNECT_ERRORS, get_json
+from exchange.http_client import CONNECT_ERRORS, get_json, one_ready
 from exchange.tracing.spans import Trace, joined
 from marketdata.arrivals import ARRIVALS_MAX
 
@@ -33,7 +33,7 @@ class Collector:
         self._tls = client_tls(config)
         self._gateways = [each for each in config.processes() if each.kind.takes_orders]
         self._nodes = config.processes(NODE)
-        self._market_data = config.process(MARKET_DATA)
+        self._market_data = {each.http: each for each in config.processes(MARKET_DATA)}
         self._last_ids: dict[str, str] = {}
         self._of_nodes: dict[str, dict[str, NodeSample]] = {each.name: {} for each in self._nodes}
 
@@ -106,7 +106,7 @@ class Collector:
         return [NodeSample(*row) for row in rows]
 
     async def _read_market_data(self, numbers: Sequence[int]) -> dict[int, tuple[str, int]]:
-        process = self._market_data
+        process = self._market_data[await one_ready(list(self._market_data))]
         applied: dict[int, tuple[str, int]] = {}
         for start in range(0, len(numbers), ARRIVALS_MAX):
             asked = numbers[start : start + ARRIVALS_MAX]

@@ -98,7 +98,7 @@ class Overview:
         node_ids: Collection[int],
         processes: Sequence[Watched],
         processes_now: Callable[[], Sequence[Watched] | None],
-        marketdata: Address,
+        marketdata: Sequence[Address],
         dates: Dates,
         company_names: Mapping[str, str] | None = None,
     ) -> None:
@@ -121,7 +121,7 @@ class Overview:
         self._audit = _Part(2.0, self._ask_audit)
         self._limits = _Part(10.0, self._ask_limits, is_long=True)
         self._accounts = _Part(30.0, self._ask_accounts, is_long=True)
-        self._feed = _Part(2.0, lambda: self._get(marketdata, "/status"))
+        self._feed = _Part(2.0, lambda: self._ask_feed(marketdata))
         self._file = _Part(2.0, lambda: asyncio.to_thread(processes_now))
         self._follow(processes)
         self._actions: dict[str, dict[str, Any]] = {}
@@ -349,6 +349,12 @@ class Overview:
         assert self._http is not None, "start() comes first"
         host = "127.0.0.1" if address.host == "0.0.0.0" else address.host
         return self._http.get(f"http://{host}:{address.port}{path}", allow_redirects=False)
+
+    async def _ask_feed(self, addresses: Sequence[Address]) -> Any:
+        """The status of a market-data process, of a ready one if there is any."""
+        parts = (_Part(0.0, partial(self._get, each, "/status")) for each in addresses)
+        statuses = await asyncio.gather(*(part.read() for part in parts))
+        return max(filter(None, statuses), key=lambda status: status["ready"], default=None)
 
     async def _get(self, address: Address, path: str) -> Any:
         """JSON of another process."""

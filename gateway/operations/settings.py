@@ -42,7 +42,7 @@ class OperationsSettings:
     processes_now: Callable[[], tuple[Watched, ...] | None] = lambda: None
     """The same with the web gateways that the file has now; None if it cannot be read. It may
     block."""
-    marketdata: Address
+    marketdata: tuple[Address, ...]
     """HTTP of the market-data process."""
     company_names: Mapping[str, str] = field(default_factory=dict)
     """Those of the file; see InstrumentNames."""

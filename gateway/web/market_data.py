@@ -1,7 +1,7 @@
 """The client of the market-data process: requests over HTTP, ticks over one WebSocket.
 
 That process makes quotes, candles and books (docs/reference/market-data.md); the gateway passes
-them on.
+them on. Of several processes it uses one at a time.
 """
 
 from __future__ import annotations
@@ -10,7 +10,8 @@ import asyncio
 import contextlib
 import logging
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -23,6 +24,7 @@ from cluster.server.limited_log import LimitedLog
 from cluster.server.websockets import INTERVAL_MS
 from cluster.settings import Address
 from gateway.http.errors import ApiError, Code
+from gateway.web.market_data_choice import NO_ANSWER, ProcessChoice
 
 _ANSWER_S: Final = 5.0
 _FIRST_PAUSE_S: Final = 0.1
@@ -38,6 +40,9 @@ fraction of the interval of its fastest reader, or of the default: a reader may 
 and starts with the state that the gateway has."""
 _PING_S: Final = 6.0
 """Longer than the interval of the heartbeats, so only a silent process is pinged."""
+_CATCH_UP_POLL_S: Final = 0.1
+_CATCH_UP_POLLS: Final = 50
+"""A process that is ready and stays behind for so long has another feed."""
 
 _encode: Final = msgspec.json.encode
 _decode: Final = msgspec.json.decode
@@ -50,6 +55,7 @@ class Tick(msgspec.Struct):
 
     type: str
     symbol: str = ""
+    sequence: int = 0
 
 
 _read_tick: Final = msgspec.json.Decoder(Tick).decode
@@ -71,9 +77,12 @@ class MarketData:
     """Requests to the market-data process, and the newest tick and book of each instrument that a
     reader wants."""
 
-    def __init__(self, address: Address) -> None:
-        host = "127.0.0.1" if address.host == "0.0.0.0" else address.host
-        self._base = f"http://{host}:{address.port}"
+    def __init__(self, addresses: Sequence[Address]) -> None:
+        self._choice = ProcessChoice(addresses)
+        self._sequence = 0
+        """The highest message number that listeners have seen."""
+        self._resumed_at = 0
+        """That number when the present connection was opened."""
         self.listeners: list[Callable[[Topic, bytes], None]] = []
         """Called with each tick and book."""
         self._session: aiohttp.ClientSession | None = None
@@ -93,12 +102,14 @@ class MarketData:
             connector=aiohttp.TCPConnector(limit=_CONNECTIONS),
             timeout=aiohttp.ClientTimeout(total=_ANSWER_S),
         )
+        self._choice.start()
 
     async def close(self) -> None:
         """End all connections."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
+        await self._choice.close()
         if self._session is not None:
             await self._session.close()
 
@@ -106,13 +117,9 @@ class MarketData:
 
     async def get(self, path: str, query: Mapping[str, str]) -> bytes:
         """The JSON of an answer. Raises ApiError without one, and for a refused request."""
-        assert self._session is not None, "start() comes first"
         try:
-            async with self._session.get(
-                f"{self._base}{path}", params=query, allow_redirects=False
-            ) as response:
-                status, body = response.status, await response.read()
-        except (aiohttp.ClientError, TimeoutError, OSError) as error:
+            status, body = await self._choice.ask(partial(self._get, path, query))
+        except NO_ANSWER as error:
             raise ApiError(Code.NO_MARKET_DATA, headers={"Retry-After": "1"}) from error
         if status == 200:
             return body
@@ -123,6 +130,11 @@ class MarketData:
         except msgspec.DecodeError:  # aiohttp itself refuses a request line that is too long
             detail = "the request is too long: name fewer symbols"
         raise ApiError(Code.NOT_FOUND if status == 404 else Code.INVALID_FIELD, detail)
+
+    async def _get(self, path: str, query: Mapping[str, str], url: str) -> tuple[int, bytes]:
+        assert self._session is not None, "start() comes first"
+        async with self._session.get(url + path, params=query, allow_redirects=False) as response:
+            return response.status, await response.read()
 
     async def read(self, path: str, query: Mapping[str, str]) -> Any:
         """An answer as plain values. Raises ApiError."""
@@ -156,24 +168,42 @@ class MarketData:
         """Keep one WebSocket to the market-data process, for ever."""
         pause_s = _FIRST_PAUSE_S
         while True:
-            try:
-                await self._follow_once()
-                pause_s = _FIRST_PAUSE_S
-            except (aiohttp.ClientError, TimeoutError, OSError) as error:
-                _of_ticks.warning("ticks of %s: %r; trying again", self._base, error)
-            self.is_interrupted = True
-            await asyncio.sleep(pause_s * (0.5 + system.chance().randrange(1000) / 1000))
-            pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
+            with contextlib.suppress(TimeoutError):  # another process was chosen
+                async with self._choice.while_chosen() as url:
+                    try:
+                        await self._follow_once(url)
+                        pause_s = _FIRST_PAUSE_S
+                    except NO_ANSWER as error:
+                        _of_ticks.warning("ticks of %s: %r; trying again", url, error)
+                    self.is_interrupted = True
+                    await self._choice.check()
+                    await asyncio.sleep(pause_s * (0.5 + system.chance().randrange(1000) / 1000))
+                    pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
 
-    async def _follow_once(self) -> None:
+    async def _wait_until_level(self, url: str) -> None:
+        """Wait until a process has the messages that listeners have seen. An older tick would take
+        a book back, and the volume that follows it would count as a trade again."""
+        polls = 0
+        while self._sequence and polls < _CATCH_UP_POLLS:
+            code, body = await self._get("/status", {}, url)
+            status = _decode(body) if code == 200 else {"sequence": 0, "ready": False}
+            if status["sequence"] >= self._sequence:
+                return
+            polls += status["ready"]
+            self.is_interrupted = True
+            await asyncio.sleep(_CATCH_UP_POLL_S)
+        self._sequence = 0
+
+    async def _follow_once(self, url: str) -> None:
         assert self._session is not None, "start() comes first"
+        await self._wait_until_level(url)
         async with self._session.ws_connect(
-            f"{self._base}/v1/ticks",
+            f"{url}/v1/ticks",
             heartbeat=_PING_S,
             max_msg_size=_MESSAGE_BYTES_MAX,
             timeout=aiohttp.ClientWSTimeout(ws_close=1.0),
         ) as socket:
-            self._confirmed = set()
+            self._confirmed, self._resumed_at = set(), self._sequence
             self.is_interrupted = False
             subscribing = asyncio.create_task(self._subscribe(socket))
             try:
@@ -210,13 +240,18 @@ class MarketData:
             topic = (tick.type, tick.symbol)
             if topic in self._wanted:
                 self._confirmed.add(topic)
+                if tick.sequence > self._sequence:
+                    self._sequence = tick.sequence
+                elif 0 < tick.sequence < self._resumed_at:
+                    # The state is current, and has the number at which that process published it.
+                    data = _encode(_decode(data) | {"sequence": self._resumed_at})
                 if data == self.newest.get(topic):  # each subscription repeats the state
                     return
                 self.newest[topic] = data
                 for listener in self.listeners:
                     listener(topic, data)
         elif tick.type == "ERROR":
-            _of_ticks.warning("ticks of %s: %s", self._base, data[:200])
+            _of_ticks.warning("ticks of %s: %s", self._choice.url, data[:200])
 
 
 async def _send(

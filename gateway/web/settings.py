@@ -86,7 +86,7 @@ class WebGatewaySettings(WebSettings, ProcessSettings):
     access_log: AccessLogSettings = field(default_factory=AccessLogSettings)
     access_folder: Path
     rate_classes: tuple[RateClass, ...] = ()
-    marketdata: Address
+    marketdata: tuple[Address, ...]
     """HTTP of the market-data process."""
     post_trade: PostTradeSettings | None = None
     kyc_secret_file: Path | None = None

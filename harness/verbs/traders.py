@@ -155,7 +155,7 @@ def register(cli: click.Group) -> None:
                     deadline_s,
                 )
                 note(f"seed {plan.seed}, pace {plan.pace:g}")
-                access = Access(gateways, password, tls, config.addresses.marketdata_http[0])
+                access = Access(gateways, password, tls, config.addresses.marketdata_http)
                 trading = run.trade(
                     config,
                     access,

@@ -150,12 +150,14 @@ async def a_lab(folder: Path, seed: int = 1, heartbeat_ms: int = 50) -> AsyncIte
 
 
 @asynccontextmanager
-async def a_server(lab: Lab, **settings: Any) -> AsyncIterator[MarketDataServer]:
+async def a_server(
+    lab: Lab, name: str = "marketdata", **settings: Any
+) -> AsyncIterator[MarketDataServer]:
     """It has its first books, unless no node can be reached."""
     server = MarketDataServer(
         MarketDataSettings(
             nodes={1: Address(LOOPBACK, 1), 2: Address(LOOPBACK, 2)},
-            store_dir=lab.folder / "marketdata",
+            store_dir=lab.folder / name,
             lines=lab.lines,
             rerequest_bind=Address(LOOPBACK, 0),
             http_bind=Address(LOOPBACK, 0),

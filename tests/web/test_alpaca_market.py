@@ -215,7 +215,7 @@ async def test_pages_of_bars_include_start_and_end(tmp_path) -> None:
 
 async def test_the_stream_has_bars_of_minutes_and_days_and_updates_after_a_bust(site: Site) -> None:
     lab, ann, bob = site.lab, Desk(site.lab, site.ann), Desk(site.lab, site.bob)
-    market_data, sent = MarketData(lab.exchange.config.addresses.marketdata_http[0]), []
+    market_data, sent = MarketData(lab.exchange.config.addresses.marketdata_http), []
     stream = StreamBars(
         market_data,
         Dates(None, NEW_YORK),

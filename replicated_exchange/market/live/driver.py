@@ -47,7 +47,7 @@ class Access(NamedTuple):
     gateways: Sequence[Address]
     password: str
     tls: ssl.SSLContext | None
-    market_data: Address
+    market_data: Sequence[Address]
 
 
 class Plan(NamedTuple):

@@ -25,9 +25,11 @@ def write_past(config: Config, seed: int, seconds: int) -> None:
         )
     end_ns = int(system.time()) // MINUTE_S * MINUTE_S * SECOND_NS
     instruments, _, _ = reference_data(config)
-    path = config.data_dir / MARKET_DATA.name / file_name(config.marketdata.feed_session)
-    with closing(CandleStore(path, config.trading_day.time_zone)) as store:
-        store.add_past(minutes_of(history(instruments, seed, end_ns, seconds, REALISTIC_PACE)))
+    minutes = minutes_of(history(instruments, seed, end_ns, seconds, REALISTIC_PACE))
+    for process in config.processes(MARKET_DATA):
+        path = config.data_dir / process.name / file_name(config.marketdata.feed_session)
+        with closing(CandleStore(path, config.trading_day.time_zone)) as store:
+            store.add_past(minutes)
 
 
 def minutes_of(trades: Iterable[Trade]) -> dict[Minute, Candle]:

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 from collections.abc import Callable, Collection, Sequence
+from itertools import cycle
 from typing import Any, Final
 
 from cluster import system
@@ -26,12 +27,18 @@ class Prices:
     `symbols` are all that the exchange lists. The caller runs `run`, and closes `http`."""
 
     def __init__(
-        self, address: Address, http: aiohttp.ClientSession, on_tick: Callable[[str, Tick], None]
+        self,
+        addresses: Sequence[Address],
+        http: aiohttp.ClientSession,
+        on_tick: Callable[[str, Tick], None],
     ) -> None:
         self.ticks: dict[str, Tick] = {}
         self.symbols: list[str] = []
-        host = "127.0.0.1" if address.host == "0.0.0.0" else address.host
-        self._url = f"http://{host}:{address.port}"
+        self._urls = cycle(
+            f"http://{'127.0.0.1' if host == '0.0.0.0' else host}:{port}"
+            for host, port in addresses
+        )
+        self._url = next(self._urls)
         self._http = http
         self._on_tick = on_tick
         self._socket: aiohttp.ClientWebSocketResponse | None = None
@@ -43,7 +50,7 @@ class Prices:
         return self._socket is not None
 
     async def run(self) -> None:
-        """Read ticks, over one connection after the other."""
+        """Read ticks, over one connection after the other, to each process in turn."""
         while True:
             with contextlib.suppress(*CLIENT_ERRORS):
                 async with asyncio.timeout(_REQUEST_S):
@@ -56,6 +63,7 @@ class Prices:
                     self._followed.clear()
                     self.ticks.clear()
                     await socket.close()
+            self._url = next(self._urls)
             await asyncio.sleep(_AGAIN_S)
 
     async def _read(self, socket: aiohttp.ClientWebSocketResponse) -> None:
