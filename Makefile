@@ -372,6 +372,10 @@ docker-test: $(VENV)/.test  ## containers: leader killed, paused, cut off (needs
 idle-cost:  ## CPU time and memory of the running containers; fails above a tenth of a core
 	$(PYTHON) deploy/idle_cost.py $(ARGS)
 
+.PHONY: test-takeovers
+test-takeovers: $(VENV)/.interop  ## QuickFIX and QuickFIX/J through 50 takeovers of the FIX gateway
+	$(PYTEST) -s -m interop tests/interop/test_fix_spare_engines.py $(ARGS)
+
 interop: $(VENV)/.interop  ## other people's programs read what we send
 	$(PYTEST) -m interop tests/interop $(ARGS)
 	@command -v tshark >/dev/null || { \

@@ -60,6 +60,7 @@ HOMES = {
         "oms.state.trades",
         "cluster.settings",
         "gateway.fix.session_layer.settings",
+        "gateway.fix.spare",
         "gateway.ouch.settings",
         "gateway.http",
         "gateway.login",

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tcp_links import Link, Way
+from support.tcp_links import Link, Way
 
 from cluster.settings import Address
 from exchange.config import file as configuration

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 import pytest
-from tcp_links import Link
+from support.tcp_links import Link
 
 from cluster.settings import Address
 from harness.deadlines import scaled

@@ -425,6 +425,12 @@ def test_a_gateway_submits_nothing_of_sessions_that_are_not_its_own() -> None:
     assert submits("gateway", [command(kind, "CLIENT2") for kind in of_sessions])
 
 
+@pytest.mark.parametrize(("name", "who"), [("fix-1", "gateway"), ("risk", "drop copy")])
+def test_only_the_gateway_itself_leaves_records_for_its_spare(name: str, who: str) -> None:
+    record = command(CommandKind.SESSION_RECORD, f"spare={name}")
+    assert [each for each in CREDENTIALS if submits(each, [record])] == [who]
+
+
 def test_only_a_web_gateway_reports_kyc_results() -> None:
     reported = command(CommandKind.REPORT_KYC, TO_WEB_GATEWAYS)
     assert [who for who in CREDENTIALS if submits(who, [reported])] == ["web"]

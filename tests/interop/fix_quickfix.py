@@ -168,12 +168,13 @@ class QuickFix:
         """`next to be sent : next to be received`."""
         return self._folder / f"{self._prefix}.seqnums"
 
+    def command_line(self) -> list[str]:
+        return [sys.executable, str(PROGRAM), json.dumps(self._told)]
+
     async def connect(self) -> None:
         """Begin to connect, whatever comes of it."""
         self._process = await asyncio.create_subprocess_exec(
-            sys.executable,
-            str(PROGRAM),
-            json.dumps(self._told),
+            *self.command_line(),
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             limit=LONGEST_LINE,
