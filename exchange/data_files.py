@@ -17,6 +17,8 @@ ASIDE: Final = "aside"
 STORE_FILE: Final = "store/store.db"
 """A backup has the store under this name, also if the exchange keeps it in PostgreSQL."""
 POST_TRADE_FOLDERS: Final = ("store", "history", "surveillance", "notifications", "posttrade")
+SPARE_RECORDS: Final = "posttrade-spare"
+"""The folder in DATA in which the spare of the post-trade process has these folders."""
 _WRITERS: Final = {
     "node": ("node-", "audit-"),
     "witness": ("witness",),

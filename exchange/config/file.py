@@ -59,6 +59,7 @@ from exchange.config.sites import Sites, check_sites
 from exchange.config.text_file import read_text_file, toml_problem
 from exchange.config.trading_day import TradingDaySection, check_trading_day
 from exchange.config.tuning import Tuning, check_tuning
+from exchange.data_files import SPARE_RECORDS
 from gateway.fix.session_layer.settings import FixSessionSettings
 from gateway.http.access_files import AccessLogSettings
 from gateway.ouch.settings import OuchUserSettings
@@ -145,6 +146,8 @@ class Config:
     """The file it was read from; None: built-in defaults."""
     file_warnings: list[str] = field(default_factory=list, compare=False)
     """The parts of its lists that were skipped, are open to doubt, or were taken from defaults."""
+    of_spare: Annotated[bool, NO_KEY] = False
+    """The records are those of the post-trade process's spare."""
     only_site: Annotated[str, NO_KEY] = ""
     """Set in a process that uses only the nodes of this site."""
     learned: Annotated[Membership | None, NO_KEY] = None
@@ -221,7 +224,14 @@ class Config:
     @property
     def holding_readers(self) -> tuple[str, ...]:
         """The parts of the post-trade process whose next events the nodes keep."""
-        return ("store", "clearing") if self.has_store and self.store.holds_events else ()
+        names = ("store", "clearing") if self.has_store and self.store.holds_events else ()
+        has_copy = self.addresses.posttrade_spare is not None and not self.store.postgres
+        return (*names, *(f"{name}-spare" for name in names if has_copy))
+
+    @property
+    def records_dir(self) -> Path:
+        """Has the folders of the post-trade process, or those of its spare."""
+        return self.data_dir / SPARE_RECORDS if self.of_spare else self.data_dir
 
     @property
     def has_surveillance(self) -> bool:

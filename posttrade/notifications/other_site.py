@@ -1,16 +1,20 @@
-"""Copies of the file for the other site, and how a site merges one into its own.
+"""Copies of the file for the other post-trade processes, and how one merges a copy into its own.
 
-Each site keeps its file. A destination or an alert moves as a whole, with its queue and with the
-last event that it has seen. The merged file continues at the earliest of these events, and each row
-ignores those that it has seen (table `seen`). So a row that arrives late still gets all its
-notifications, under the ids that the other site would have given them.
+Each site and each spare keeps its file. A destination or an alert moves as a whole, with its queue
+and with the last event that it has seen. The merged file continues at the earliest of these events,
+and each row ignores those that it has seen (table `seen`). So a row that arrives late still gets
+all its notifications, under the ids that the other process would have given them.
 
-A copy has only the rows whose latest change the other site has not acknowledged (table `unshared`),
-so its cost does not depend on the number of users. If they do not fit, the rest follows in later
-copies. A file that acknowledges less than before is new or restored, and gets all rows again.
+A process starts a new turn whenever it starts to serve. The stamp of a copy is its turn and a
+count. The table `turns` has, for each turn, the stamp up to which the file has all changes.
 
-A row that both sites have is taken from the site that has changed it last, or else from the site
-that has taken orders last. An erasure wins over both.
+A copy has only the rows that have changed since its base, which is the stamp that the others have
+acknowledged (table `unshared`). So its cost does not depend on the number of users. If the rows do
+not fit, the rest follows in later copies. A file that lacks the base is new or restored, and gets
+all rows again.
+
+A row that two files have is taken from the one that has changed it last, or else from the one that
+has served last. An erasure wins over both.
 
 The tables here are additions that an earlier release ignores, so the file keeps its version.
 All functions work inside the caller's transaction.
@@ -24,21 +28,29 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from cluster import system
 from cluster.reader import Position
 from posttrade.notifications.database import ALL_OTHERS, forget_seen, position_of, seen_ahead
 from posttrade.notifications.outbox import Outbox
 
 NEVER: Final = -1
+LACKING: Final = -1
+"""In place of a receipt: the file lacks the base of the copy."""
 COPY_BYTES = 16 << 20
 """A copy takes no further destination or alert once it has this size, before compression."""
-_VERSION: Final = 2
+_VERSION: Final = 3
+_COUNT_BITS: Final = 32
+_FIRST_TURN: Final = 1 << 20
+"""A file that has never served has a random turn below this one."""
+_TURNS_KEPT: Final = 100
 _ERASURES_KEPT: Final = 50_000
 _OWNERS: Final = ("destinations", "alerts")
 _PARTS: Final = {"notices": "destination", "prices_before_splits": "alert"}
 """The tables whose rows belong to a destination or an alert, and the column that names it."""
 _KEYS: Final = {**dict.fromkeys((*_OWNERS, "revisions"), "id"), **_PARTS}
-_WHOLE: Final = ("recent_requests", "announced", "address_keys")
-"""Small tables, which each copy has."""
+_ADDED: Final = ("announced", "address_keys")
+_REPLACED: Final = ("recent_requests", "letters", "push_key")
+"""Each copy has these small tables as a whole."""
 _ERASE: Final = f"""BEGIN
     INSERT OR IGNORE INTO erased VALUES (old.id);
     DELETE FROM erased WHERE rowid <= (SELECT max(rowid) FROM erased) - {_ERASURES_KEPT};
@@ -52,16 +64,15 @@ _ADDITIONS: Final = (
         offered INTEGER NOT NULL DEFAULT 0  -- the stamp of the first copy with this change
     )""",
     "INDEX IF NOT EXISTS unshared_in_turn ON unshared (offered DESC)",
-    """TABLE IF NOT EXISTS site (
-        id INTEGER PRIMARY KEY, served INTEGER, merged INTEGER, received INTEGER,
-        acknowledged INTEGER  -- the stamp of a copy that the other site must have
-    )""",
+    "TABLE IF NOT EXISTS copies (id INTEGER PRIMARY KEY, stamp, received, base)",
+    "TABLE IF NOT EXISTS turns (turn INTEGER PRIMARY KEY, stamp INTEGER NOT NULL)",
     *(f"TRIGGER IF NOT EXISTS erase_{name} AFTER DELETE ON {name} {_ERASE}" for name in _OWNERS),
-    """TRIGGER IF NOT EXISTS revise AFTER UPDATE OF topics, status, secret, wrong_codes
+    f"""TRIGGER IF NOT EXISTS revise AFTER UPDATE OF topics, status, secret, wrong_codes
     ON destinations BEGIN
-        REPLACE INTO revisions SELECT new.id,
-            max(served << 32, coalesce((SELECT revision FROM revisions WHERE id = new.id), 0)) + 1
-        FROM site;
+        REPLACE INTO revisions SELECT new.id, 1 + max(
+            stamp >> {_COUNT_BITS} << {_COUNT_BITS},
+            coalesce((SELECT revision FROM revisions WHERE id = new.id), 0)
+        ) FROM copies;
     END""",
     # Not REPLACE, because an INSERT OR IGNORE that fires the trigger would override it.
     *(
@@ -77,35 +88,67 @@ _ADDITIONS: Final = (
 Row: TypeAlias = dict[str, Any]
 
 
-class Epochs(NamedTuple):
-    """The latest epoch of the sites in which this file has served, and the latest in which the
-    other site's file has served before this one took its final copy; or NEVER."""
-
-    served: int
-    merged: int
-    received: int = 0
-    """The stamp of the other site's copy up to which this file has all changes."""
+def turn_of(stamp: int) -> int:
+    return stamp >> _COUNT_BITS
 
 
-def prepare(db: sqlite3.Connection) -> Epochs:
+def has_served(stamp: int) -> bool:
+    return turn_of(stamp) >= _FIRST_TURN
+
+
+class Progress(NamedTuple):
+    """The stamps of a file. `stamp` is that of its own latest copy, and `received` that of the last
+    copy that it has merged, or LACKING. The others must have `base` to merge its copies."""
+
+    stamp: int
+    received: int
+    base: int
+    turns: dict[int, int]
+    has_unshared: bool
+
+    @property
+    def newest(self) -> int:
+        return max(self.turns.values(), default=0)
+
+    def has_all_of(self, stamp: int) -> bool:
+        return stamp <= self.turns.get(turn_of(stamp), 0)
+
+
+def prepare(db: sqlite3.Connection) -> Progress:
     """Start to record changes, if that is new to the file."""
     for addition in _ADDITIONS:
         db.execute(f"CREATE {addition}")
-    served = NEVER if position_of(db) is None else 0
-    if db.execute("INSERT OR IGNORE INTO site VALUES (1, ?, ?, 0, 0)", (served, NEVER)).rowcount:
+    stamp = system.chance().randrange(1, _FIRST_TURN) << _COUNT_BITS
+    if db.execute("INSERT OR IGNORE INTO copies VALUES (1, ?, 0, 0)", (stamp,)).rowcount:
         _unshare_all(db)
-    return epochs_of(db)
+    return progress_of(db)
 
 
-def epochs_of(db: sqlite3.Connection) -> Epochs:
-    return Epochs(*db.execute("SELECT served, merged, received FROM site").fetchone())
+def progress_of(db: sqlite3.Connection) -> Progress:
+    stamp, received, base = db.execute("SELECT stamp, received, base FROM copies").fetchone()
+    turns = dict(map(tuple, db.execute("SELECT turn, stamp FROM turns")))
+    has_unshared = db.execute("SELECT 1 FROM unshared LIMIT 1").fetchone() is not None
+    return Progress(stamp, received, base, turns, has_unshared)
 
 
-def set_epochs(db: sqlite3.Connection, epochs: Epochs) -> None:
-    db.execute("UPDATE site SET served = ?, merged = ?, received = ?", epochs)
+def start_turn(db: sqlite3.Connection, known: int) -> None:
+    """`known` is the highest stamp of the others. The clock orders the turns that are not known."""
+    latest = max(known, progress_of(db).newest, system.time_ns())
+    stamp = (turn_of(latest) + 1) << _COUNT_BITS
+    db.execute("UPDATE copies SET stamp = ?, received = max(received, 0)", (stamp,))
+    _note_turns(db, [stamp])
 
 
-# --- the site that makes a copy ---
+def _note_turns(db: sqlite3.Connection, stamps: Iterable[int]) -> None:
+    db.executemany(
+        "INSERT INTO turns VALUES (?1, ?2) ON CONFLICT (turn) DO UPDATE SET stamp = max(stamp, ?2)",
+        [(turn_of(stamp), stamp) for stamp in stamps],
+    )
+    kept = f"SELECT turn FROM turns ORDER BY turn DESC LIMIT {_TURNS_KEPT}"
+    db.execute(f"DELETE FROM turns WHERE turn NOT IN ({kept})")
+
+
+# --- the process that makes a copy ---
 
 
 class Changes(NamedTuple):
@@ -132,10 +175,12 @@ def changes_of(db: sqlite3.Connection) -> Changes:
         lines.append(json.dumps(_rows_of(db, key)))
         size += len(lines[-1])
         numbers += [] if offered else [number]
-    whole = {table: _rows(db, f"{table} ORDER BY rowid") for table in _WHOLE}
+    whole = {table: _rows(db, f"{table} ORDER BY rowid") for table in (*_ADDED, *_REPLACED)}
     whole["seen"] = _rows(db, "seen") if is_complete else _rows(db, "seen WHERE id = ?", ALL_OTHERS)
-    (base,) = db.execute("SELECT acknowledged FROM site").fetchone()
-    text = "\n".join([json.dumps([base, is_complete]), json.dumps(whole), *lines])
+    stamp, received, base, turns, _ = progress_of(db)
+    stamps = [each for turn, each in turns.items() if turn != turn_of(stamp)]
+    facts = base, is_complete, received, stamps
+    text = "\n".join([json.dumps(facts), json.dumps(whole), *lines])
     position = position_of(db)
     return Changes(position.number if position else 0, text.encode(), numbers, is_complete)
 
@@ -160,37 +205,43 @@ def note_offer(db: sqlite3.Connection, changes: Changes, stamp: int) -> None:
     """A row that has changed again since `changes_of` has another number, and stays."""
     rows = [(stamp, number) for number in changes.numbers]
     db.executemany("UPDATE unshared SET offered = ? WHERE number = ?", rows)
+    db.execute("UPDATE copies SET stamp = ?", (stamp,))
+    _note_turns(db, [stamp])
 
 
-def note_receipt(db: sqlite3.Connection, received: int) -> None:
-    """`received` is that of the other site's Epochs."""
-    if received < db.execute("SELECT acknowledged FROM site").fetchone()[0]:
-        _unshare_all(db)
-    elif db.execute("DELETE FROM unshared WHERE offered BETWEEN 1 AND ?", (received,)).rowcount:
-        db.execute("UPDATE site SET acknowledged = ?", (received,))
+def note_receipts(db: sqlite3.Connection, receipts: Collection[int]) -> None:
+    """`receipts` are the `received` of all files that need the changes of this one."""
+    own = progress_of(db)
+    if LACKING in receipts:
+        if own.base:
+            _unshare_all(db)
+    elif {*map(turn_of, receipts)} == {turn_of(own.stamp)}:
+        least = (min(receipts),)
+        if db.execute("DELETE FROM unshared WHERE offered BETWEEN 1 AND ?", least).rowcount:
+            db.execute("UPDATE copies SET base = max(base, ?)", least)
 
 
 def _unshare_all(db: sqlite3.Connection) -> None:
-    db.execute("UPDATE site SET acknowledged = 0")
+    db.execute("UPDATE copies SET base = 0")
     db.execute("UPDATE unshared SET offered = 0 WHERE offered > 0")
     for table in ("erased", *_OWNERS):
         db.execute(f"INSERT OR IGNORE INTO unshared (id) SELECT id FROM {table} ORDER BY rowid")
 
 
-# --- the site that merges it ---
+# --- the process that merges it ---
 
 
 class Copy:
-    """The changes of the other site's file since its copy with the stamp `base`. Raises ValueError
-    for a copy of another release."""
+    """The changes of another file since the stamp `base`. Raises ValueError for a copy of another
+    release."""
 
     def __init__(self, content: bytes) -> None:
         head, facts, *lines = content.split(b"\n")
         version, *numbers = map(int, head.split())
         if version != _VERSION:
-            raise ValueError(f"the copy has version {version}: both sites need the same release")
+            raise ValueError(f"the copy has version {version}: all processes need the same release")
         self.event_seq, self.stamp = numbers
-        self.base, self.is_complete = json.loads(facts)
+        self.base, self.is_complete, self.received, self.stamps = json.loads(facts)
         self.tables: dict[str, list[Row]] = defaultdict(list)
         for line in lines:
             for table, rows in json.loads(line).items():
@@ -206,13 +257,14 @@ def merge(
     copy: Copy,
     *,
     is_later: bool,
-    has_ours: bool = False,
     oldest_event: int = 0,
 ) -> bool:
-    """`is_later`: the other site has taken orders after this one. `has_ours`: it has merged the
-    final copy of this one. Rows from the copy pass over the events before `oldest_event`, which can
-    no longer be read. Returns whether this file now has all changes of the other."""
-    erased = copy.column("erased", "id")
+    """`is_later`: the other file has served after this one. Rows from the copy pass over the events
+    before `oldest_event`, which can no longer be read. Returns whether this file now has all
+    changes of the other."""
+    own, erased = progress_of(db), copy.column("erased", "id")
+    if is_later and _lacks_base(copy, own):
+        _unshare_all(db)
     _erase(db, erased)
     taken = _wanted(db, copy, _merge_users(db, copy), is_later=is_later)
     new = [key for key in taken if _revision(db, key) == NEVER]
@@ -221,25 +273,39 @@ def merge(
     for table, key in _KEYS.items():
         rows = [row for row in copy.tables[table] if row[key] in taken]
         _insert(db, table, _with_free_numbers(db, rows) if table == "notices" else rows)
-    for table in ("announced", "address_keys"):
+    for table in _ADDED:
         _insert(db, table, copy.tables[table], "OR IGNORE")
     if is_later:
-        db.execute("DELETE FROM recent_requests")
-        _insert(db, "recent_requests", copy.tables["recent_requests"])
+        for table in _REPLACED:
+            db.execute(f"DELETE FROM {table}")
+            _insert(db, table, copy.tables[table])
+        if taken or erased:
+            db.execute("UPDATE copies SET base = ?", (copy.stamp,))
         db.executemany("DELETE FROM unshared WHERE id = ?", [(key,) for key in (*taken, *erased)])
-    else:  # the other site has yet to follow the rows that stay as they are
+    else:  # the other file has yet to follow the rows that stay as they are
         rows = [row for table in _OWNERS for row in copy.tables[table]]
         db.executemany("REPLACE INTO unshared (id) VALUES (:id)", rows)
-    receipt = "UPDATE site SET received = ? WHERE received >= ?"
-    has_all = bool(db.execute(receipt, (copy.stamp, copy.base)).rowcount and copy.is_complete)
+    is_of_one_turn = turn_of(copy.base) == turn_of(own.received) == turn_of(copy.stamp)
+    has_base = own.has_all_of(copy.base) or (is_of_one_turn and copy.base <= own.received)
+    db.execute("UPDATE copies SET received = ?", (copy.stamp if has_base else LACKING,))
+    if has_all := bool(has_base and copy.is_complete):
+        _note_turns(db, [copy.stamp, *copy.stamps])
     if is_later and has_all and copy.event_seq:
-        _follow(db, copy, [] if has_ours else _unshared_rows(db))
+        _follow(db, copy, _unshared_rows(db))
     elif taken or position_of(db) is None:
         _continue_at_earliest(db, copy, taken, oldest_event)
     if taken:  # the events to come may revoke a user, or declare a queued notification void
         db.execute("UPDATE state SET doubts = max(doubts, 1)")
     _pause_repeated(db, outbox, new)
     return has_all
+
+
+def _lacks_base(copy: Copy, own: Progress) -> bool:
+    """Whether the other file serves without changes that this one counts as shared."""
+    known = [copy.stamp, *copy.stamps]
+    if turn_of(copy.received) == turn_of(own.stamp):  # all rows after it are still unshared
+        known.append(copy.received)
+    return max((each for each in known if turn_of(each) == turn_of(own.base)), default=0) < own.base
 
 
 def _erase(db: sqlite3.Connection, keys: Collection[str]) -> None:

@@ -1,6 +1,5 @@
 """Two sites merge their notifications and their short codes, through notes at the nodes."""
 
-import itertools
 import json
 import sqlite3
 from contextlib import closing
@@ -15,18 +14,21 @@ from oms.events import EventKind, ExchangeRestored, UserRevoked
 from posttrade.exports.short_codes import Entry, open_short_codes
 from posttrade.notifications import dispatcher, other_site
 from posttrade.notifications.database import MIGRATIONS
-from posttrade.notifications.other_site import Copy, Epochs
+from posttrade.notifications.other_site import Copy
 from posttrade.notifications.watcher import Watcher
-
-STAMPS = itertools.count(1)
 
 
 class Site(Office):
-    def __init__(self, folder, epoch):
+    def __init__(self, folder, turn):
         super().__init__(folder)
         with self.database.transaction() as db:
             other_site.prepare(db)
-            other_site.set_epochs(db, Epochs(epoch, -1))
+        if turn is not None:
+            self.serve(turn)
+
+    def serve(self, turn):
+        with self.database.transaction() as db:
+            other_site.start_turn(db, (1 << 30) + turn << 32)
 
     def follow(self, log):
         """Read a log, which maps numbers to events, from the file's position on."""
@@ -37,7 +39,7 @@ class Site(Office):
 
     def offer(self):
         with self.database.transaction() as db:
-            changes, stamp = other_site.changes_of(db), next(STAMPS)
+            changes, stamp = other_site.changes_of(db), other_site.progress_of(db).stamp + 1
             other_site.note_offer(db, changes, stamp)
         return Copy(changes.stamped(stamp))
 
@@ -47,7 +49,7 @@ class Site(Office):
 
     def acknowledge(self, other):
         with self.database.reading() as ours, other.database.transaction() as theirs:
-            other_site.note_receipt(theirs, other_site.epochs_of(ours).received)
+            other_site.note_receipts(theirs, [other_site.progress_of(ours).received])
 
     def merge(self, other, *, is_later=False, **options):
         """One round. Returns whether this site has all changes of the other."""
@@ -233,6 +235,66 @@ def test_a_change_between_a_copy_and_its_acknowledgement_is_sent(sites):
     west.acknowledge(east)
     west.merge(east, is_later=True)
     assert (west.queue(hook), east.offer().tables["destinations"]) == ([1], [])
+
+
+@pytest.fixture
+def three(tmp_path):
+    """The first has served, and the others have all its rows."""
+    files = [Site(tmp_path / name, turn) for name, turn in (("a", 0), ("b", None), ("c", None))]
+    files[0].sign_up(range(3))
+    copy = files[0].offer()
+    assert all(each.take(copy, is_later=True) for each in files[1:])
+    files[1].acknowledge(files[0])
+    yield files
+    for each in files:
+        each.database.close()
+
+
+def test_the_files_that_have_followed_need_only_the_changes_of_the_next_turn(three):
+    a, b, c = three
+    b.serve(1)
+    b.sign_up([3])
+    copy = b.offer()
+    assert [*copy.column("destinations", "id")] == ["c3"]
+    for each in (a, c):
+        assert each.take(copy, is_later=True)
+        assert (each.column(IDS), each.column("SELECT id FROM unshared")) == (b.column(IDS), [])
+
+
+def test_an_empty_file_gets_the_rows_that_the_serving_one_has_only_merged(three, tmp_path):
+    b = three[1]
+    b.serve(1)
+    with closing((empty := Site(tmp_path / "empty", None)).database):
+        assert [empty.merge(b, is_later=True) for _ in range(2)] == [False, True]
+        assert empty.column(IDS) == ["c0", "c1", "c2"]
+
+
+def test_a_file_that_has_missed_a_copy_notices_that_in_the_next_turn(three):
+    a, b, c = three
+    a.sign_up([3])
+    b.merge(a, is_later=True)
+    b.serve(1)
+    assert [c.merge(b, is_later=True) for _ in range(2)] == [False, True]
+    assert c.column(IDS) == a.column(IDS)
+
+
+def test_an_empty_file_that_has_served_gets_all_rows_from_one_that_has_waited(three, tmp_path):
+    c = three[2]
+    with closing((empty := Site(tmp_path / "empty", 1)).database):
+        c.merge(empty, is_later=True)
+        assert empty.merge(c)
+        assert (empty.column(IDS), c.offer().tables["destinations"]) == (["c0", "c1", "c2"], [])
+
+
+def test_a_change_stays_in_the_copies_until_all_files_have_it(three):
+    a, b, c = three
+    a.sign_up([3])
+    b.take(a.offer(), is_later=True)
+    with a.database.transaction() as db:
+        receipts = [each.column("SELECT received FROM copies")[0] for each in (b, c)]
+        other_site.note_receipts(db, receipts)
+    assert c.merge(a, is_later=True)
+    assert c.column(IDS) == a.column(IDS)
 
 
 def test_the_release_can_still_open_the_file(sites):
