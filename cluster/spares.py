@@ -17,6 +17,7 @@ WAITS: Final = "spare: "
 """Starts the answer of /readyz while a process waits for the name."""
 IS_READY: Final = f"{WAITS}ready to take over"
 """Starts that answer while another process holds the name, and this one could replace it."""
+RAN_ALONE: Final = "the other process has run without a spare; restart it with this configuration"
 
 _POLL_S: Final = 0.1
 _AGAIN_S: Final = 1.0
@@ -73,7 +74,7 @@ class NameClaim:
             return IS_READY
         reason = self.problem or self.client.refusal or "it waits for the leader"
         if not self.problem and self.client.may_follow is False:
-            reason = "the other process has run without a spare; restart it with this configuration"
+            reason = RAN_ALONE
         return f"{WAITS}cannot take over, because {reason}"
 
     def metrics(self) -> bytes:

@@ -12,6 +12,7 @@ import os
 import ssl
 import sys
 import time
+import urllib.error
 import urllib.request
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from exchange.config.process_table import Process
 
 TIMEOUT_S = 2.0
+_REASON_BYTES = 500
 
 
 def check(url: str, timeout_s: float = TIMEOUT_S) -> str:
@@ -33,8 +35,13 @@ def check(url: str, timeout_s: float = TIMEOUT_S) -> str:
     direct = urllib.request.build_opener(
         urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=anybody)
     )
-    with direct.open(url, timeout=timeout_s) as response:
-        content: bytes = response.read()
+    try:
+        with direct.open(url, timeout=timeout_s) as response:
+            content: bytes = response.read()
+    except urllib.error.HTTPError as error:
+        with error:  # /readyz gives its reason
+            said = error.read(_REASON_BYTES).decode("utf-8", "replace").strip()
+        raise OSError(f"status {error.code}: {said or error.reason}") from error
     return content.decode("utf-8", "replace").strip()
 
 

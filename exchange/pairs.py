@@ -4,13 +4,15 @@ so each question about a pair goes to both."""
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable, Iterable, Mapping
 
-from cluster.spares import IS_READY
+from cluster.spares import IS_READY, WAITS
 from exchange.config.file import Config
 from exchange.config.process_table import Process
 from exchange.config.settings import has_https
-from exchange.http_client import readiness
+from exchange.config.sites import WAITS_FOR_SITE
+from exchange.http_client import CONNECT_ERRORS, get_text, readiness
 
 Reasons = Mapping[str, str]
 """For each process by its name, the reason why it does not serve; "" if it serves."""
@@ -48,3 +50,23 @@ def not_ready(reasons: Reasons) -> dict[str, str]:
 def is_served(config: Config, process: Process, reasons: Reasons) -> bool:
     """Whether the process or the other one of its pair serves."""
     return any(reasons.get(each.name) == "" for each in pair_of(config, process))
+
+
+def holds_name(reason: str) -> bool:
+    """Whether a process with this reason is the one of its pair that serves, ready or not."""
+    return reason != "no answer" and not reason.startswith((WAITS, WAITS_FOR_SITE))
+
+
+def doubted_in(metrics: str) -> int:
+    """The sessions whose clients would have to reset their numbers if the process with this page of
+    metrics took over."""
+    found = re.search(r"^exchange_spare_doubted_sessions (\d+)", metrics, re.MULTILINE)
+    return int(found[1]) if found else 0
+
+
+async def doubted_sessions(process: Process) -> int:
+    """The same by a request; 0 without an answer."""
+    try:
+        return doubted_in(await get_text(process.http, "/metrics"))
+    except CONNECT_ERRORS:
+        return 0

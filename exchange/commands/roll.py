@@ -95,7 +95,8 @@ def roll_verb(
     processes are restarted, `exchange up` restarts them.
 
     Other processes are restarted only with --all or by NAME, such as gateway-fix, because their
-    clients have to log on again.
+    clients have to log on again. Of a process and its spare, the one that waits is restarted first,
+    and the one that serves stops only while the other is ready to take over.
     """
     ways: dict[str, object] = {"--program": program, "--systemd": systemd, "--command": command}
     ways |= {"--compose": compose, "--kubernetes": release}

@@ -78,6 +78,9 @@ def check_here(sites: Sites) -> None:
         raise ConfigError("sites.here", problem, toml_text(sites.of_nodes[0]))
 
 
+WAITS_FOR_SITE = "waits until site "
+
+
 def waiting_text(sites: Sites) -> str:
     """The answer of /readyz at a process of the site that does not take orders."""
-    return f"waits until site {sites.here} takes orders"
+    return f"{WAITS_FOR_SITE}{sites.here} takes orders"

@@ -76,6 +76,8 @@ class Supervised(_Direct):
                 raise RollStopped(
                     f"{name} has ended after its start: see {log} and the output of `exchange up`"
                 )
+            if self._config.spare_of(find_process(self._config, name)):
+                return ""  # a process that waits has no mark
             return "" if has_started(self._config, name, self._pid) else "it is still starting"
 
         self._steps.wait_for(name, not_restarted)

@@ -1,5 +1,6 @@
 """A release of the Helm chart, through kubectl. Pods are evicted: the disruption budget refuses
-while another node is not ready, and the hook of a node hands its leadership over."""
+while another node is not ready, and the hook of a node hands its leadership over. Of a process
+and its spare only the serving pod is ready, so the roll asks /readyz inside both pods."""
 
 from __future__ import annotations
 
@@ -7,7 +8,16 @@ import json
 from collections.abc import Sequence
 from typing import Any, Final
 
-from exchange.roll.platform import RollStopped, chosen, output_of, wait_until
+from exchange.pairs import doubted_in, holds_name
+from exchange.roll.platform import (
+    CommandFailed,
+    RollStopped,
+    chosen,
+    obstacle_to_takeover,
+    output_of,
+    wait_until,
+    waits_in_order,
+)
 
 _COMPONENT: Final = "app.kubernetes.io/component"
 _FIRST: Final = ("node", "marketdata", "posttrade")
@@ -31,6 +41,8 @@ class Kubernetes:
         self._timeout_s = timeout_s
         self._only_changed = only_changed
         self._old_uid = ""
+        self._sets: set[str] = set()
+        """The names of the StatefulSets, from `plan` on."""
 
     def plan(self, names: Sequence[str], *, has_all: bool) -> list[str]:
         def late() -> str:
@@ -40,14 +52,17 @@ class Kubernetes:
             return ""
 
         wait_until(late, "Kubernetes has not applied the upgrade", self._timeout_s, _POLL_S)
-        revisions = {each["status"].get("updateRevision") for each in self._get("statefulsets")}
+        sets = self._get("statefulsets")
+        self._sets = {each["metadata"]["name"] for each in sets}
+        revisions = {each["status"].get("updateRevision") for each in sets}
         if not revisions:
             raise RollStopped(
                 f"namespace {self._namespace} has no exchange with the release name {self._release}"
             )
 
         def rank(pod: dict[str, Any]) -> tuple[int, str, bool, str]:
-            """A pod that is not ready comes first, because the budget lets no other one stop."""
+            """A pod that is not ready comes first, because the budget lets no other one stop.
+            That also puts a waiting spare before the pod that serves."""
             component = pod["metadata"]["labels"][_COMPONENT]
             place = _FIRST.index(component) if component in _FIRST else len(_FIRST)
             return place, component, _is_ready(pod), pod["metadata"]["name"]
@@ -56,9 +71,9 @@ class Kubernetes:
         planned = []
         for name in chosen(list(pods), names or list(pods)):
             labels = pods[name]["metadata"]["labels"]
-            is_same = labels.get("controller-revision-hash") in revisions and _is_ready(pods[name])
+            is_same = labels.get("controller-revision-hash") in revisions
             is_wanted = names or has_all or labels[_COMPONENT] == "node"
-            if is_wanted and not (self._only_changed and is_same):
+            if is_wanted and not (self._only_changed and is_same and self._is_well(pods[name])):
                 planned.append(name)
         return planned
 
@@ -73,7 +88,10 @@ class Kubernetes:
         )
 
     def prepare(self, name: str) -> int | None:
-        """The eviction is the step that waits until the pod may stop."""
+        """The eviction is the step that waits until the pod may stop. A pair has no budget."""
+        if other := self._other_of_pair(name):
+            unsafe = f"it was not safe to stop {name}"
+            wait_until(lambda: self._spare_obstacle(name, other), unsafe, self._timeout_s, _POLL_S)
         self._old_uid = self._pod(name).get("metadata", {}).get("uid", "")
         path = f"/api/v1/namespaces/{self._namespace}/pods/{name}/eviction"
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
@@ -99,9 +117,46 @@ class Kubernetes:
                 return str(error)
             if not pod or pod["metadata"]["uid"] == self._old_uid:
                 return "there is no new pod"
-            return "" if _is_ready(pod) else "the new pod is not ready"
+            return "" if self._is_well(pod) else "the new pod is not ready"
 
         wait_until(obstacle, f"{name} has not become ready", self._timeout_s, _POLL_S)
+
+    def _other_of_pair(self, name: str) -> str:
+        """RELEASE-gateway-fix-spare-1 for RELEASE-gateway-fix-1, and the reverse; "" for a pod
+        without a spare."""
+        own, _, number = name.rpartition("-")
+        other = own.removesuffix("-spare") if own.endswith("-spare") else f"{own}-spare"
+        return f"{other}-{number}" if other in self._sets else ""
+
+    def _is_well(self, pod: dict[str, Any]) -> bool:
+        if _is_ready(pod) or not self._other_of_pair(pod["metadata"]["name"]):
+            return _is_ready(pod)
+        return waits_in_order(self._reason(pod))
+
+    def _spare_obstacle(self, name: str, other: str) -> str:
+        pod = self._pod(name)
+        if not (pod and (_is_ready(pod) or holds_name(self._reason(pod)))):
+            return ""
+        if not (spare := self._pod(other)):
+            return f"there is no pod {other}"
+        try:
+            doubted = doubted_in(self._page(spare, "/metrics"))
+        except RollStopped as error:
+            return f"{other} cannot be asked: {error}"
+        return obstacle_to_takeover(other, self._reason(spare), doubted)
+
+    def _reason(self, pod: dict[str, Any]) -> str:
+        """As http_client.readiness."""
+        try:
+            self._page(pod, "/readyz")
+        except CommandFailed as error:
+            return error.said.partition("status 503: ")[2] or "no answer"
+        return ""
+
+    def _page(self, pod: dict[str, Any], path: str) -> str:
+        [port] = (one for one in pod["spec"]["containers"][0]["ports"] if one["name"] == "http")
+        url = f"http://127.0.0.1:{port['containerPort']}{path}"
+        return self._kubectl("exec", pod["metadata"]["name"], "--", "exchange", "healthcheck", url)
 
     def _kubectl(self, *words: str, stdin: str = "") -> str:
         return output_of(["kubectl", f"--namespace={self._namespace}", *words], _COMMAND_S, stdin)

@@ -9,7 +9,8 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from cluster import system
-from exchange.output import joined
+from cluster.spares import IS_READY, RAN_ALONE
+from exchange.output import counted, joined
 
 _LONGEST_QUOTE: Final = 600
 
@@ -92,6 +93,19 @@ def roll(platform: Platform, names: Sequence[str]) -> Iterator[Restart]:
             text = f"interrupted at {name}, which may be stopped or starting. {rest}"
             raise RollInterrupted(text) from None
         yield Restart(name, new_leader, round(system.monotonic() - begun_s, 1))
+
+
+def waits_in_order(reason: str) -> bool:
+    """Whether a process with this answer of /readyz waits as a spare, and lets a roll continue. The
+    other process may need its own restart to learn that it has a spare."""
+    return reason.startswith(IS_READY) or reason.endswith(RAN_ALONE)
+
+
+def obstacle_to_takeover(name: str, reason: str, doubted: int) -> str:
+    """Why the serving process of a pair must not stop yet, by the facts of the other one."""
+    if not waits_in_order(reason):
+        return f"{name} is not ready to take over ({reason or 'it serves too'})"
+    return f"{name} cannot prove the numbers of {counted(doubted, 'session')}" if doubted else ""
 
 
 def wait_until(obstacle: Callable[[], str], what: str, timeout_s: float, poll_s: float) -> None:

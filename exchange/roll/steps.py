@@ -4,12 +4,13 @@ and are the same under every service manager."""
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 
 from cluster import admin, system
 from cluster.errors import no_node_answers
 from cluster.status import CLOSE_ENTRIES
+from exchange import pairs
 from exchange.active_rules import OldProgram, require_known
 from exchange.config.file import Config
 from exchange.config.process_table import MARKET_DATA, NODE, POST_TRADE, Process
@@ -17,7 +18,13 @@ from exchange.config.settings import any_client_tls, client_tls, has_https, node
 from exchange.config.sites import waiting_text
 from exchange.http_client import leader_of, readiness, without_aliases
 from exchange.processes import find_process
-from exchange.roll.platform import RollStopped, chosen, wait_until
+from exchange.roll.platform import (
+    RollStopped,
+    chosen,
+    obstacle_to_takeover,
+    wait_until,
+    waits_in_order,
+)
 from oms.version import SHARED_RULES_VERSION
 
 POLL_S: Final = 0.2
@@ -72,15 +79,18 @@ def obstacle_of(node: int, statuses: Statuses) -> str:
     return f"node {node} is {behind:,} log entries behind" if behind > CLOSE_ENTRIES else ""
 
 
-def in_order(processes: Sequence[Process], statuses: Statuses) -> list[Process]:
+def in_order(
+    processes: Sequence[Process], statuses: Statuses, serving: Collection[str] = ()
+) -> list[Process]:
     """Nodes come first, so that no process meets a leader with an older program. Among them, one
     that is down comes first, because no other may stop meanwhile. Observers follow, and the leader
-    is last: it hands over only once. The gateways follow the processes that they read."""
+    is last: it hands over only once. The gateways follow the processes that they read. The
+    `serving` processes of pairs follow those that wait, so their clients move only once."""
     leader = leader_of(statuses)
 
     def rank(process: Process) -> tuple[int, ...]:
         if process.kind is not NODE:
-            return (1 if process.kind in (MARKET_DATA, POST_TRADE) else 2,)
+            return 1 if process.kind in (MARKET_DATA, POST_TRADE) else 2, process.name in serving
         status = statuses.get(process.number)
         if status is None:
             return (0,)
@@ -109,7 +119,10 @@ class Steps:
                     "of later releases. Nothing was restarted: follow the steps in CHANGELOG.md"
                 )
         processes = self.config.local_processes() if self._is_local else self.config.processes()
-        ordered = in_order(processes, statuses)
+        paired = filter(self.config.spare_of, processes if names or has_all else ())
+        reasons = system.run(pairs.reasons_of(self.config, paired))
+        serving = [name for name, why in reasons.items() if pairs.holds_name(why)]
+        ordered = in_order(processes, statuses, serving)
         if names:
             return chosen([each.name for each in ordered], names)
         return [each.name for each in ordered if has_all or each.kind is NODE]
@@ -132,7 +145,8 @@ class Steps:
         return rules
 
     def prepare(self, name: str) -> int | None:
-        """Wait until all other voters are ready, and take the leadership from this process."""
+        """Wait until all other voters are ready, and take the leadership from this process. A
+        process that serves waits until its spare is ready."""
         process, new_leader = self._find(name), None
 
         def obstacle() -> str:
@@ -156,13 +170,26 @@ class Steps:
 
         if process.kind is NODE:
             self._wait(obstacle, f"it was not safe to stop {name}")
+        elif self.config.spare_of(process):
+            self._wait(lambda: self._spare_obstacle(process), f"it was not safe to stop {name}")
         return new_leader
+
+    def _spare_obstacle(self, process: Process) -> str:
+        """Why the other process of the pair cannot replace this one; "" if it can or need not."""
+        pair = pairs.pair_of(self.config, process)
+        reasons = system.run(pairs.reasons_of(self.config, pair))
+        if not pairs.holds_name(reasons[process.name]):
+            return ""
+        [other] = (each for each in pair if each != process)
+        doubted = system.run(pairs.doubted_sessions(other))
+        return obstacle_to_takeover(other.name, reasons[other.name], doubted)
 
     def wait_for(
         self, name: str, not_restarted: Callable[[dict[str, Any]], str] | None = None
     ) -> None:
-        """Wait until a process is ready. `not_restarted` is asked first, with the status of a node
-        or an empty one; it returns why this is not the new process, or raises RollStopped."""
+        """Wait until a process is ready to serve, or to take over. `not_restarted` is asked first,
+        with the status of a node or an empty one; it returns why this is not the new process, or
+        raises RollStopped."""
         process = self._find(name)
 
         def obstacle() -> str:
@@ -175,6 +202,8 @@ class Steps:
             if process.kind is NODE:
                 return obstacle_of(process.number, statuses)
             why = system.run(readiness(process.http, has_https=has_https(self.config, process)))
+            if waits_in_order(why):
+                return ""
             return "" if why == waiting_text(self.config.sites) and self._site_waits() else why
 
         self._wait(obstacle, f"{name} has not become ready")
