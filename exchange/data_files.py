@@ -117,7 +117,7 @@ _LOG: Final = Backup.OF_ONE_NODE, Restore.FROM_BACKUP, Rescue.COPIED, Reset.SET_
 _SESSIONS: Final = Backup.BEFORE, Restore.FROM_BACKUP, Rescue.KEPT_UNLESS_AHEAD, Reset.SET_ASIDE
 _TRANSIENT: Final = Format.UNCHECKED, Backup.LEFT_OUT, Restore.ABSENT, Rescue.KEPT, Reset.SET_ASIDE
 _OF_MACHINE: Final = Format.UNCHECKED, Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.KEPT
-_FIX: Final = ("gateway-fix*", "gateway-drop-copy")
+_FIX: Final = ("gateway-fix*", "gateway-drop-copy*")
 _OUCH: Final = "gateway-ouch-*/sessions"
 _JOURNAL: Final = "gateway-web-*/events.db"
 _CANDLES: Final = "marketdata*/candles-*.sqlite3"
@@ -171,6 +171,12 @@ KINDS: Final = (
     ),
     # A position precedes the files that it describes: they may be ahead of it, but not behind.
     Kind(
+        "the position from which a FIX gateway with a spare follows the log",
+        tuple(f"{folder}/checkpoint" for folder in _FIX),
+        Format.UNCHECKED,
+        *_SESSIONS,
+    ),
+    Kind(
         "a FIX gateway's position",
         tuple(f"{folder}/progress" for folder in _FIX),
         Format.FIX_PROGRESS,
@@ -199,6 +205,11 @@ KINDS: Final = (
         tuple(f"{folder}/*.sent/*.index" for folder in _FIX),
         Format.UNCHECKED,
         *_SESSIONS,
+    ),
+    Kind(
+        "earlier files of a FIX gateway with a spare",
+        tuple(f"{folder}/{name}" for folder in _FIX for name in ("*.kept", "before-rebuild/**")),
+        *_TRANSIENT,
     ),
     Kind("an OUCH gateway's positions", (f"{_OUCH}/positions",), Format.OUCH_POSITIONS, *_SESSIONS),
     Kind("OUCH sessions", (f"{_OUCH}/*.session",), Format.OUCH_SESSION, *_SESSIONS),

@@ -52,7 +52,7 @@ from exchange.backups.manifest import (
 from exchange.backups.process_folders import cut_back_candles
 from exchange.config.file import FILE_NAME as CONFIG_NAME
 from exchange.config.file import Config
-from exchange.config.process_table import POST_TRADE
+from exchange.config.process_table import POST_TRADE, Process
 from exchange.config.settings import client_tls, node_addresses
 from exchange.data_files import (
     KINDS,
@@ -66,6 +66,7 @@ from exchange.data_files import (
 from exchange.exchange_ids import FILE_NAME as ID_NAME
 from exchange.exchange_ids import configured_exchange, noted_exchange
 from exchange.output import counted
+from exchange.pairs import pair_of
 from exchange.service.replicated import ExchangeService
 from marketdata.candle_store import file_name, last_message
 from marketdata.message_store import MESSAGE_FILES
@@ -172,9 +173,15 @@ def make_backup(
             manifest = copier.fill(chosen, status.get("event_seq", 0))
     except (OSError, DayFileError, JournalError, sqlite3.Error) as error:
         raise BackupError(f"{target} was not created: {error}") from error
-    names = [each.name for each in config.processes() if is_top_name(each.name, _OF_PROCESSES)]
-    absent = [name for name in names if not any((root / name).is_dir() for root in roots)]
-    elsewhere = [name for name in absent if has_node and name not in manifest.processes]
+
+    def is_here(process: Process) -> bool:
+        """Either folder of a pair has all its sessions."""
+        names = [each.name for each in pair_of(config, process)]
+        folders = (root / name for name in names for root in roots)
+        return any(map(Path.is_dir, folders)) or any(name in manifest.processes for name in names)
+
+    wanted = [each for each in config.processes() if is_top_name(each.name, _OF_PROCESSES)]
+    elsewhere = [each.name for each in wanted if has_node and not (each.is_spare or is_here(each))]
     known = {Path(name).parts[0] for name in (*manifest.files, *manifest.left_out)}
     folders = post_trade.configured_folders(config) if has_node else {}
     records = [content for name, content in folders.items() if name not in known]

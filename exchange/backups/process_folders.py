@@ -8,7 +8,7 @@ import sqlite3
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress
-from itertools import count
+from itertools import count, product
 from pathlib import Path
 from typing import Final
 
@@ -20,7 +20,7 @@ from exchange.backups.contents import Unusable, check_not_ahead, open_file
 from exchange.backups.manifest import BackupError, Manifest
 from exchange.backups.scratch import scratch_folder
 from exchange.config.file import Config
-from exchange.config.process_table import MARKET_DATA, POST_TRADE
+from exchange.config.process_table import DROP_COPY, FIX, MARKET_DATA, POST_TRADE
 from exchange.config.settings import marketdata_settings
 from exchange.data_files import (
     ASIDE,
@@ -49,6 +49,7 @@ from posttrade.store.database import Location
 _DISK: Final = RealDisk()
 _NOTIFICATIONS: Final = "notifications"
 _SHORT_CODES: Final = "short-codes"
+_CHECKPOINT: Final = "checkpoint"
 _NOT_FOR_COPIES: Final = {
     _NOTIFICATIONS: "a copy must not write to the webhooks and mail addresses of real users",
     PERSONAL_DATA: "a copy must not hold the personal data of real customers",
@@ -62,12 +63,28 @@ _NO_LEDGER: Final = (
 )
 
 
+def follows_the_log(manifest: Manifest, name: str) -> bool:
+    """Whether a folder of the backup is that of a FIX gateway with a spare. The log completes such
+    a folder, and either process of the pair can use it."""
+    return f"{name}/{_CHECKPOINT}" in manifest.files
+
+
+def sources(config: Config, manifest: Manifest) -> dict[str, str]:
+    """Each folder that a backup can supply, and the folder of the backup from which it comes."""
+    found = {name: name for name in manifest.processes}
+    for process in config.processes(FIX, DROP_COPY):
+        other = process._replace(is_spare=not process.is_spare).name
+        if follows_the_log(manifest, other):
+            found.setdefault(process.name, other)
+    return dict(sorted(found.items()))
+
+
 def restored_folders(
     config: Config, manifest: Manifest, *, as_copy: bool, process: str = ""
 ) -> list[str]:
     """The folders besides those of nodes that a whole restore creates, or only those of a process.
     Raises BackupError."""
-    names = [name for name in manifest.processes if process in ("", process_of(name))]
+    names = [name for name in sources(config, manifest) if process in ("", process_of(name))]
     for name in [*names]:
         if reason := _reason_to_leave_out(config, manifest, name, as_copy):
             say(f"{name} is not restored: {reason}")
@@ -148,16 +165,18 @@ def stage(
         _DISK.make_directory(staging / name)
         if kind_of(f"{name}/{ID_NAME}") is not None:
             note_exchange(staging / name, exchange_id)
-    for file in map(Path, manifest.files):
-        if file.parts[0] in names and (kind := kind_of(file)) is not None:
+    supplied = sources(config, manifest)
+    for file, name in product(map(Path, manifest.files), names):
+        if file.parts[0] == supplied.get(name) and (kind := kind_of(file)) is not None:
+            target = staging.joinpath(name, *file.parts[1:])
             if kind.format is Format.CANDLES:
-                _stage_candles(config, manifest, backup / file, staging / file)
+                _stage_candles(config, manifest, backup / file, target)
             elif kind.format is Format.WEB_JOURNAL:
                 _stage_journal(manifest, backup, file, staging)
             elif kind.restore in (Restore.FROM_BACKUP, Restore.REPLACED):
-                _DISK.make_directory((staging / file).parent)
-                copy_file(_DISK, backup / file, staging / file)
-                post_trade.give_to(exchange_id, staging / file, kind.format)
+                _DISK.make_directory(target.parent)
+                copy_file(_DISK, backup / file, target)
+                post_trade.give_to(exchange_id, target, kind.format)
     repeat_erasures(config, staging)
     if post_trade.STORE in names and (store := post_trade.in_postgres(config)):
         _load_postgres(config, staging / STORE_FILE, store)
@@ -261,11 +280,12 @@ def check_processes(
         if as_copy and name in _NOT_FOR_COPIES:
             raise BackupError(f"--process {name}: {_NOT_FOR_COPIES[name]}")
     configured = {process.name for process in config.processes()}
+    supplied = sources(config, manifest)
     for name in names:
         folder = config.data_dir / name
         for path, text in manifest.lacks([name]) if name not in manifest.processes else ():
             raise BackupError(f"{path} {text}")
-        if name not in manifest.processes and not (name == MARKET_DATA.name and folder.is_dir()):
+        if name not in supplied and not (name == MARKET_DATA.name and folder.is_dir()):
             held = joined(manifest.processes) or "none"
             raise BackupError(f"--process {name}: not in this backup, which has {held}")
         if process_of(name) in configured and running_pid(config, process_of(name)):
@@ -320,7 +340,8 @@ def _mark_fix_stores(staging: Path) -> None:
     for kind in (kind for kind in KINDS if kind.format is Format.FIX_STORE):
         for path in files_of(kind, staging):
             with suppress(StoreError):  # the gateway refuses this file, and gives the remedy
-                mark_as_copy(path)
+                if not path.with_name(_CHECKPOINT).exists():
+                    mark_as_copy(path)
 
 
 def is_rescued(name: Path) -> bool:

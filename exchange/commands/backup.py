@@ -295,7 +295,9 @@ def _restore_processes(
     from exchange.backups.process_folders import (
         check_processes,
         folders_of_processes,
+        follows_the_log,
         restore_processes,
+        sources,
     )
     from exchange.backups.restore import check_files, restored_identity, running_processes
 
@@ -305,7 +307,8 @@ def _restore_processes(
     check_files(folder, manifest)
     for path, text in manifest.lacks(names):
         say(f"{path} {text}")
-    if any(name.startswith(("gateway-fix", "gateway-drop-copy")) for name in names):
+    fix = (name for name in names if name.startswith(("gateway-fix", "gateway-drop-copy")))
+    if not all(follows_the_log(manifest, sources(config, manifest)[name]) for name in fix):
         say("FIX clients that were connected since the backup must log on with 141=Y")
     for warning in warnings_of(names):
         say(warning)
