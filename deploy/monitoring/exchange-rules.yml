@@ -66,6 +66,21 @@ groups:
       max by (exchange, site) (
         exchange_node_site_active and on (exchange, process) (exchange_node_epoch == on (exchange) group_left () max by (exchange) (exchange_node_epoch))
       )
+  - record: exchange:paired:up
+    expr: |-
+      label_replace(up{job="exchange"}, "pair", "$1", "process", "(.+?)(-spare)?")
+      and on (exchange, site, pair)
+      label_replace(up{process=~".+-spare"}, "pair", "$1", "process", "(.+)-spare")
+  - record: exchange:pair_serving:up
+    expr: |-
+      exchange:paired:up == 1
+      unless on (exchange, site, process) (exchange_spare_ready or exchange_process_waits)
+  - record: exchange:ready_spares:count
+    expr: |-
+      count by (exchange, site, pair) (
+        exchange:paired:up and on (exchange, site, process) exchange_spare_ready == 1
+      )
+      or 0 * count by (exchange, site, pair) (exchange:pair_serving:up)
   - record: exchange:margin_calls:max
     expr: max by (exchange) (max_over_time(exchange_node_calls_total[5m]))
   - alert: ExchangeMajorityLost
@@ -315,7 +330,12 @@ groups:
       summary: A gateway was without a leader for more than 1 s.
       runbook_url: docs/operate/runbooks.md#the-leader-changes-often
   - alert: ExchangeProcessDown
-    expr: up{job="exchange", kind!~"node|posttrade"} == 0 unless on (exchange, site) exchange:site_active:max == 0
+    expr: |-
+      up{job="exchange", kind!~"node|posttrade"} == 0
+      unless on (exchange, site) exchange:site_active:max == 0
+      unless on (exchange, site, process) (
+        exchange:paired:up and on (exchange, site, pair) exchange:pair_serving:up
+      )
     for: 15s
     labels:
       severity: page
@@ -324,7 +344,12 @@ groups:
       runbook_url: docs/operate/runbooks.md#a-process-is-down-or-not-ready
   - alert: ExchangeProcessNotReady
     expr: |-
-      (exchange_gateway_ready == 0 or exchange_marketdata_ready == 0 or exchange_process_waits)
+      (
+        exchange_gateway_ready == 0 or exchange_marketdata_ready == 0 or exchange_process_waits
+        or (exchange_spare_ready unless on (exchange, site, process) (
+        exchange:paired:up and on (exchange, site, pair) exchange:pair_serving:up
+      ))
+      )
       and on (exchange) max by (exchange) (exchange_node_has_leader) == 1
       unless on (exchange, site) exchange:site_active:max == 0
     for: 1m
@@ -333,6 +358,22 @@ groups:
     annotations:
       summary: '{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} runs, but serves no clients.'
       runbook_url: docs/operate/runbooks.md#a-process-is-down-or-not-ready
+  - alert: ExchangeNoSpare
+    expr: exchange:ready_spares:count == 0 and on (exchange) max by (exchange) (exchange_node_has_leader) == 1
+    for: 5m
+    labels:
+      severity: page
+    annotations:
+      summary: '{{ $labels.pair }} has no spare, so one more failure stops it.'
+      runbook_url: docs/operate/runbooks.md#a-process-has-no-spare
+  - alert: ExchangeSpareDoubtsSessions
+    expr: exchange_spare_doubted_sessions > 0
+    for: 1m
+    labels:
+      severity: ticket
+    annotations:
+      summary: If {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} takes over, {{ $value }} FIX clients must reset their numbers.
+      runbook_url: docs/operate/runbooks.md#a-process-has-no-spare
   - alert: ExchangeFeedLineSilent
     expr: |-
       rate(exchange_marketdata_line_datagrams_total[1m]) == 0
@@ -342,10 +383,15 @@ groups:
     labels:
       severity: ticket
     annotations:
-      summary: The market-data process receives nothing on line {{ $labels.line }}.
+      summary: '{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} receives nothing on line {{ $labels.line }}.'
       runbook_url: docs/operate/runbooks.md#a-feed-line-is-silent
   - alert: ExchangeReaderDown
-    expr: up{job="exchange", kind="posttrade"} == 0 unless on (exchange, site) exchange:site_active:max == 0
+    expr: |-
+      up{job="exchange", kind="posttrade"} == 0
+      unless on (exchange, site) exchange:site_active:max == 0
+      unless on (exchange, site, process) (
+        exchange:paired:up and on (exchange, site, pair) exchange:pair_serving:up
+      )
     for: 15s
     labels:
       severity: page

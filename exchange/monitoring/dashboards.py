@@ -9,12 +9,13 @@ from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from cluster.topology import LAG_S_MAX
+from exchange.config.process_table import PROCESSES
 
 _SOURCE: Final = {"type": "prometheus", "uid": "${datasource}"}
 _COLUMNS: Final = 24
 _GRAPH, _FIGURE, _STATES, _TABLE = "timeseries", "stat", "state-timeline", "table"
 _SIZES: Final = {_GRAPH: (12, 8), _FIGURE: (4, 4), _STATES: (12, 8), _TABLE: (24, 6)}
-_ALERT_COLUMNS: Final = ("alertname", "severity", "process", "site", "peer", "part")
+_ALERT_COLUMNS: Final = ("alertname", "severity", "process", "pair", "site", "peer", "part")
 
 
 class Panel(NamedTuple):
@@ -82,6 +83,7 @@ def _in_range(series: str, labels: str = "@") -> str:
 
 
 _ANSWERS: Final = "exchange_PROTOCOL_answer_seconds"
+_LINE: Final = "{{process}}, line {{line}}"
 _LEADERLESS: Final = "exchange_gateway_leaderless_seconds"
 _ANSWER_RATES: Final = _of_gateways(f"rate({_ANSWERS}_bucket{{@}}[~])")
 _TIMELY: Final = _of_gateways(_in_range(f"{_ANSWERS}_bucket", '@, le="0.01"'))
@@ -89,6 +91,11 @@ _TIMELY_SHARE: Final = f"sum({_TIMELY}) / sum({_of_gateways(_in_range(f'{_ANSWER
 _FIRING: Final = (
     f'group by ({", ".join(_ALERT_COLUMNS)}) (ALERTS{{@, alertstate="firing"}})'
     ' or on () label_replace(vector(1), "alertname", "none", "", "")'
+)
+_WITH_SPARES: Final = "|".join(kind.name for kind in PROCESSES if kind.spare_ports)
+_SPARES: Final = (
+    "exchange:ready_spares:count{@} or on (site, pair) 0 * label_replace("
+    f'up{{@, kind=~"{_WITH_SPARES}", process!~".+-spare"}}, "pair", "$1", "process", "(.+)")'
 )
 _PERIODS: Final = _in_range(f"{_LEADERLESS}_count")
 
@@ -131,6 +138,10 @@ DASHBOARDS: Final = {
         Panel("Clock error", "s", _each("exchange_node_clock_error_seconds{@}"),
               "Against the cluster's time. The objective is 100 us."),
         _states("Processes", _at_sites('up{@, job="exchange"}'), "down", "answers", is_0_bad=True),
+        _states("Which process of a pair serves",
+                _at_sites("exchange:pair_serving:up{@} or 0 * exchange:paired:up{@}"),
+                "does not serve", "serves"),
+        _states("Spares", {"{{pair}} {{site}}": _SPARES}, "no spare", "ready"),
     )),
     "business": ("Exchange: business", (
         _figure("Orders", "short", f"round(sum({_in_range('exchange_orders_total')}))"),
@@ -161,7 +172,8 @@ DASHBOARDS: Final = {
             "open": "max(exchange_node_open_calls{@})",
             "new": "round(increase(exchange:margin_calls:max{@}[~]))",
         }),
-        Panel("Instruments", "none", {"{{state}}": "exchange_marketdata_instruments{@}"}),
+        Panel("Instruments", "none",
+              {"{{state}}": "max by (state) (exchange_marketdata_instruments{@})"}),
     )),
     "nodes": ("Exchange: nodes", (
         _states("Leader", _each("exchange_node_is_leader{@}"), "follows", "leads"),
@@ -250,15 +262,15 @@ DASHBOARDS: Final = {
         Panel("Failed attempts of a part", "none",
               {"{{part}}": "round(increase(exchange_posttrade_failures_total{@}[~]))"}),
         Panel("Feed messages per second", "short",
-              {"line {{line}}": "rate(exchange_marketdata_line_received_total{@}[~])"}),
+              {_LINE: "rate(exchange_marketdata_line_received_total{@}[~])"}),
         Panel("Feed messages lost per second", "short", {
-            "line {{line}}": "rate(exchange_marketdata_line_missed_total{@}[~])",
+            _LINE: "rate(exchange_marketdata_line_missed_total{@}[~])",
             "on both lines": _total("exchange_marketdata_filled_messages_total"),
         }),
         Panel("Clients of market data", "none", {
-            "feed over TCP, {{state}}": "exchange_marketdata_itch_readers{@}",
-            "WebSocket": "exchange_marketdata_tick_readers{@}",
-            "GLIMPSE": "exchange_marketdata_glimpse_connections{@}",
+            "feed over TCP, {{state}}": "sum by (state) (exchange_marketdata_itch_readers{@})",
+            "WebSocket": "sum(exchange_marketdata_tick_readers{@})",
+            "GLIMPSE": "sum(exchange_marketdata_glimpse_connections{@})",
         }),
         Panel("Kept for the archive", "bytes", _each("exchange_node_archive_backlog_bytes{@}"),
               "Empty without an archive."),

@@ -23,6 +23,11 @@ _OF_LATEST_EPOCH: Final = (
 _ON_LEADER: Final = "and on (exchange, process) exchange_node_is_leader == 1"
 _AT_WAITING_SITE: Final = "on (exchange, site) exchange:site_active:max == 0"
 _SERVING_SITES: Final = 'group by (exchange, site) (exchange_gateway_ready{site!=""} == 1)'
+_PAIR: Final = "exchange, site, pair"
+_OF_SERVED_PAIR: Final = f"""on (exchange, site, process) (
+          exchange:paired:up and on ({_PAIR}) exchange:pair_serving:up
+        )"""
+"""Matches both processes of a pair of which one serves."""
 _PROCESS: Final = "{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }}"
 _WINDOWS: Final = ("5m", "30m", "1h", "6h")
 
@@ -78,6 +83,31 @@ def _recordings() -> Iterator[tuple[str, str]]:
         max by (exchange, site) (
           exchange_node_site_active and on (exchange, process) {_OF_LATEST_EPOCH}
         )
+        """,
+    )
+    # A process and its spare, with the name of the first as the label `pair`.
+    yield (
+        "exchange:paired:up",
+        f"""
+        label_replace(up{{job="exchange"}}, "pair", "$1", "process", "(.+?)(-spare)?")
+        and on ({_PAIR})
+        label_replace(up{{process=~".+-spare"}}, "pair", "$1", "process", "(.+)-spare")
+        """,
+    )
+    yield (
+        "exchange:pair_serving:up",
+        """
+        exchange:paired:up == 1
+        unless on (exchange, site, process) (exchange_spare_ready or exchange_process_waits)
+        """,
+    )
+    yield (
+        "exchange:ready_spares:count",
+        f"""
+        count by ({_PAIR}) (
+          exchange:paired:up and on (exchange, site, process) exchange_spare_ready == 1
+        )
+        or 0 * count by ({_PAIR}) (exchange:pair_serving:up)
         """,
     )
     # All nodes have the same replicated counter, and one that restarts repeats its old values.
@@ -301,25 +331,45 @@ ALERTS: Final = (
     # --- gateways and market data ---
     Alert(
         "ExchangeProcessDown", PAGE, "15s", "a-process-is-down-or-not-ready",
-        "the witness, or a gateway or the market-data process of the active site, does not answer",
+        "the witness, or a gateway or a market-data process of the active site, does not answer, "
+        "and no spare serves in its place",
         f"{_PROCESS} does not answer.",
-        f'up{{job="exchange", kind!~"node|posttrade"}} == 0 unless {_AT_WAITING_SITE}',
+        f"""
+        up{{job="exchange", kind!~"node|posttrade"}} == 0
+        unless {_AT_WAITING_SITE}
+        unless {_OF_SERVED_PAIR}
+        """,
     ),
     Alert(
         "ExchangeProcessNotReady", PAGE, "1m", "a-process-is-down-or-not-ready",
         "although there is a leader, a gateway or the market-data process of the active site is "
-        "not ready, or a process of that site waits",
+        "not ready, a process of that site waits for its site, or both processes of a pair wait",
         f"{_PROCESS} runs, but serves no clients.",
         f"""
-        (exchange_gateway_ready == 0 or exchange_marketdata_ready == 0 or exchange_process_waits)
+        (
+          exchange_gateway_ready == 0 or exchange_marketdata_ready == 0 or exchange_process_waits
+          or (exchange_spare_ready unless {_OF_SERVED_PAIR})
+        )
         and on (exchange) {_LED}
         unless {_AT_WAITING_SITE}
         """,
     ),
     Alert(
+        "ExchangeNoSpare", PAGE, "5m", "a-process-has-no-spare",
+        "one process of a pair serves, and the other does not answer or cannot take over",
+        "{{ $labels.pair }} has no spare, so one more failure stops it.",
+        f"exchange:ready_spares:count == 0 and on (exchange) {_LED}",
+    ),
+    Alert(
+        "ExchangeSpareDoubtsSessions", TICKET, "1m", "a-process-has-no-spare",
+        "a FIX spare cannot prove the sequence numbers of a session",
+        f"If {_PROCESS} takes over, {{{{ $value }}}} FIX clients must reset their numbers.",
+        "exchange_spare_doubted_sessions > 0",
+    ),
+    Alert(
         "ExchangeFeedLineSilent", TICKET, "5m", "a-feed-line-is-silent",
         "the feed advances, but nothing arrives on one line",
-        "The market-data process receives nothing on line {{ $labels.line }}.",
+        f"{_PROCESS} receives nothing on line {{{{ $labels.line }}}}.",
         """
         rate(exchange_marketdata_line_datagrams_total[1m]) == 0
         and on (exchange) max by (exchange) (rate(exchange_marketdata_next_sequence_number[1m])) > 0
@@ -329,9 +379,13 @@ ALERTS: Final = (
     # --- the post-trade process ---
     Alert(
         "ExchangeReaderDown", PAGE, "15s", "a-reader-is-stopped-or-behind",
-        "the post-trade process does not answer",
+        "the post-trade process does not answer, and no spare serves in its place",
         "The post-trade process does not answer, so its records fall behind.",
-        f'up{{job="exchange", kind="posttrade"}} == 0 unless {_AT_WAITING_SITE}',
+        f"""
+        up{{job="exchange", kind="posttrade"}} == 0
+        unless {_AT_WAITING_SITE}
+        unless {_OF_SERVED_PAIR}
+        """,
     ),
     Alert(
         "ExchangeReaderWaits", PAGE, "1m", "a-reader-is-stopped-or-behind",

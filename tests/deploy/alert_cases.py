@@ -26,7 +26,8 @@ def of(processes: str | tuple[str, ...], series: dict[str, str], site: str = "")
     """Series by NAME or NAME{LABELS}, without the prefix exchange_, for each process."""
     named = {}
     for process in [processes] if isinstance(processes, str) else processes:
-        kind = process.removesuffix("-1") if not process.startswith("node") else "node"
+        kind = process.removesuffix("-spare").removesuffix("-1")
+        kind = "node" if process.startswith("node") else kind
         for selector, values in series.items():
             name, _, own = selector.removesuffix("}").partition("{")
             labels = f'job="exchange",exchange="x",kind="{kind}",process="{process}",{own}'
@@ -126,6 +127,9 @@ TWO_SITES = of(("node-4", "node-5", "node-6"), {
 })
 SERVES, WAITING = {"up": ONE, "gateway_ready": ONE}, {"up": ONE, "process_waits": ONE}
 GONE = {"up": from_5m(1, 0)}
+SPARES = FIX_SPARE, POST_SPARE = f"{FIX}-spare", f"{POST}-spare"
+READY_SPARES = of(SPARES, {"up": ONE, "spare_ready": ONE})
+UNTIL_5M = {"spare_ready": "1+0x4 stale"}
 
 
 def sites(active: str, **gateways: dict[str, str]) -> dict[str, str]:
@@ -153,6 +157,25 @@ CASES = (
     Case("processes of the active site are down",
          sites("west", east=WAITING, west=SERVES) | of((OUCH, POST), GONE, "west"),
          {4: "", 11: "ProcessDown ReaderDown"}),
+    Case("spares wait", READY_SPARES, {10: ""}),
+    Case("a spare is down", READY_SPARES | of(FIX_SPARE, GONE | UNTIL_5M), {9: "", 11: "NoSpare"}),
+    Case("a spare cannot take over", READY_SPARES | of(POST_SPARE, {"spare_ready": from_5m(1, 0)}),
+         {9: "", 11: "NoSpare"}),
+    Case("the spares have taken over", READY_SPARES | of(SPARES, UNTIL_5M) | down(FIX, POST),
+         {9: "", 11: "NoSpare"}),
+    Case("the spares do not take over",
+         READY_SPARES | of(SPARES, {"spare_ready": from_5m(1, 0)}) | down(FIX, POST),
+         {4: "", 11: "ProcessDown ReaderDown ProcessNotReady"}),
+    Case("both of a pair are down", down(FIX) | of(FIX_SPARE, GONE | UNTIL_5M),
+         {4: "", 11: "ProcessDown"}),
+    Case("both of a pair wait", of((POST, POST_SPARE), {"up": ONE, "spare_ready": ZERO}),
+         {10: "ProcessNotReady"}),
+    Case("the pairs of the waiting site wait",
+         sites("east", east=SERVES, west=WAITING) | of(FIX_SPARE, WAITING, "west")
+         | of(FIX_SPARE, {"up": ONE, "spare_ready": ONE}, "east"), {10: ""}),
+    Case("a spare doubts a session",
+         READY_SPARES | of(FIX_SPARE, {"spare_doubted_sessions": from_5m(0, 1)}),
+         {4: "", 7: "SpareDoubtsSessions"}),
     Case("the witness is down", of("witness", GONE), {4: "", 6: "ProcessDown"}),
     Case("observers are no majority", TWO_SITES | down("node-2", "node-3"),
          {4: "", 6: "MajorityLost NodeDown"}),

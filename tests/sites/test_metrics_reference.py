@@ -35,6 +35,8 @@ EVERY_PROCESS = {
     "addresses.drop_copy_http": '"THIS-SITE:9203"',
     "addresses.fix_market_data": '["THIS-SITE:9003"]',
     "addresses.fix_market_data_http": '["THIS-SITE:9205"]',
+    "addresses.fix_spare": '["THIS-SITE:9051"]',
+    "addresses.fix_spare_http": '["THIS-SITE:9251"]',
     "addresses.router_http": '"THIS-SITE:9206"',
 }
 THEIR_CLIENTS = """
@@ -63,6 +65,7 @@ SECTIONS = {
         "nodes.",
     ),
     "exchange_gateway_": ("All gateways", ""),
+    "exchange_spare_": ("Spares", "A process has these metrics only while it waits as a spare."),
     "exchange_fix_": ("FIX gateways", "Drop copy gateways have the same metrics."),
     "exchange_fix_market_data_": ("FIX market-data gateways", UNTIMED),
     "exchange_ouch_": ("OUCH gateways", ""),
