@@ -40,8 +40,9 @@ class Drill:
         self.exchange = exchange
         self.capture = capture_of(exchange.config) if with_feed else None
         names = [f"CLIENT{number}" for number in range(1, CLIENTS + 1)]
+        address, spare = exchange.config.fix_address, exchange.config.fix_spare_address
         self.traders = traders or [
-            Trader(name, exchange.config.fix_address(name), SEED, SYMBOLS, turn_s=TURN_S)
+            Trader(name, address(name), SEED, SYMBOLS, turn_s=TURN_S, spare=spare(name))
             for name in names
         ]
         self.faults = 0

@@ -347,6 +347,11 @@ class Config:
         gateway: int = self.by_name("fix_sessions")[comp_id].gateway
         return self.addresses.fix[gateway - 1]
 
+    def fix_spare_address(self, comp_id: str) -> Address | None:
+        """The client's second address, if its gateway has a spare. Raises KeyError."""
+        gateway: int = self.by_name("fix_sessions")[comp_id].gateway
+        return self.addresses.fix_spare[gateway - 1] if self.addresses.fix_spare else None
+
 
 TABLES: dict[str, type[Any]] = {
     item.name: item.default_factory  # type: ignore[misc]

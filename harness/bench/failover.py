@@ -1,21 +1,30 @@
-"""`exchange dev bench failover`: breaks the leader repeatedly while clients keep trading."""
+"""`exchange dev bench failover`: breaks the leader or the FIX gateway repeatedly while clients
+keep trading."""
 
 from __future__ import annotations
 
+import asyncio
 import signal
 import time
+from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Protocol
 
+from cluster import system
+from cluster.settings import Address
 from exchange.config import file as configuration
+from exchange.config.process_table import FIX
 from exchange.output import say
+from exchange.processes import find_process
 from harness.bench.figures import NS_PER_MS, Facts, host_facts, percentiles
 from harness.bench.rig import temporary_folder, with_durability
 from harness.bench.usage import python_share
-from harness.drill import CLIENTS, Drill, run_drill
-from harness.local import LocalExchange, new_local_exchange
+from harness.drill import CLIENTS, GAP_POLL_S, Drill, run_drill
+from harness.local import WITH_FIX_SPARES, LocalExchange, new_local_exchange, wait_for
 from harness.machines import Machines, SpreadExchange, machines, write_spread_folder
+from harness.trading.ledger import first_answer_after
 from harness.trading.reconcile import lost_and_duplicated, shortened
 
 REPORTS_BETWEEN_FAULTS = 100
@@ -67,10 +76,60 @@ class Partition:
         self.net.plug_in(node_id)
 
 
+@dataclass
+class Takeovers:
+    """Kills the FIX gateway that serves. The gaps of a trial are those of its slowest client."""
+
+    port_gaps_ns: list[int] = field(default_factory=list)
+    logon_gaps_ns: list[int] = field(default_factory=list)
+
+    async def trial(self, drill: Drill) -> int:
+        """Return the gap until the next acknowledgement. The killed process is then the spare."""
+        exchange, clients = drill.exchange, [trader.client for trader in drill.traders]
+        serves, waits = await exchange.whole_pair(FIX.name)
+        address = find_process(exchange.config, waits).addresses["fix"]
+        reports_before, disconnects = drill.reports, [each.disconnects for each in clients]
+
+        def are_back() -> bool:
+            counts = zip(clients, disconnects, strict=True)
+            return all(each.is_logged_on and each.disconnects > old for each, old in counts)
+
+        def last_answer_ns() -> int:
+            times_ns = [first_answer_after([each], fault_ns) or 0 for each in drill.ledgers]
+            return max(times_ns) if all(times_ns) else 0
+
+        until = partial(wait_for, timeout_s=GAP_TIMEOUT_S, poll_s=GAP_POLL_S)
+        fault_ns = drill.fault(partial(exchange.signal, serves, signal.SIGKILL))
+        await until(partial(_is_open, address), f"{waits} has opened its port")
+        self.port_gaps_ns.append(system.monotonic_ns() - fault_ns)
+        await until(are_back, "all clients are logged on again")
+        self.logon_gaps_ns.append(system.monotonic_ns() - fault_ns)
+        drill.gaps_ns.append(await until(last_answer_ns, "each client has an answer") - fault_ns)
+        await exchange.gone(serves)
+        await exchange.restart(serves)
+        await drill.more_reports(REPORTS_BETWEEN_FAULTS, since=reports_before)
+        return drill.gaps_ns[-1]
+
+    def facts(self) -> Facts:
+        return {
+            "port_open_ms": percentiles(self.port_gaps_ns, NS_PER_MS),
+            "logged_on_ms": percentiles(self.logon_gaps_ns, NS_PER_MS),
+        }
+
+
+async def _is_open(address: Address) -> bool:
+    try:
+        _, writer = await asyncio.open_connection(*address)
+    except OSError:
+        return False
+    writer.close()
+    return True
+
+
 async def run_failover(trials: int, fault: str, durability: str) -> Facts:
     """Start an exchange and do `fault` to its leader `trials` times. The gap of a trial is from the
     fault to the first acknowledgement, at any client, of a request that was sent after the fault.
-    Raises NoMachines, LocalExchangeError."""
+    The fault "gateway" is that of Takeovers. Raises NoMachines, LocalExchangeError."""
     begun_s, trials_s = time.monotonic(), 0.0
     share: float | None = None
     changes = with_durability(durability)
@@ -79,25 +138,30 @@ async def run_failover(trials: int, fault: str, durability: str) -> Facts:
         nonlocal trials_s, share
         first_s = time.monotonic()
         for trial in range(1, trials + 1):
-            say(f"trial {trial}: {await _trial(drill, injected) / NS_PER_MS:.1f} ms")
+            say(f"trial {trial}: {await run_trial(drill) / NS_PER_MS:.1f} ms")
         trials_s = time.monotonic() - first_s
         share = await python_share(drill.exchange)
 
-    injected: Fault
+    run_trial: Callable[[Drill], Awaitable[int]]
+    takeovers = Takeovers()
     exchange: LocalExchange
     with temporary_folder() as folder, ExitStack() as stack:
         if fault == "partition":
             net = stack.enter_context(machines())
             config = configuration.load(write_spread_folder(folder, net, changes))
-            injected, exchange = Partition(net), SpreadExchange(config, net)
+            run_trial, exchange = partial(_trial, fault=Partition(net)), SpreadExchange(config, net)
+        elif fault == "gateway":
+            run_trial = takeovers.trial
+            exchange = new_local_exchange(folder, changes | WITH_FIX_SPARES)
         else:
-            injected = Kill() if fault == "kill" else Stop()
+            run_trial = partial(_trial, fault=Kill() if fault == "kill" else Stop())
             exchange = new_local_exchange(folder, changes)
         drill = Drill(exchange, with_feed=False)
         await run_drill(drill, story)
     lost, duplicated = lost_and_duplicated(drill.ledgers)
     return {
         "trials": trials,
+        **(takeovers.facts() if fault == "gateway" else {}),
         "gap_ms": percentiles(drill.gaps_ns, NS_PER_MS),
         "gaps_ms": [round(gap_ns / NS_PER_MS, 1) for gap_ns in drill.gaps_ns],
         "lost": lost,

@@ -39,9 +39,11 @@ class Trader:
         rate_per_s: float = 60.0,
         turn_s: float = TURN_S,
         middles: Mapping[str, int] | None = None,
+        spare: Address | None = None,
     ) -> None:
-        """`middles` has the price of each symbol; None: MIDDLE_PRICE."""
-        self.comp_id = comp_id
+        """`middles` has the price of each symbol; None: MIDDLE_PRICE. `spare` is the second address
+        of a FIX client."""
+        self.comp_id, self._spare = comp_id, spare
         self.ledger, self.client = self._connect(address)
         self._random = random.Random(f"{seed}/{comp_id}")
         self._symbols = symbols
@@ -55,7 +57,7 @@ class Trader:
 
     def _connect(self, address: Address) -> tuple[Ledger, FixClient | OuchClient]:
         ledger = Ledger(self.comp_id, self._on_report)
-        client = FixClient(address, self.comp_id, ledger.receive)
+        client = FixClient(address, self.comp_id, ledger.receive, spare=self._spare)
         ledger.attach(client)
         return ledger, client
 

@@ -456,7 +456,7 @@ def subscribers(**options: Any) -> Run:
 
 @_measurement("failover", "--trials 20 --json")
 @_number("--trials", 20, 1, 1_000)
-@_choice("--fault", "kill", ["kill", "stop", "partition"])
+@_choice("--fault", "kill", ["kill", "stop", "partition", "gateway"])
 @durability_option
 def failover(**options: Any) -> Run:
     """Measure the failover time.
@@ -465,6 +465,10 @@ def failover(**options: Any) -> Run:
     kill is SIGKILL; stop is SIGSTOP, which leaves the process silent; partition drops all its
     packets. For a partition each node gets its own network namespace, which requires root and
     iproute2.
+
+    The fault gateway is SIGKILL of the FIX gateway that serves. The times are until the port of its
+    spare is open, until all clients are logged on there, and until each has its next
+    acknowledgement.
     """
     from harness.bench.failover import run_failover
 

@@ -203,7 +203,7 @@ class FixClient:
     # ---- connection
 
     async def _run(self) -> None:
-        loop = asyncio.get_running_loop()
+        loop, first = asyncio.get_running_loop(), self.address
         while not self._stopping:
             self._closed.clear()
             try:
@@ -212,15 +212,15 @@ class FixClient:
                         lambda: Connection(self), *self.address, **self._tls
                     )
             except OSError:
-                if not self.reconnect:
+                if not self.reconnect and self._spare in (None, first):  # none is left to try
                     raise
             else:
                 try:
                     await self._keep_alive(connection)
                 finally:
                     connection.abort()
-            if not self.reconnect:
-                return
+                if not self.reconnect:
+                    return
             if self._spare is not None:
                 self.address, self._spare = self._spare, self.address
             await asyncio.sleep(RECONNECT_DELAY_S)

@@ -119,6 +119,7 @@ class FixEntry(Entry):
             tls=login.tls,
             target_comp_id=login.target_comp_id,
             messages_kept=10 * WINDOW,
+            spare=next(iter(login.addresses[1:]), None),
         )
 
     async def start(self) -> None:

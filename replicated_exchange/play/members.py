@@ -15,6 +15,7 @@ from cluster.server.tls import reason
 from exchange.config.csv_file import read_csv_members
 from exchange.config.file import Config
 from exchange.config.keys import LABEL, ConfigError
+from exchange.config.process_table import FIX, OUCH
 from exchange.config.text_file import read_text_file
 from exchange.http_client import CONNECT_ERRORS, get_json
 from exchange.new_folder import PASSWORDS
@@ -149,7 +150,8 @@ async def _connected(config: Config, entry: str) -> set[str]:
             return [row.get("comp_id") or row["username"] for row in rows if row["peer"]]
         return []
 
-    found = await asyncio.gather(*map(at, config.addresses_of(f"{entry}_http")))
+    gateways = config.processes(FIX if entry == "fix" else OUCH)
+    found = await asyncio.gather(*(at(each.http) for each in gateways))
     return {name for names in found for name in names}
 
 
@@ -173,7 +175,7 @@ async def _login(
     if isinstance(client, FixSessionSettings):
         rates.append(client.max_messages_per_s)
         login = login._replace(
-            addresses=[config.addresses.fix[client.gateway - 1]],
+            addresses=[config.fix_address(name), *filter(None, [config.fix_spare_address(name)])],
             username=client.username,
             target_comp_id=config.fix.comp_id,
         )

@@ -335,6 +335,15 @@ def test_failover_measures_a_gap_and_loses_nothing(fault: str) -> None:
 
 
 @pytest.mark.processes
+@pytest.mark.long
+def test_failover_of_the_gateway_measures_three_gaps_and_loses_nothing() -> None:
+    facts = bench("failover", "--trials", "2", "--fault", "gateway")
+    assert 0 < facts["port_open_ms"]["max"] <= facts["logged_on_ms"]["max"]
+    assert facts["port_open_ms"]["p50"] <= facts["gap_ms"]["max"]
+    assert (facts["lost"], facts["duplicated"], facts["problems"]) == (0, 0, [])
+
+
+@pytest.mark.processes
 def test_a_partition_without_the_means_ends_with_2_and_says_what_is_missing() -> None:
     done = subprocess.run(
         [sys.executable, "-m", "exchange", "bench", "failover", "--fault", "partition"],
