@@ -25,7 +25,7 @@ from exchange.commands.nodes import (
 )
 from exchange.commands.options import Failed, acting_verb, cli
 from exchange.commands.reference import apply_names
-from exchange.commands.sessions import check_reloaded, reload_gateways, reload_lines
+from exchange.commands.sessions import check_reloaded, reload_gateways, reload_lines, waiting_here
 from exchange.commands.signup import apply_signup
 from exchange.commands.web_gateways import make_certificates, start_and_stop
 from exchange.config.differences import INSTRUMENT_RULES, ORDER_LIMITS, has_other_routing
@@ -133,9 +133,8 @@ def apply(config: Config, changes: bool) -> None:
     lines += reload_lines(gateways)
     for name, result in gateways.items():
         result["removed"] = [*removal.at_gateways.get(name, ()), *result["removed"]]
-    others = [
-        one.name for one in config.processes() if one.kind.clients and one.name not in gateways
-    ]
+    local = {*gateways, *waiting_here(config, gateways)}
+    others = [one.name for one in config.processes() if one.kind.clients and one.name not in local]
     is_changed = any(result["changed"] or result["removed"] for result in gateways.values())
     if others and (new["sessions"] or is_changed or facts):
         lines.append(f"run `exchange sessions --reload` on the machines of {listed(others)}")

@@ -19,6 +19,7 @@ from exchange.config.members import AccountSection
 from exchange.config.process_table import DROP_COPY, Process
 from exchange.http_client import CONNECT_ERRORS, get_json
 from exchange.output import listed, report, say, tell, wants_json
+from exchange.pairs import pair_of
 from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind, MoveAccount, RemoveSessions
 from oms.events import AccountMoved, Event, EventKind, SessionRemoved
@@ -91,13 +92,13 @@ def remove_clients(config: Config, held: ReplicatedConfiguration, *, is_trusted:
     gateways = reload_gateways(config, only_removes=True)
     step.at_gateways = {name: result["removed"] for name, result in gateways.items()}
     step.print(*reload_lines(gateways))
-    [drop_copy] = config.places(DROP_COPY)
-    if drop_copy.name not in gateways and (left := _drop_copies_left(config, drop_copy)):
-        step.facts["drop_copies_not_removed"] = left
-        step.print(
-            f"{listed(left)} can read reports until the machine of {drop_copy.name} has this file, "
-            "and `exchange sessions --reload` has run there"
-        )
+    for drop_copy in pair_of(config, config.places(DROP_COPY)[0]):
+        if drop_copy.name not in gateways and (left := _drop_copies_left(config, drop_copy)):
+            step.facts["drop_copies_not_removed"] = left
+            step.print(
+                f"{listed(left)} can read reports until the machine of {drop_copy.name} has this "
+                "file, and `exchange sessions --reload` has run there"
+            )
     return step
 
 

@@ -15,11 +15,13 @@ from exchange.commands.options import Failed, cli, config_verb, name_exchange
 from exchange.config.differences import unknown_sessions
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
-from exchange.config.process_table import PROCESSES, Process
+from exchange.config.process_table import DROP_COPY, FIX, FIX_MARKET_DATA, OUCH, PROCESSES, Process
 from exchange.config.settings import clients_of
 from exchange.http_client import CONNECT_ERRORS, get_json, reload_gateway, tell_gateway
 from exchange.node_queries import configuration
 from exchange.output import Table, joined, listed, report, say
+from exchange.pairs import pair_of
+from exchange.processes import running_pid
 from gateway.control import Refused
 
 Reloads: TypeAlias = dict[str, dict[str, Any]]
@@ -93,25 +95,21 @@ def _show(config: Config) -> None:
 
 async def _sessions(config: Config) -> dict[str, dict[str, Any]]:
     """Rows by name, with the same keys for both protocols; a value that one lacks is None."""
-    fix_http, ouch_http = config.addresses.fix_http, config.addresses.ouch_http
-    if config.drop_copy_sessions:
-        fix_http = (*fix_http, config.addresses.drop_copy_http)
-    fix_http = (*fix_http, *config.addresses.fix_market_data_http)
-    asked = (*fix_http, *ouch_http)
-    requests = (get_json(address, "/sessions") for address in asked)
+    asked = config.processes(FIX, DROP_COPY, FIX_MARKET_DATA, OUCH)
+    requests = (get_json(gateway.http, "/sessions") for gateway in asked)
     answers = await asyncio.gather(*requests, return_exceptions=True)
     found: dict[str, dict[str, Any]] = {}
-    silent = []
-    for address, answer in zip(asked, answers, strict=True):
-        if isinstance(answer, CONNECT_ERRORS):
-            silent.append(address)
-        elif isinstance(answer, BaseException):
-            raise answer
-        else:
-            for row in (_row(session, address in fix_http) for session in answer):
+    answering = set()  # by client ID, because only one of a pair serves
+    for gateway, answer in zip(asked, answers, strict=True):
+        if not isinstance(answer, BaseException):
+            answering.add(gateway.client_id)
+            for row in (_row(session, gateway.kind is not OUCH) for session in answer):
                 if found.get(row["comp_id"], {}).get("peer") is None:
                     found[row["comp_id"]] = row
-    if len(silent) == len(asked):
+        elif not isinstance(answer, CONNECT_ERRORS):
+            raise answer
+    silent = [each.http for each in asked if each.client_id not in answering]
+    if not answering:
         raise Unreachable(f"no gateway answers at {joined(silent)}: is the exchange up?")
     for address in silent:
         say(f"no gateway answers at {address}")
@@ -167,17 +165,27 @@ async def _gateways_of(config: Config, name: str) -> list[str]:
 
 def _reload(config: Config) -> None:
     results = reload_gateways(config)
-    if not results:
+    waiting = waiting_here(config, results)
+    if not (results or waiting):
         problem = f"no FIX or OUCH gateway of {config.data_dir} answers this user on this machine"
         raise Unreachable(problem)
     unchanged = [f"{name}: unchanged" for name in results if not any(results[name].values())]
-    report({"gateways": results}, *reload_lines(results), *unchanged)
+    later = [f"{name} waits, and reads the file when it takes over" for name in waiting]
+    report({"gateways": results, "waiting": waiting}, *reload_lines(results), *unchanged, *later)
     check_reloaded(results)
 
 
 def possible_gateways(config: Config) -> list[Process]:
     """The gateways with clients from the file. One may still run whose last client has left it."""
-    return [process for kind in PROCESSES if kind.clients for process in config.places(kind)]
+    firsts = (process for kind in PROCESSES if kind.clients for process in config.places(kind))
+    return [process for first in firsts for process in pair_of(config, first)]
+
+
+def waiting_here(config: Config, results: Reloads) -> list[str]:
+    """The gateways of this machine that run without a control socket, because they wait as
+    spares."""
+    paired = (one for one in config.processes() if one.kind.clients and config.spare_of(one))
+    return [one.name for one in paired if one.name not in results and running_pid(config, one.name)]
 
 
 def reload_gateways(config: Config, *, only_removes: bool = False) -> Reloads:

@@ -21,6 +21,7 @@ from exchange.config.keys import ConfigError
 from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import aliases_in, leader_of, node_statuses, without_aliases
 from exchange.output import Table, report
+from exchange.pair_status import pair_lines, pair_statuses
 from exchange.records.posttrade_status import (
     hold_warnings,
     only_copy,
@@ -37,7 +38,9 @@ def status(config: Config) -> int:
     """Show the leader, and the role, log and state of each node.
 
     The leader sends ITCH line A, the standby line B. commit, applied and lag count log entries,
-    event_seq events. Further lines describe observers, sites and the witness, if there are any.
+    event_seq events. Further lines describe observers, sites and the witness, if there are any,
+    and say which process of a pair serves and which process has no spare.
+
     Exit 3 when no node answers, 4 when the answering nodes have no quorum.
     """
     facts = _status(config)
@@ -87,6 +90,11 @@ def status(config: Config) -> int:
             lines += post_trade_lines(facts["posttrade"])
             oldest = min(node.get("first_event_seq", 0) for node in answering)
             lines += only_copy(facts["posttrade"], oldest)
+    here = config.sites.here
+    if facts["quorum"] and answering[0].get("active_site", here) == here:
+        pairs = system.run(pair_statuses(config, answering[0].get("clients_with_spare", ())))
+        facts["spares"] = [pair._asdict() for pair in pairs]
+        lines += [*pair_lines(pairs), *(f"WARNING: {one.problem}" for one in pairs if one.problem)]
     if config.sites.of_nodes and answering:
         from exchange.site_files import compare_sites
 

@@ -63,7 +63,7 @@ class _Server(NamedTuple):
     bind: Address
 
     def __str__(self) -> str:
-        return f"addresses.{self.key} ({self.bind})"
+        return f"addresses.{self.process.key_of(self.key)} ({self.bind})"
 
     @property
     def is_in_network(self) -> bool:
@@ -100,7 +100,7 @@ def findings(config: Config, processes: Collection[str] = ()) -> list[Finding]:
 
 def _named(servers: list[_Server]) -> str:
     """Each key once, with its first address."""
-    first = {server.key: server for server in reversed(servers)}
+    first = {server.process.key_of(server.key): server for server in reversed(servers)}
     return ", ".join(map(str, reversed(first.values())))
 
 
@@ -217,8 +217,8 @@ def _excludes_anybody(allowed: Collection[IPv4Network | IPv6Network]) -> bool:
 
 def _at_other_ports(config: Config, servers: list[_Server]) -> Iterator[Finding]:
     """Find settings that expose the reports of others, the books, or the pages for operators."""
-    by_key = {server.key: server for server in servers}
-    for reader in config.drop_copy_sessions if "drop_copy" in by_key else ():
+    has_drop_copy = any(server.key == "drop_copy" for server in servers)
+    for reader in config.drop_copy_sessions if has_drop_copy else ():
         # If both were forgotten, a broker sees the orders of its competitors.
         if not (reader.sessions or reader.firms):
             yield Finding(
@@ -232,8 +232,8 @@ def _at_other_ports(config: Config, servers: list[_Server]) -> Iterator[Finding]
                 f'it lacks the customers who sign up at {config.signup.firm}: sessions = ["web-*"] '
                 "adds the web orders of all accounts"
             )
-    for_web = by_key.get("posttrade_web")
-    if for_web and for_web.is_in_network and config.tls.authority is None:
+    for_web = _named([one for one in servers if one.key == "posttrade_web" and one.is_in_network])
+    if for_web and config.tls.authority is None:
         yield Finding(
             f"the records and secrets of web users cross the network unencrypted on {for_web}: "
             "set tls.authority (exchange init --tls creates certificates)",

@@ -373,6 +373,8 @@ def _post_trade_settings(config: Config, gateway: Process) -> PostTradeSettings 
 
 def watched_processes(config: Config) -> tuple[Watched, ...]:
     """The processes that the operations page lists."""
+    processes = config.processes()
+    names = {(each.client_id, each.is_spare): each.name for each in processes}
     return tuple(
         Watched(
             name=each.name,
@@ -382,8 +384,10 @@ def watched_processes(config: Config) -> tuple[Watched, ...]:
             takes_orders=each.kind.takes_orders,
             has_sessions=each.kind.takes_orders or bool(each.kind.clients),
             has_parts=each.kind is kinds.POST_TRADE,
+            can_have_spare=bool(each.kind.spare_ports),
+            partner=names.get((each.client_id, not each.is_spare)),
         )
-        for each in config.processes()
+        for each in processes
         if each.kind not in (kinds.NODE, kinds.OPERATIONS)
     )
 

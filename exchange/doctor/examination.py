@@ -32,8 +32,8 @@ GROUPS: Final = {
     "ports": (ports.checks, "names free outgoing_range"),
     "peers": (
         peers.checks,
-        "nodes processes quorum observers identity clocks versions calendar sites settings "
-        "records files",
+        "nodes processes spares quorum observers identity clocks versions calendar sites settings "
+        "records files placement",
     ),
 }
 NAMES: Final = tuple(f"{group}.{n}" for group, (_, names) in GROUPS.items() for n in names.split())

@@ -16,12 +16,14 @@ from exchange.config.differences import zone_warning
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import NODE
 from exchange.config.settings import client_tls, has_https, node_addresses
-from exchange.doctor import sites
+from exchange.doctor import sites, spares
 from exchange.doctor.check import Check, Fault, of_faults, skipped
 from exchange.doctor.clock import ERROR_S_MAX, SET_THE_CLOCK
 from exchange.doctor.machine import Machine
 from exchange.exchange_ids import configured_exchange
 from exchange.http_client import build_of, leader_of, readiness
+from exchange.pair_status import PairStatus, pair_statuses
+from exchange.pairs import not_ready
 from exchange.records.posttrade_status import post_trade_status
 from exchange.site_files import Comparison, compare_sites
 from exchange.wiring.running import build_labels
@@ -30,6 +32,7 @@ TIMEOUT_S: Final = 3.0
 _NAMES: Final = (
     "nodes",
     "processes",
+    "spares",
     "quorum",
     "observers",
     "identity",
@@ -55,6 +58,8 @@ class Seen(NamedTuple):
     standby: dict[str, Any] | None = None
     """The status of the post-trade process, if this site waits."""
     files: Comparison = Comparison(unknown="no node answers")
+    pairs: list[PairStatus] | None = None
+    """None unless this site takes orders."""
 
 
 def checks(machine: Machine) -> Iterator[Check]:
@@ -66,6 +71,7 @@ def checks(machine: Machine) -> Iterator[Check]:
             yield skipped(f"peers.{name}", "the exchange has never run")
     else:
         yield from judge(machine, system.run(_look(machine)))
+    yield spares.placement(machine)
 
 
 async def _look(machine: Machine) -> Seen:
@@ -87,11 +93,19 @@ async def _look(machine: Machine) -> Seen:
     return Seen(
         statuses,
         {node: str(answer) for node, answer in answers.items() if node not in statuses},
-        {each.name: why for each, why in zip(others, reasons, strict=True) if why},
+        not_ready({each.name: why for each, why in zip(others, reasons, strict=True)}),
         {each.name: one for each, one in zip(config.processes(), builds, strict=True) if one},
         await _standby(machine, statuses),
         await compare_sites(config),
+        await _pairs(machine, statuses),
     )
+
+
+async def _pairs(machine: Machine, statuses: Statuses) -> list[PairStatus] | None:
+    here, leader = machine.config.sites.here, statuses.get(leader_of(statuses) or 0)
+    if leader is None or leader.get("active_site", here) != here:
+        return None
+    return await pair_statuses(machine.config, leader.get("clients_with_spare", ()))
 
 
 async def _standby(machine: Machine, statuses: Statuses) -> dict[str, Any] | None:
@@ -119,6 +133,7 @@ def judge(machine: Machine, seen: Seen) -> Iterator[Check]:
     members = topology(seen.statuses.values(), config.node_ids, config.observer_ids)
     active = next((site["name"] for site in members["sites"] if site["is_active"]), None)
     yield sites.processes(machine, seen.not_ready, active)
+    yield spares.readiness(seen.pairs)
     lacks = _quorum(seen.statuses, len(members["voters"]))
     yield of_faults("peers.quorum", lacks, f"node {leader} is the leader")
     yield _observers(members)

@@ -84,7 +84,7 @@ def _ports(machine: Machine) -> Iterator[Port]:
     config = machine.config
     for process in machine.processes:
         for key in process.addresses:
-            yield Port(process.name, key, config.bind_of(process, key))
+            yield Port(process.name, process.key_of(key), config.bind_of(process, key))
         if (feed := process.kind.feed) and config.addresses_of(feed):
             for line in unicast_lines(config.bind(feed, process.number)):
                 yield Port(process.name, feed, line, socket.SOCK_DGRAM)

@@ -17,6 +17,7 @@ from cluster import admin, system
 from cluster.client import ClusterClient, ConnectionState
 from cluster.errors import ClientRefused
 from cluster.reader import EventReader
+from cluster.spares import IS_READY
 from cluster.timings import percentile_us
 from cluster.topology import problems, topology
 from exchange.config.file import Config
@@ -147,6 +148,8 @@ class Monitor:
     async def _process(self, process: Process) -> Facts:
         is_secure = has_https(self._config, process)
         problem = await readiness(process.http, _TIMEOUT_S, has_https=is_secure)
+        if problem.startswith(IS_READY):
+            return {"name": process.name, "ready": True, "problem": None, "waits": True}
         return {"name": process.name, "ready": not problem, "problem": problem or None}
 
     # --- latency ---

@@ -41,6 +41,10 @@ class Collector:
         """The oldest trace comes first. Raises Unreachable if no node gives its samples."""
         self.problems = {}
         of_gateways = await asyncio.gather(*map(self._read_gateway, self._gateways))
+        answering = {each.client_id for each in self._gateways if each.name not in self.problems}
+        for gateway in self._gateways:
+            if gateway.client_id in answering:  # the other one of a pair has no requests
+                self.problems.pop(gateway.name, None)
         await asyncio.sleep(_SETTLE_S)
         await asyncio.gather(*map(self._read_node, self._nodes))
         if all(node.name in self.problems for node in self._nodes):

@@ -126,7 +126,14 @@ def _of_market(overview: Mapping[str, Any]) -> Iterator[Reason]:
 
 
 def _of_processes(overview: Mapping[str, Any]) -> Iterator[Reason]:
-    processes, feed = overview["processes"], overview["feed"]
+    feed, processes = overview["feed"], []
+    serving = {one["name"] for one in overview["processes"] if not (one["problem"] or one["waits"])}
+    for each in overview["processes"]:
+        if each["problem"] and each["partner"] in serving:
+            text = f"Nothing would replace it after a failure. {each['name']}: {each['problem']}."
+            yield Reason(Level.DEGRADED, f"{each['partner']} has no spare", text, is_urgent=False)
+        elif not each["waits"]:
+            processes.append(each)
     gateways = [each for each in processes if each["takesOrders"]]
     if failed := [each for each in gateways if each["problem"]]:
         count = f"{len(failed)} gateway{'s' * (len(failed) > 1)}"

@@ -20,6 +20,7 @@ from cluster import system
 from cluster.replica import Action
 from cluster.server.http_library import aiohttp
 from cluster.settings import Address
+from cluster.spares import IS_READY, WAITS
 from cluster.topology import LAG_S_MAX, topology
 from cluster.topology import problems as member_problems
 from gateway.dates import Dates
@@ -236,6 +237,9 @@ class Overview:
         )
         leader = leader_of(nodes)
         by_gateway = dict(zip(session_parts, sessions, strict=True))
+        for each in processes:  # only one of a pair has the sessions
+            if by_gateway.get(each.partner or "") is not None and by_gateway[each.name] is None:
+                del by_gateway[each.name]
         readable = [row for audience, row in audit or () if audience.includes(role)]
         actions = _with_words(readable, action, _AUDIT_TEXTS)
         if nodes:
@@ -392,6 +396,9 @@ def _with_words(rows: list[dict[str, Any]], text: str, keys: Sequence[str]) -> l
 
 def _process(process: Watched, problem: str | None) -> dict[str, Any]:
     """`problem` is None for a process that does not answer."""
+    waits = (problem or "").startswith(IS_READY)
+    if problem:
+        problem = "" if waits else problem.removeprefix(WAITS)
     return {
         "name": process.name,
         "title": process.title,
@@ -399,6 +406,9 @@ def _process(process: Watched, problem: str | None) -> dict[str, Any]:
         "takesOrders": process.takes_orders,
         "answers": problem is not None,
         "problem": "no answer" if problem is None else problem or None,
+        "canHaveSpare": process.can_have_spare,
+        "partner": process.partner,
+        "waits": waits,
     }
 
 

@@ -28,6 +28,9 @@ class Watched:
     has_sessions: bool
     has_parts: bool = False
     """Its /status lists the parts that read the events."""
+    can_have_spare: bool = False
+    partner: str | None = None
+    """The other process of its pair, if it has a spare or is one."""
 
 
 @dataclass(frozen=True, kw_only=True)

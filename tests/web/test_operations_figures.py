@@ -137,7 +137,7 @@ def node(number: int, role: str) -> dict:
 
 def process(name: str, takes_orders: bool) -> dict:
     facts = {"title": "a process", "task": "", "answers": True, "problem": None}
-    return {"name": name, "takesOrders": takes_orders, **facts}
+    return {"name": name, "takesOrders": takes_orders, "partner": None, "waits": False, **facts}
 
 
 WELL = {
@@ -181,6 +181,13 @@ def stop(scope: str, symbol: str = "") -> dict:
             "No service",
         ),
         ({("processes", 2): SILENT}, "degraded", "A process does not answer"),
+        ({("processes", 0): {"waits": True, "partner": "web"}}, "ok", None),
+        ({("processes", 0): SILENT | {"partner": "web"}}, "degraded", "web has no spare"),
+        (
+            {("processes", 0): SILENT | {"partner": "web"}, ("processes", 1): SILENT},
+            "down",
+            "No answer from 2 gateways",
+        ),
         ({"feed": {"missing": 3}}, "degraded", "The feed has a gap"),
     ],
 )

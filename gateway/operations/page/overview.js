@@ -96,12 +96,19 @@ function figuresOf({ nodes, latency, market, gateways, sessions, state }, histor
 
 /** @param {{processes: any[], gateways: any[], parts: any[]}} props */
 function Processes({ processes, gateways, parts }) {
+  /** @param {any} each a process without a problem */
+  const stateOf = (each) => {
+    if (each.waits) return "waits as a spare";
+    if (!each.partner) return each.canHaveSpare ? "ready, no spare configured" : "ready";
+    const hasSpare = processes.some((other) => other.name === each.partner && other.waits);
+    return hasSpare ? "serves" : html`<span class="down">serves without a spare</span>`;
+  };
   /** @param {any} each */
   const cells = (each) => {
     const found = gateways.find((gateway) => gateway.name === each.name);
     return [
       html`<strong title=${each.task}>${each.name}</strong>`, each.title.replace(/^(an?|the) /, ""),
-      each.problem ? html`<span class="down">${each.problem}</span>` : "ready",
+      each.problem ? html`<span class="down">${each.problem}</span>` : stateOf(each),
       found?.sessions == null ? "–" : html`<a href=${addressOf("sessions", "", { find: each.name })}>${countText(found.connected)} of ${countText(found.sessions)}</a>`,
     ];
   };
