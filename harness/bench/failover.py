@@ -26,6 +26,7 @@ from harness.local import WITH_FIX_SPARES, LocalExchange, new_local_exchange, wa
 from harness.machines import Machines, SpreadExchange, machines, write_spread_folder
 from harness.trading.ledger import first_answer_after
 from harness.trading.reconcile import lost_and_duplicated, shortened
+from replicated_exchange.clients.fix_client import FixClient
 
 REPORTS_BETWEEN_FAULTS = 100
 GAP_TIMEOUT_S = 10.0
@@ -85,7 +86,8 @@ class Takeovers:
 
     async def trial(self, drill: Drill) -> int:
         """Return the gap until the next acknowledgement. The killed process is then the spare."""
-        exchange, clients = drill.exchange, [trader.client for trader in drill.traders]
+        exchange = drill.exchange
+        clients = [one.client for one in drill.traders if isinstance(one.client, FixClient)]
         serves, waits = await exchange.whole_pair(FIX.name)
         address = find_process(exchange.config, waits).addresses["fix"]
         reports_before, disconnects = drill.reports, [each.disconnects for each in clients]

@@ -54,6 +54,15 @@ def test_pages_and_security(reader):
 
 
 @pytest.mark.long
+def test_spares(reader):
+    try:
+        reader.follow(GUIDES / "operate/spares.md")
+    finally:
+        down = ["exchange", "down", reader.folder / "my-exchange"]
+        subprocess.run(down, env=reader.environment, check=False)
+
+
+@pytest.mark.long
 def test_fix_engine(reader):
     reader.follow(GUIDES / "use/fix-engine.md")
 
