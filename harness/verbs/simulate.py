@@ -36,6 +36,7 @@ def register(cli: click.Group) -> None:
         "--whole", is_flag=True, help="Simulate all services with their clients and operators."
     )
     @click.option("--slips", is_flag=True, help="With --whole: operators make mistakes.")
+    @click.option("--spares", is_flag=True, help="With --whole: spares take over.")
     @click.option(
         "--rounds", type=click.IntRange(1), help="With --whole: rounds of a seed.  [default: 2]"
     )
@@ -48,6 +49,7 @@ def register(cli: click.Group) -> None:
         seconds: float | None,
         whole: bool,
         slips: bool,
+        spares: bool,
         rounds: int | None,
         as_json: bool,
     ) -> int:
@@ -63,6 +65,8 @@ def register(cli: click.Group) -> None:
         With --whole --slips, operators empty disks, put back old folders, and promote or restore
         at the wrong place. --mutations then takes out the guards against that.
 
+        With --spares, each process that can have a spare has one, and is lost in every way.
+
         A seed repeats exactly. Exit 1 when a seed finds a violation (or, with --mutations, when a
         missing rule goes unnoticed).
         """
@@ -70,13 +74,13 @@ def register(cli: click.Group) -> None:
             raise click.UsageError(
                 "--rounds needs --whole, and cannot be combined with --mutations"
             )
-        if slips and not whole:
-            raise click.UsageError("--slips needs --whole")
+        if (slips or spares) and not whole:
+            raise click.UsageError(f"{'--slips' if slips else '--spares'} needs --whole")
         if whole and seconds:
             raise click.UsageError("--whole has no time limit: limit it with --seeds instead")
         if whole:
             return _simulate_whole(
-                range(seed, seed + seeds), rounds, jobs, mutations, slips, as_json
+                range(seed, seed + seeds), rounds, jobs, mutations, slips, spares, as_json
             )
         from harness.simulation.campaign import run_campaign, run_mutations
 
@@ -92,14 +96,20 @@ def register(cli: click.Group) -> None:
 
 
 def _simulate_whole(
-    seeds: range, rounds: int | None, jobs: int, mutations: bool, slips: bool, as_json: bool
+    seeds: range,
+    rounds: int | None,
+    jobs: int,
+    mutations: bool,
+    slips: bool,
+    spares: bool,
+    as_json: bool,
 ) -> int:
     from harness.whole.campaign import run_campaign, run_mutations
     from harness.whole.run import ROUNDS
 
     if mutations:
         return _show_mutations(run_mutations(seeds, jobs, say, slips=slips), as_json)
-    facts = run_campaign(seeds, rounds or ROUNDS, jobs, say, slips=slips)
+    facts = run_campaign(seeds, rounds or ROUNDS, jobs, say, slips=slips, spares=spares)
     if as_json:
         print_json(facts)
     else:

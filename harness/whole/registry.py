@@ -53,6 +53,8 @@ operation = Registry[Action]()
 fault = Registry[Action]()
 """Something that fails, and is repaired when the function returns. The faults of a round follow
 each other, beside its operations."""
+spare_fault = Registry[Action]()
+"""A further fault for the seeds with spares."""
 before_round = Registry[Callable[[World], Awaitable[None]]]()
 """Runs before each round, while nobody trades."""
 after_rounds = Registry[Callable[[World], Awaitable[None]]]()

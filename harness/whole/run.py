@@ -31,6 +31,7 @@ from harness.whole.registry import (
     files,
     operation,
     settings,
+    spare_fault,
     tally,
     view,
 )
@@ -75,17 +76,20 @@ def new_config(draw: Draw, folder: Path, more: dict[str, Any] | None = None) -> 
         accounts=ACCOUNTS,
         settings=chosen | (more or {}),
         is_virtual=True,
+        spares=draw.has_spares,
     )
 
 
-def run_seed(seed: int, rounds: int = ROUNDS) -> Outcome:
+def run_seed(seed: int, rounds: int = ROUNDS, *, spares: bool = False) -> Outcome:
     """Play a seed on a loop of its own."""
-    return on_own_loop(seed, partial(_outcome, rounds=rounds))
+    return on_own_loop(seed, partial(_outcome, rounds=rounds), spares=spares)
 
 
-def on_own_loop(seed: int, play: Callable[[Draw, Path], Coroutine[Any, Any, Outcome]]) -> Outcome:
+def on_own_loop(
+    seed: int, play: Callable[[Draw, Path], Coroutine[Any, Any, Outcome]], *, spares: bool = False
+) -> Outcome:
     """Give `play` virtual time and an empty folder, and add its CPU time to the outcome."""
-    draw, begun_s = Draw(seed), time.process_time()
+    draw, begun_s = Draw(seed, has_spares=spares), time.process_time()
     loop = EmbeddedLoop(_MONDAY_NS + draw.chance("weekday").randrange(5) * _DAY_NS, seed)
     with tempfile.TemporaryDirectory(prefix="exchange-whole-") as folder:
         logging.getLogger("asyncio").addFilter(_is_error)
@@ -106,7 +110,7 @@ def _is_error(record: logging.LogRecord) -> bool:
 
 async def _outcome(draw: Draw, folder: Path, rounds: int) -> Outcome:
     world, failure, digests = World(draw, new_config(draw, folder), folder), "", {}
-    world.counts.update({_label(each): 0 for each in (*operation, *fault)})
+    world.counts.update({_label(each): 0 for each in (*operation, *_faults_of(draw))})
     try:
         async with world.opened():
             digests = await _play(world, rounds)
@@ -168,7 +172,7 @@ async def _play_round(world: World, traders: Sequence[Client]) -> None:
         await prepare(world)
     pair, half = divmod(world.round - 1, 2)
     operations = world.draw.share(f"operations {pair}", [*operation])[half::2]
-    faults = world.draw.share(f"faults {pair}", [*fault])[half::2]
+    faults = world.draw.share(f"faults {pair}", _faults_of(world.draw))[half::2]
     with world.network.rough():
         async with running(traders), asyncio.TaskGroup() as group:
             group.create_task(_one_by_one(world, operations, contextlib.nullcontext()))
@@ -188,8 +192,12 @@ async def _one_by_one(
     await asyncio.sleep(_TRADING_S)
 
 
+def _faults_of(draw: Draw) -> list[Action]:
+    return [*fault, *(spare_fault if draw.has_spares else ())]
+
+
 def _label(action: Action) -> str:
-    return f"{'fault' if action in fault else 'operation'}: {action.__name__.replace('_', ' ')}"
+    return f"{'operation' if action in operation else 'fault'}: {action.__name__.replace('_', ' ')}"
 
 
 def digest(rows: Iterable[Any]) -> str:

@@ -173,6 +173,11 @@ class World:
             yield
         self.check_services()
 
+    @property
+    def pairs(self) -> list[str]:
+        """The names of the spares."""
+        return [each.name for each in self.config.processes() if each.is_spare]
+
     def note(self, text: str) -> None:
         """Add a line to the log that a failing seed prints."""
         now = system.now(self.config.trading_day.time_zone)

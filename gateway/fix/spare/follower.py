@@ -187,13 +187,13 @@ class Follower:
         await self._read_events(max(lasts.values(), default=0))
         for name in lasts.keys() & self.copies.keys():
             self.copies[name].report_through(lasts[name])
-        if record.clients not in (None, self._clients):
+        if is_other := record.clients not in (None, self._clients):
             await self._stop_events()
             self._follow_clients(record.clients or {})
         for name, row in record.rows.items():
             self.copies[name].take_row(row, is_start=name not in known)
         self.has_start, self._awaited_id = True, None
-        if record.clients is not None or system.monotonic() > self._checkpoint_s + _CHECKPOINT_S:
+        if is_other or not known or system.monotonic() > self._checkpoint_s + _CHECKPOINT_S:
             self._write_checkpoint(record)
 
     def _write_checkpoint(self, record: Progress) -> None:

@@ -41,7 +41,9 @@ from oms.events.sessions import records_of
 from protocols.fix import format_utc_timestamp
 
 _FULL_EVERY_TICKS: Final = 300 * TICKS_PER_S
-"""A spare with an empty folder needs a full record among the events that the nodes keep."""
+_FULL_EVERY_EVENTS: Final = 200
+"""For each session. A spare with an empty folder needs a full record among the events that the
+nodes keep."""
 _NO_LIMIT: Final = 1 << 30
 NOT_KEPT: Final = news(
     "Some earlier messages cannot be sent again",
@@ -120,7 +122,7 @@ class RecordingOrderEntry(OrderEntry):
         self._rows: dict[str, Row] = {}
         """The latest that were recorded."""
         self._clients: dict[str, Client] = {}
-        self._ticks = 0
+        self._ticks = self._full_at = 0
         super().__init__(settings, **options)
 
     def _open_store(self, comp_id: str) -> RecordedStore:
@@ -199,6 +201,7 @@ class RecordingOrderEntry(OrderEntry):
         record = Progress(record_id, through, changed)
         if is_full:
             record = Progress(record_id, through, rows, self._clients, is_continued)
+            self._full_at = through
         places = {name: self._stores[name].place for name in self.sessions}
         reached = Checkpoint(record_id, through, self._clients, places)
         folder, sync = self.settings.data_dir, self.settings.store_sync
@@ -214,7 +217,8 @@ class RecordingOrderEntry(OrderEntry):
                 session.fix.lacks_requested, now_ns = False, self.clock_ns()
                 self._send(session, *NOT_KEPT, format_utc_timestamp(now_ns))
                 self._flush(session, now_ns)
-        self._record_progress(is_full=self._ticks % _FULL_EVERY_TICKS == 0)
+        is_due = self.last_event_seq - self._full_at > _FULL_EVERY_EVENTS * (len(self.sessions) + 1)
+        self._record_progress(is_full=is_due or self._ticks % _FULL_EVERY_TICKS == 0)
 
     # ---- reload ----
 

@@ -24,8 +24,8 @@ def _power_or_not(chance: Random) -> Random | None:
 
 
 def _may_lose_power(world: World, name: str) -> bool:
-    """Without fix.store_sync, the manual lets a power failure lose FIX messages."""
-    return world.config.fix.store_sync or name not in _FIX_GATEWAYS
+    """Without fix.store_sync or a spare, the manual lets a power failure lose FIX messages."""
+    return world.config.fix.store_sync or world.draw.has_spares or name not in _FIX_GATEWAYS
 
 
 @fault
@@ -52,7 +52,9 @@ async def replace_a_web_gateway(world: World, chance: Random) -> None:
 
 @fault
 async def kill_the_fix_gateways(world: World, chance: Random) -> None:
-    await _kill(world, *_FIX_GATEWAYS, power=chance if world.config.fix.store_sync else None)
+    await _kill(
+        world, *_FIX_GATEWAYS, power=chance if _may_lose_power(world, "gateway-fix") else None
+    )
 
 
 @fault

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from decimal import Decimal
 from typing import Any
 
+from exchange.config.process_table import DROP_COPY, FIX, ProcessKind
 from harness.whole.client import Client, Rows
 from harness.whole.draw import Draw
 from harness.whole.registry import clients, settings
@@ -76,6 +77,13 @@ def expected_fix_reports(truth: Truth, owner: str | None = None, since: int = 0)
     return rows
 
 
+def client_of(world: World, kind: ProcessKind, name: str, messages: list[FixMessage]) -> FixClient:
+    """A client that adds to `messages`. It has the address of the spare too, if there is one."""
+    first, *spare = (each.addresses[kind.ports[0]] for each in world.config.processes(kind))
+    options: dict[str, Any] = {"spare": spare[0], "heartbeat_s": 2} if spare else {}
+    return FixClient(first, name, lambda one, _: messages.append(one), **options)
+
+
 class FixTrader(Trader):
     """Its replaces leave out TimeInForce(59), and its copies have PossResend(97)."""
 
@@ -85,8 +93,7 @@ class FixTrader(Trader):
     async def start(self) -> None:
         self._messages: list[FixMessage] = []
         self._entered: list[str] = []
-        address = self.world.config.fix_address(self.name)
-        self.client = FixClient(address, self.name, lambda one, _: self._messages.append(one))
+        self.client = client_of(self.world, FIX, self.name, self._messages)
         await self.client.start(PATIENCE_S)
 
     async def stop(self) -> None:
@@ -135,8 +142,7 @@ class DropCopy(Client):
         self._messages: list[FixMessage] = []
 
     async def start(self) -> None:
-        address = self.world.config.addresses.drop_copy
-        self._client = FixClient(address, "RISK1", lambda one, _: self._messages.append(one))
+        self._client = client_of(self.world, DROP_COPY, "RISK1", self._messages)
         await self._client.start(PATIENCE_S)
 
     async def stop(self) -> None:

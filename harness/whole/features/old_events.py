@@ -31,6 +31,10 @@ async def delete_old_events(world: World) -> None:
     await world.restart("posttrade")
     world.first_kept = await delete_events(world.exchange)
     world.first_whole_day = world.truth.day + 1
+    for pair in world.pairs:  # by then the nodes have a later state of the FIX sessions, too
+        name, _ = await world.exchange.whole_pair(pair)
+        await world.exchange.terminate(name)
+        await world.restart(name)
     world.write_back()
 
 
@@ -51,6 +55,9 @@ async def start_with_empty_folders(world: World) -> None:
     gateway = Gateway(world, 2, world.first_kept, world.first_whole_day)
     market_data = MarketData(world, world.config.addresses, world.first_whole_day)
     views = views_of({"a new web gateway": gateway}, {"new market data": market_data})
+    if world.draw.has_spares:  # the session of the drop copy continues
+        await check(world, views)
+        return
     drop_copy = DropCopy(world, since=world.first_kept)
     await drop_copy.start()
     try:

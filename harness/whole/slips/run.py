@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any, Final, TypeAlias
@@ -75,9 +76,10 @@ def _is_old(seed: int) -> bool:
     return not _has_one_site(seed) and (seed - 1) // GROUP % 4 == 3
 
 
-def run_seed(seed: int, rounds: int = ROUNDS) -> Outcome:
+def run_seed(seed: int, rounds: int = ROUNDS, *, spares: bool = False) -> Outcome:
     """Play a seed on a loop of its own. Each round is one story."""
-    return on_own_loop(seed, lambda draw, folder: _outcome(draw, folder, stories_of(seed, rounds)))
+    play = partial(_outcome, stories=stories_of(seed, rounds))
+    return on_own_loop(seed, play, spares=spares)
 
 
 def _configs(draw: Draw, folder: Path, stories: Sequence[Story]) -> dict[str, Config]:
