@@ -126,8 +126,10 @@ class Claims(Generic[C]):
         else:
             one.ticks_left -= passed_ticks
         one.heard_s = heard_s
-        chosen = min(one.claimants, key=one.claimants.__getitem__, default=None)
-        if one.ticks_left <= 0 and chosen is not None and one.claimants[chosen] <= self._ticks:
+        due = [each for each, tick in one.claimants.items() if tick <= self._ticks]
+        if one.ticks_left <= 0 and due:
+            # One that does not defer goes first, and then one that is not frozen.
+            chosen = min(due, key=lambda each: (one.claimants[each], -each.last_received_s))
             logger.info("the name %s is free, and goes to a process that claims it", name)
             self.remove(chosen)
             one.ticks_left = _SILENT_TICKS  # for the opening to be committed

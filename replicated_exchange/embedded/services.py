@@ -16,6 +16,7 @@ from exchange import pairs, processes
 from exchange.config.file import Config, load
 from exchange.config.process_table import NODE, POST_TRADE, Process
 from exchange.wiring.running import build_labels
+from oms.events import EventKind
 from oms.events.schema import as_json
 from oms.events.table import RECORDED, kinds_of
 from oms.local_time import local_date, local_time_ns
@@ -242,11 +243,17 @@ class Services:
                 return
 
     def _noise_since(self, event_seq: int) -> int:
-        """The events that the clock alone causes: an auction call is indicated every second."""
-        leader = self.leader_now()
-        if leader is None or not any(each.indicated_ns for each in leader.state.listings.values()):
+        """The events that the clock alone causes: an auction call is indicated every second, and a
+        gateway with a spare records its heartbeats."""
+        if (leader := self.leader_now()) is None:
             return 0
-        return leader.events.next_event_seq - 1 - event_seq
+        if any(each.indicated_ns for each in leader.state.listings.values()):
+            return leader.events.next_event_seq - 1 - event_seq
+        return sum(
+            event[0] == EventKind.SESSION_RECORDED and number > event_seq
+            for batch in leader.events.read_from(max(event_seq + 1, leader.events.first_event_seq))
+            for number, event in enumerate(batch.events, batch.first_event_seq)
+        )
 
     async def catch_up(self) -> int:
         """`settle` without the periodic views. Returns the event that all readers have reached."""

@@ -48,10 +48,11 @@ async def lose_old_events(world: World) -> None:
 async def start_with_empty_folders(world: World) -> None:
     if "folders" not in _losses(world):
         return
-    await world.kill(*_EMPTIED)
-    for name in _EMPTIED:
+    emptied = [*_EMPTIED, *["marketdata-2"] * world.draw.has_spares]
+    await world.kill(*emptied)
+    for name in emptied:
         shutil.rmtree(world.config.data_dir / name)
-    await world.restart(*_EMPTIED)
+    await world.restart(*emptied)
     gateway = Gateway(world, 2, world.first_kept, world.first_whole_day)
     market_data = MarketData(world, world.config.addresses, world.first_whole_day)
     views = views_of({"a new web gateway": gateway}, {"new market data": market_data})

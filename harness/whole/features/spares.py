@@ -24,13 +24,14 @@ async def _replaced(world: World, chance: Random) -> AsyncIterator[str]:
     name, spare = await world.exchange.whole_pair(chance.choice(world.pairs), PATIENCE_S)
     leader = [await world.leader()] * (chance.random() < 0.3)
     world.note(f"  {spare} is to replace {name}")
-    await world.kill(*leader)
+    if leader:
+        await world.kill(*leader)
     yield name
-    other = world.exchange.running[spare]
+    lost, other = (world.exchange.running[each] for each in (name, spare))
     await wait_for(lambda: other.has_started, f"{spare} serves", PATIENCE_S)
     world.counts["takeovers"] += 1
-    world.exchange.resume(name)
-    await world.restart(*leader, *[name] * (not world.exchange.running[name].runs))
+    world.exchange.loop.resume(lost.host)
+    await world.restart(*leader, *[name] * (not lost.runs))
     await world.exchange.whole_pair(name, PATIENCE_S)
 
 
