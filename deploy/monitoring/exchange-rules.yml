@@ -399,22 +399,25 @@ groups:
       summary: The post-trade process does not answer, so its records fall behind.
       runbook_url: docs/operate/runbooks.md#a-reader-is-stopped-or-behind
   - alert: ExchangeReaderWaits
-    expr: exchange_posttrade_waits == 1 and on (exchange) max by (exchange) (exchange_node_has_leader) == 1
+    expr: |-
+      exchange_posttrade_waits == 1 and on (exchange) max by (exchange) (exchange_node_has_leader) == 1
+      unless on (exchange, site, process) exchange_spare_ready == 0
     for: 1m
     labels:
       severity: page
     annotations:
-      summary: The part {{ $labels.part }} of the post-trade process cannot write.
+      summary: The part {{ $labels.part }} of {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} cannot write.
       runbook_url: docs/operate/runbooks.md#a-reader-is-stopped-or-behind
   - alert: ExchangeReaderLags
     expr: |-
       exchange_posttrade_event_seq{part!="archive"}
         < on (exchange) group_left () max by (exchange) (exchange_node_event_seq offset 1m)
+      unless on (exchange, site, process) exchange_spare_ready == 0
     for: 2m
     labels:
       severity: page
     annotations:
-      summary: The part {{ $labels.part }} of the post-trade process is more than a minute behind.
+      summary: The part {{ $labels.part }} of {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} is more than a minute behind.
       runbook_url: docs/operate/runbooks.md#a-reader-is-stopped-or-behind
   - alert: ExchangeArchiveWaits
     expr: max by (exchange) (exchange_node_archive_warning) == 1

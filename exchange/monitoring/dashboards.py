@@ -83,6 +83,7 @@ def _in_range(series: str, labels: str = "@") -> str:
 
 
 _ANSWERS: Final = "exchange_PROTOCOL_answer_seconds"
+_PART: Final = "{{process}}, {{part}}"
 _LINE: Final = "{{process}}, line {{line}}"
 _LEADERLESS: Final = "exchange_gateway_leaderless_seconds"
 _ANSWER_RATES: Final = _of_gateways(f"rate({_ANSWERS}_bucket{{@}}[~])")
@@ -257,10 +258,10 @@ DASHBOARDS: Final = {
         _figure("Ledger differences", "none", "max(exchange_posttrade_differences{@})", below=1),
         _figure("Open fails", "none", "max(exchange_posttrade_fails{@})"),
         _figure("Dead letters", "none", "max(exchange_posttrade_dead_letters{@}) or vector(0)"),
-        Panel("Events that a part is behind", "short", {"{{part}}": "exchange_posttrade_behind{@}"},
+        Panel("Events that a part is behind", "short", {_PART: "exchange_posttrade_behind{@}"},
               "A part that waits reads nothing, so its figure stands still."),
         Panel("Failed attempts of a part", "none",
-              {"{{part}}": "round(increase(exchange_posttrade_failures_total{@}[~]))"}),
+              {_PART: "round(increase(exchange_posttrade_failures_total{@}[~]))"}),
         Panel("Feed messages per second", "short",
               {_LINE: "rate(exchange_marketdata_line_received_total{@}[~])"}),
         Panel("Feed messages lost per second", "short", {

@@ -28,6 +28,8 @@ _OF_SERVED_PAIR: Final = f"""on (exchange, site, process) (
           exchange:paired:up and on ({_PAIR}) exchange:pair_serving:up
         )"""
 """Matches both processes of a pair of which one serves."""
+_UNREADY_SPARE: Final = "on (exchange, site, process) exchange_spare_ready == 0"
+"""ExchangeNoSpare reports it, and the records of the process that serves are not affected."""
 _PROCESS: Final = "{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }}"
 _WINDOWS: Final = ("5m", "30m", "1h", "6h")
 
@@ -390,18 +392,22 @@ ALERTS: Final = (
     Alert(
         "ExchangeReaderWaits", PAGE, "1m", "a-reader-is-stopped-or-behind",
         "a part of the post-trade process cannot write",
-        "The part {{ $labels.part }} of the post-trade process cannot write.",
-        f"exchange_posttrade_waits == 1 and on (exchange) {_LED}",
+        f"The part {{{{ $labels.part }}}} of {_PROCESS} cannot write.",
+        f"""
+        exchange_posttrade_waits == 1 and on (exchange) {_LED}
+        unless {_UNREADY_SPARE}
+        """,
     ),
     # Positions are compared and not subtracted, because numbers jump at a restore. The archive's
     # position advances only with each of its parts.
     Alert(
         "ExchangeReaderLags", PAGE, "2m", "a-reader-is-stopped-or-behind",
         "a part other than the archive lacks an event that is older than a minute",
-        "The part {{ $labels.part }} of the post-trade process is more than a minute behind.",
-        """
-        exchange_posttrade_event_seq{part!="archive"}
+        f"The part {{{{ $labels.part }}}} of {_PROCESS} is more than a minute behind.",
+        f"""
+        exchange_posttrade_event_seq{{part!="archive"}}
           < on (exchange) group_left () max by (exchange) (exchange_node_event_seq offset 1m)
+        unless {_UNREADY_SPARE}
         """,
     ),
     Alert(
