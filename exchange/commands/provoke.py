@@ -278,6 +278,8 @@ async def _taken(config: Config, session: str, fault: Fault, after: int) -> Row:
 async def _faults(config: Config, session: str | None) -> dict[str, list[Row]]:
     """The faults of one FIX session, or of all. The running gateways decide whether this is a test
     exchange, not the file. Raises ExitWith, UsageError and Unreachable."""
+    if config.addresses.fix_spare:  # a test exchange has none
+        raise Failed(_NOT_FOR_TESTS)
     addresses = config.addresses.fix_http
     asked = (get_json(address, "/sessions") for address in addresses)
     answers = await asyncio.gather(*asked, return_exceptions=True)

@@ -10,6 +10,7 @@ import click
 
 from cluster import system
 from cluster.admin import Unreachable
+from cluster.spares import WAITS
 from exchange.commands.nodes import on_nodes
 from exchange.commands.options import Failed, cli, config_verb, name_exchange
 from exchange.config.differences import unknown_sessions
@@ -17,7 +18,7 @@ from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import DROP_COPY, FIX, FIX_MARKET_DATA, OUCH, PROCESSES, Process
 from exchange.config.settings import clients_of
-from exchange.http_client import CONNECT_ERRORS, get_json, reload_gateway, tell_gateway
+from exchange.http_client import CONNECT_ERRORS, get_json, readiness, reload_gateway, tell_gateway
 from exchange.node_queries import configuration
 from exchange.output import Table, joined, listed, report, say
 from exchange.pairs import pair_of
@@ -182,10 +183,17 @@ def possible_gateways(config: Config) -> list[Process]:
 
 
 def waiting_here(config: Config, results: Reloads) -> list[str]:
-    """The gateways of this machine that run without a control socket, because they wait as
-    spares."""
+    """The gateways of this machine that have no control socket, because they wait as spares."""
+
+    def waits(gateway: Process) -> bool:
+        """One that serves is also missing from the results if it belongs to another user."""
+        at = config.bind_of(gateway, gateway.kind.http)
+        return bool(running_pid(config, gateway.name)) and system.run(readiness(at)).startswith(
+            WAITS
+        )
+
     paired = (one for one in config.processes() if one.kind.clients and config.spare_of(one))
-    return [one.name for one in paired if one.name not in results and running_pid(config, one.name)]
+    return [one.name for one in paired if one.name not in results and waits(one)]
 
 
 def reload_gateways(config: Config, *, only_removes: bool = False) -> Reloads:

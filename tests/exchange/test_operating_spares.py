@@ -213,9 +213,11 @@ async def test_commands_go_to_the_process_that_serves_and_name_a_missing_spare(t
         await lab.member("NEW")
 
         await exchange.start_only(SPARE)
-        for name in (FIRST, lab.serving(COPIES)):  # the machine of a spare has only that
+        for name in (FIRST, lab.serving(COPIES)):  # as on another machine, or of another user
             (lab.folder(name) / "control.sock").unlink()
-        assert SPARE in (await exchange.verb("sessions", "--reload"))["waiting"]
+        assert await exchange.verb("sessions", "--reload") == {"gateways": {}, "waiting": [SPARE]}
+
+        assert "not a test exchange" in await exchange.refusal("provoke", "list")
 
         await exchange.kill(SPARE)
         await exchange.kill(FIRST)
