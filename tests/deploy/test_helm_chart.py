@@ -114,8 +114,9 @@ def test_the_alerts_see_only_this_exchange_and_count_missing_pods(
 
     cases = [
         case(set(), "", other="0"),
-        case({"node-1", "gateway-fix-2"}, "NodeDown ProcessDown"),
-        case({"gateway-fix-2-spare"}, "ProcessDown"),
+        case({"node-1", "gateway-ouch-2"}, "NodeDown ProcessDown"),
+        case({"gateway-fix-2-spare"}, ""),
+        case({"gateway-fix-2", "gateway-fix-2-spare"}, "ProcessDown"),
         case({"node-1", "node-3"}, "NodeDown MajorityLost"),
     ]
     tests = {"rule_files": [str(rules)], "evaluation_interval": "1m", "tests": cases}

@@ -25,6 +25,7 @@ from cluster.server.http_library import web
 from exchange.monitoring.files import RULES
 from harness.local import (
     WITH_FIX_MARKET_DATA,
+    WITH_FIX_SPARES,
     WITH_ITCH,
     WITH_POST_TRADE,
     WITH_WEB,
@@ -44,6 +45,7 @@ CHANGES = {
     **WITH_POST_TRADE,
     **WITH_FIX_MARKET_DATA,
     **WITH_ITCH,
+    **WITH_FIX_SPARES,
     "log_format": '"json"',
     "archive.folder": '"archive"',
     "audit.checkpoint_s": "3600",
@@ -96,7 +98,8 @@ class Lab:
     async def connect(self, stack):
         addresses, self.of_ouch = self.local.config.addresses, []
         self.fix = Ledger("CLIENT1")
-        self.fix.attach(fix := FixClient(addresses.fix[0], "CLIENT1", self.fix.receive))
+        fix = FixClient(addresses.fix[0], "CLIENT1", self.fix.receive, spare=addresses.fix_spare[0])
+        self.fix.attach(fix)
         self.ouch = OuchClient(addresses.ouch, "OUCH2", lambda _, data: self.of_ouch.append(data))
         for client in (fix, self.ouch):
             await client.start()
