@@ -368,6 +368,10 @@ soak: $(VENV)/.runtime  ## full load, no fault, no election (SOAK_SECONDS=1800)
 docker-test: $(VENV)/.test  ## containers: leader killed, paused, cut off (needs Docker)
 	BUILD_NETWORK=$${BUILD_NETWORK:-host} $(PYTEST) $(SLOWEST) -m "docker$(AND_MARKS)" $(IN_SHARE) tests/docker $(ARGS)
 
+.PHONY: docker-drill
+docker-drill: $(VENV)/.test  ## containers with spares: each of three machines is lost in turn (needs Docker)
+	DOCKER_DRILL=1 BUILD_NETWORK=$${BUILD_NETWORK:-host} $(PYTEST) -n0 -m docker tests/docker/test_lost_machines.py $(ARGS)
+
 .PHONY: idle-cost
 idle-cost:  ## CPU time and memory of the running containers; fails above a tenth of a core
 	$(PYTHON) deploy/idle_cost.py $(ARGS)

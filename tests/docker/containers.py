@@ -53,6 +53,11 @@ class Containers:
         self.compose += ["--profile", "traders"]
         run(*self.compose, "up", "-d", timeout_s=120.0)
 
+    def of_machine(self, machine: str) -> list[str]:
+        """Ids of the running containers of one of the three machines."""
+        labels = f"com.docker.compose.project={self._project}", f"exchange.machine={machine}"
+        return run("docker", "ps", "--quiet", *(f"--filter=label={one}" for one in labels)).split()
+
     def down(self) -> None:
         """Remove containers, network and volumes."""
         run(
