@@ -195,22 +195,27 @@ def _load_postgres(config: Config, file: Path, store: Location) -> None:
 
 
 def stage_local_candles(config: Config, manifest: Manifest, staging: Path) -> list[str]:
-    """If the backup has supplied no candles, cut back those of this machine. Return the name of
-    their folder if it was created. Raises OSError."""
-    local, folder = config.data_dir / MARKET_DATA.name, staging / MARKET_DATA.name
+    """Cut back the candles of each market-data process of this machine for which the backup has
+    supplied none. Return the names of the folders that were created. Raises OSError."""
+    names = (each.name for each in config.processes(MARKET_DATA))
+    return [name for name in names if _stage_own_candles(config, manifest, staging / name)]
+
+
+def _stage_own_candles(config: Config, manifest: Manifest, folder: Path) -> bool:
+    local = config.data_dir / folder.name
     name, current = file_name(manifest.feed_session), file_name(config.marketdata.feed_session)
     if (folder / current).exists() or not any((local / each).exists() for each in (name, current)):
-        return []
+        return False
     is_new = not folder.exists()
     if is_new and name == current:
         with suppress(Unusable):
             if open_file(local / name, Format.CANDLES, is_in_use=True) <= manifest.feed_message:
-                return []
+                return False
     _DISK.make_directory(folder)
     if (local / name).exists():
         _stage_candles(config, manifest, local / name, folder / name, is_in_use=True)
     _DISK.sync_directory(folder)
-    return [MARKET_DATA.name] * is_new
+    return is_new
 
 
 def _stage_journal(manifest: Manifest, backup: Path, name: Path, staging: Path) -> None:
@@ -269,7 +274,11 @@ def clear_the_way(config: Config, made: Sequence[str], *, with_keys: bool = True
 
 
 def _is_replaced(name: str) -> bool:
-    return name == MARKET_DATA.name or is_top_name(name, _REPLACED)
+    return _has_candles(name) or is_top_name(name, _REPLACED)
+
+
+def _has_candles(name: str) -> bool:
+    return name.startswith(MARKET_DATA.name)
 
 
 def check_processes(
@@ -285,7 +294,7 @@ def check_processes(
         folder = config.data_dir / name
         for path, text in manifest.lacks([name]) if name not in manifest.processes else ():
             raise BackupError(f"{path} {text}")
-        if name not in supplied and not (name == MARKET_DATA.name and folder.is_dir()):
+        if name not in supplied and not (_has_candles(name) and folder.is_dir()):
             held = joined(manifest.processes) or "none"
             raise BackupError(f"--process {name}: not in this backup, which has {held}")
         if process_of(name) in configured and running_pid(config, process_of(name)):
@@ -314,8 +323,8 @@ def restore_processes(
         with scratch_folder(config.data_dir) as staging:
             stage(config, backup, manifest, exchange_id, names, staging)
             _mark_fix_stores(staging)
-            if MARKET_DATA.name in names:
-                stage_local_candles(config, manifest, staging)
+            for name in filter(_has_candles, names):
+                _stage_own_candles(config, manifest, staging / name)
             clear_the_way(config, names, with_keys=not is_repair)
             for name in names:
                 _DISK.rename(staging / name, config.data_dir / name)

@@ -42,7 +42,7 @@ from marketdata.depth import MarketDepth
 from marketdata.glimpse import snapshot_messages
 from marketdata.glimpse_client import fetch_snapshot
 from marketdata.stream_client import read_stream
-from replicated_exchange import AsyncTrader
+from replicated_exchange import AsyncTrader, Rejected
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
 from replicated_exchange.embedded.ports import free_port
@@ -60,6 +60,8 @@ SYMBOL, PRICE, UNIT = "ZVZZT", 100_000, 10_000
 ACCOUNTS = {"CLIENT1": "ACC1", "CLIENT2": "ACC2", "OUCH3": "ACC3", "OUCH4": "ACC4", "ann": "ACC7"}
 SHARES, CASH = 500_000, 1_000_000 * UNIT
 HEARTBEAT_S, PATIENCE_S = 3, 90.0
+CALM = "heartbeat_ms = 100\nsuspect_after_ms = 1000\n"
+"""Twenty containers share a few cores here. With the defaults, their starts would depose leaders."""
 
 
 @cache
@@ -127,7 +129,11 @@ class Clients:
     async def _trade_on_the_web(self) -> None:
         while self._is_trading:
             for enter, price in ((self.web.buy, "10.20"), (self.web.sell, "9.80")):
-                self.web_orders.append(await enter(SYMBOL, 10, price, time_in_force="ioc"))
+                try:
+                    self.web_orders.append(await enter(SYMBOL, 10, price, time_in_force="ioc"))
+                except Rejected as error:
+                    if error.reason != "EXCHANGE_WAS_AWAY":  # a long election on a busy host
+                        raise
                 await asyncio.sleep(0.3)
 
     async def _watch_quotes(self) -> None:
@@ -235,6 +241,11 @@ def with_free_ports(source: Path, target: Path) -> Path:
     text = re.sub(
         r'"127\.0\.0\.1:(\d+):', lambda at: f'"{on_host(int(at[1]))}:', source.read_text()
     )
+    if (configuration := source.with_name("exchange.toml")) == WITH_SPARES:
+        calm = target.with_name("exchange.toml")
+        calm.write_text(configuration.read_text().replace("[cluster]\n", f"[cluster]\n{CALM}"))
+        calm.chmod(0o644)
+        text = text.replace("./deploy/spares/exchange.toml", str(calm))
     text = text.replace(" ./", f" {ROOT}/").replace('"./', f'"{ROOT}/')
     target.write_text(text.replace("context: .", f"context: {ROOT}"))
     return target
@@ -337,7 +348,7 @@ async def check_reports(clients: Clients, before_copies: int) -> None:
     trades = book.trades()
     on_feed = [(each.match_number, each.shares, each.price, SYMBOL) for each in trades]
     assert check_executions_on_feed(everybody, on_feed) == []
-    ids = [order.id for order in await clients.web.orders()]
+    ids = [order.id for order in await clients.web.orders() if order.status != "rejected"]
     assert ids == [order.id for order in clients.web_orders]
 
     early = Ledger("CLIENT1")

@@ -10,6 +10,7 @@ import dataclasses
 import errno
 import json
 import marshal
+import re
 import shutil
 import sqlite3
 import subprocess
@@ -357,6 +358,25 @@ def test_a_restore_in_place_cuts_back_the_candles_that_a_backup_lacks(data, back
     assert execute(restored, rows) == before
     assert execute(restored, "SELECT next_number FROM position") == [(last + 1,)]
     assert typed("verify", data).is_ok
+
+
+@pytest.mark.parametrize("only", [(), ("--process", "marketdata-2")])
+def test_a_restore_cuts_back_the_candles_of_a_second_process(data, backup, only):
+    last, second = read_manifest(backup).feed_message, data / CANDLES.replace("/", "-2/")
+    with closing(CandleStore(data / CANDLES)) as store:
+        store.add({"AAPL": packed([Trade(last + 5, 1, 109_0000, 7, 9_999)])}, [], last + 7)
+    shutil.copytree(data / "marketdata", second.parent)
+    remove_nodes_and_gateways(data)
+    settings = Path("exchange.toml")
+    text = re.sub(r"(?m)^(glimpse|rerequest|marketdata_http) = .*", "", settings.read_text())
+    lists = "".join(
+        f'\n{key} = ["127.0.0.1:{port}", "127.0.0.2:{port}"]'
+        for key, port in (("glimpse", 5201), ("rerequest", 5101), ("marketdata_http", 8081))
+    )
+    settings.write_text(text.replace("\n[addresses]", f"\n[addresses]{lists}"))
+    answer = typed("restore", backup, *only, "--yes")
+    assert answer.is_ok, answer.text
+    assert execute(second, "SELECT next_number FROM position") == [(last + 1,)]
 
 
 def test_wrong_parts_and_processes_are_refused(data, backup):
