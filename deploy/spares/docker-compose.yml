@@ -152,7 +152,7 @@ services:
         /volumes/gateway-ouch:/volumes/gateway-ouch-2:/volumes/gateway-web:/volumes/gateway-web-2:\
         /volumes/marketdata:/volumes/marketdata-2:\
         /volumes/gateway-market-data:/volumes/gateway-market-data-2:\
-        /volumes/operations:/volumes/operations-2"
+        /volumes/operations:/volumes/operations-2:/volumes/posttrade-spare"
     volumes:
       - *configuration
       - gateway-drop-copy:/volumes/gateway-drop-copy
@@ -163,6 +163,7 @@ services:
       - gateway-web-2:/volumes/gateway-web-2
       - marketdata-2:/volumes/marketdata-2
       - operations-2:/volumes/operations-2
+      - posttrade-spare:/volumes/posttrade-spare
 
   traders:
     volumes: [*configuration]

@@ -61,7 +61,7 @@ ACCOUNTS = {"CLIENT1": "ACC1", "CLIENT2": "ACC2", "OUCH3": "ACC3", "OUCH4": "ACC
 SHARES, CASH = 500_000, 1_000_000 * UNIT
 HEARTBEAT_S, PATIENCE_S = 3, 90.0
 CALM = "heartbeat_ms = 100\nsuspect_after_ms = 1000\n"
-"""Twenty containers share a few cores here. With the defaults, their starts would depose leaders."""
+"""Twenty containers share a few cores. With the defaults, their starts would depose leaders."""
 
 
 @cache
@@ -314,6 +314,7 @@ async def test_every_client_survives_each_machine_and_the_day_settles(
         await docker("start", *ids)
         await until_whole()
         assert (await exchange("cluster", "hash"))["equal"]
+        await exchange("backup", "/backups/after")
 
 
 async def with_the_web(clients: Clients) -> list[Ledger]:
