@@ -33,12 +33,14 @@ _CALLS_SHOWN: Final = 10
 _TIMEOUT_S: Final = 120.0
 
 
-async def run_guard(flows: Iterable[str], program: Path | None) -> Facts:
+async def run_guard(flows: Iterable[str], program: Path | None, *, spares: bool = False) -> Facts:
     """Count each flow on an exchange of its own. Raises LocalExchangeError."""
     found, problems = {}, []
     for flow in flows:
         say(f"{flow}: {CLIENTS} sessions over FIX and OUCH, window {WINDOW}")
-        market = Market(entry=BOTH, clients=CLIENTS, symbols=SYMBOLS, flow=flow, program=program)
+        market = Market(
+            entry=BOTH, clients=CLIENTS, symbols=SYMBOLS, flow=flow, program=program, spares=spares
+        )
         with temporary_folder() as folder:
             shutil.copy(counters.__file__, folder / "sitecustomize.py")
             async with set_up(market, python_path=folder) as setup:

@@ -25,7 +25,7 @@ from harness.bench.flow import STYLES, Flow, Style, Sweeps
 from harness.bench.rig import hashes_equal, temporary_exchange, with_durability
 from harness.bench.session import SERVER_NAME, LoadError, LoadSession
 from harness.bench.standing_orders import KEEPER, Keeper, standing_orders
-from harness.local import LocalExchange, LocalExchangeError
+from harness.local import WITH_FIX_SPARES, LocalExchange, LocalExchangeError
 from replicated_exchange.clients.fix_client import FixClientError
 
 SYMBOLS_MAX: Final = 100
@@ -65,6 +65,8 @@ class Market:
     fix_version: str = DEFAULT_VERSION
     drop_copy: bool = False
     """One drop copy session reads the reports of all clients."""
+    spares: bool = False
+    """The first FIX gateway, and a drop copy, have a spare."""
     fees: bool = False
     """Each execution has a fee or a rebate."""
     checkpoint_s: int | None = None
@@ -126,6 +128,8 @@ class Market:
         for key in () if self.entry == BOTH else (self.entry, f"{self.entry}_http"):
             addresses = [f"127.0.0.1:{port}" for port in _PORTS[key][: self.gateways]]
             changes[f"addresses.{key}"] = toml_text(addresses)
+        if self.spares:
+            changes |= WITH_FIX_SPARES
         if self.whole:
             changes |= {key: toml_text(value) for key, value in WITH_ARCHIVE.items()}
         if self.checkpoint_s is not None:

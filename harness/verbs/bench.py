@@ -125,11 +125,14 @@ def market_options(function: Function) -> Function:
     return function
 
 
+_spares = click.option("--spares", is_flag=True, help="The FIX gateway has a spare.")
+
+
 def fix_options(function: Function) -> Function:
     """The options of the measurements that can use FIX."""
     versions = _choice("--fix-version", "FIX.4.4", ["FIX.4.2", "FIX.4.4", "FIX.5.0SP2"])
     copies = "One drop copy session reads the reports of all clients."
-    return versions(click.option("--drop-copy", is_flag=True, help=copies)(function))
+    return versions(click.option("--drop-copy", is_flag=True, help=copies)(_spares(function)))
 
 
 def _measurement(name: str, example: str) -> Callable[[Callable[..., Any]], click.Command]:
@@ -375,8 +378,9 @@ def throughput(warm_up: float, seconds: float | None, **options: Any) -> Run:
 @verb(bench, "guard", "exchange dev bench guard --flow mixed --json")
 @click.option("--flow", "flows", type=_FLOWS, multiple=True, help="Repeatable.  [default: all]")
 @click.option("--program", type=_PROGRAM, callback=_installation, help=f"Measure {_PROGRAM_IS}.")
+@_spares
 @json_option
-def guard(flows: tuple[str, ...], program: Path | None, as_json: bool) -> int:
+def guard(flows: tuple[str, ...], program: Path | None, spares: bool, as_json: bool) -> int:
     """Detect performance regressions by counts, not times.
 
     Runs each flow of `exchange dev bench throughput` over FIX and OUCH with a full window. Exit 1
@@ -385,7 +389,7 @@ def guard(flows: tuple[str, ...], program: Path | None, as_json: bool) -> int:
     """
     from harness.bench.guard import BOUNDS, run_guard
 
-    facts = _run(run_guard(flows or _FLOWS.choices, program), "guard")
+    facts = _run(run_guard(flows or _FLOWS.choices, program, spares=spares), "guard")
     if as_json:
         print_json(facts)
     else:

@@ -6,7 +6,7 @@ import shutil
 import pytest
 from crc32c import crc32c
 from support.resetting_client import ResettingClient
-from support.spare_lab import COPIES, GATEWAYS, NODES, WITH_SPARES, Member, spare_lab
+from support.spare_lab import COPIES, GATEWAYS, NODES, Member, spare_lab
 
 from cluster import system
 from cluster.spares import IS_READY
@@ -18,6 +18,7 @@ from gateway.fix.drop_copy import COPIED_KINDS
 from gateway.fix.restores import MUST_RESET
 from gateway.fix.spare import checkpoint
 from gateway.fix.spare.session_copy import SessionCopy
+from harness.local import WITH_FIX_SPARES
 from harness.old_events import delete_events
 from oms.version import RULES_VERSION
 from replicated_exchange.clients.fix_client import FixClientError
@@ -41,7 +42,7 @@ def edit_file(lab, change):
 
 
 def without_spares(text):
-    keys = tuple(key.removeprefix("addresses.") + " " for key in WITH_SPARES)
+    keys = tuple(key.removeprefix("addresses.") + " " for key in WITH_FIX_SPARES)
     return "".join(line for line in text.splitlines(True) if not line.startswith(keys))
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import shutil
 import signal
 import time
@@ -24,9 +23,8 @@ from cluster.settings import Address
 from exchange.config.keys import toml_text
 from exchange.config.process_table import FIX
 from exchange.config.settings import node_addresses
-from exchange.new_folder import SPARES
 from gateway.fix.application.reports import ORDER_REPORTS
-from harness.local import SeparateExchange, new_local_exchange, wait_for
+from harness.local import WITH_FIX_SPARES, SeparateExchange, new_local_exchange, wait_for
 from replicated_exchange.clients.fix_client import new_order_single
 
 pytestmark = pytest.mark.interop
@@ -124,8 +122,7 @@ async def test_both_engines_continue_through_every_kind_of_takeover(tmp_path):
         java_line("LineInitiator")
     except NotInstalled as missing:
         pytest.skip(str(missing))
-    spares = {key: json.dumps(value) for key, value in SPARES.items() if "fix_spare" in key}
-    local = LinkedExchange(new_local_exchange(tmp_path / "exchange", spares).config)
+    local = LinkedExchange(new_local_exchange(tmp_path / "exchange", WITH_FIX_SPARES).config)
     first, spare = (each.addresses["fix"] for each in local.config.processes(FIX))
     both = "HeartBtInt=2", f"SocketConnectHost1={spare.host}", f"SocketConnectPort1={spare.port}"
     engines = [

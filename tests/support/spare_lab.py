@@ -1,7 +1,6 @@
 """A FIX gateway and a drop copy with their spares on an embedded exchange, and clients of both."""
 
 import asyncio
-import json
 import shutil
 from collections import Counter
 from contextlib import asynccontextmanager, closing
@@ -11,9 +10,9 @@ from cluster import system
 from cluster.reader import EventReader
 from exchange.config.process_table import DROP_COPY, FIX
 from exchange.config.settings import client_tls, node_addresses
-from exchange.new_folder import SPARES
 from gateway.fix.application.reports import ORDER_REPORTS
 from gateway.fix.session_layer.store import SessionStore
+from harness.local import WITH_FIX_SPARES
 from harness.whole.network import Network
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from support.embedded import new_embedded_exchange, started
@@ -21,9 +20,6 @@ from support.embedded import new_embedded_exchange, started
 NODES = ("node-1", "node-2", "node-3")
 GATEWAYS = ("gateway-fix", "gateway-fix-spare")
 COPIES = ("gateway-drop-copy", "gateway-drop-copy-spare")
-WITH_SPARES = {
-    key: json.dumps(value) for key, value in SPARES.items() if "fix" in key or "copy" in key
-}
 RISK_DESK = '[[drop_copy_sessions]]\ncomp_id = "RISK1"\n'
 
 
@@ -142,7 +138,7 @@ class SpareLab:
 async def spare_lab(folder, changes=None, *names, more="", **options):
     """Runs the nodes and these processes; without names, both pairs."""
     exchange = new_embedded_exchange(
-        folder, WITH_SPARES | (changes or {}), more=RISK_DESK + more, **options
+        folder, WITH_FIX_SPARES | (changes or {}), more=RISK_DESK + more, **options
     )
     async with started(exchange, *NODES, *(names or (*GATEWAYS, *COPIES))):
         lab = SpareLab(exchange)
