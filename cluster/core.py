@@ -131,7 +131,7 @@ class NodeCore:
             on_removed=on_removed,
         )
         self.upgrades = Upgrades(self.replica, self.membership, lambda: self.members.current)
-        self._rng = rng or system.chance()
+        self.rng = rng or system.chance()
         is_copy = marker is not None and not may_vote
         self.founding = Founding(
             settings, self.members, self.replica, self.membership, is_copy=is_copy
@@ -156,7 +156,7 @@ class NodeCore:
             on_snapshot_received=on_snapshot_received,
             wall_clock_ns=wall_clock_ns,
             steady_clock_ns=steady_clock_ns,
-            rng=self._rng,
+            rng=self.rng,
         )
         self.clock, self.snapshots = self.raft.clock, self.raft.snapshots.keeper
         self.hashes = StateHashes(self.replica, runtime, lambda: self.raft.behind_leader)
@@ -167,7 +167,7 @@ class NodeCore:
             self.hashes,
             runtime,
             upgrades=self.upgrades,
-            rng=self._rng,
+            rng=self.rng,
             scheduled_commands=scheduled_commands,
             cpu_clock_ns=cpu_clock_ns,
             trace=trace,

@@ -61,6 +61,8 @@ class Safety(NamedTuple):
     wait_for_disk: WaitForDisk
     is_forced: bool = False
     """Whether it applies although the other site may rely on another witness."""
+    is_automatic: bool = False
+    """Whether the waiting site promotes itself."""
 
     @property
     def plain(self) -> Safety:
@@ -69,7 +71,15 @@ class Safety(NamedTuple):
 
     def __str__(self) -> str:
         witness = f"witness {self.witness}" if self.witness else "no witness"
-        return f"{witness}, lease_s {self.lease_s}, wait_for_disk {self.wait_for_disk}"
+        text = f"{witness}, lease_s {self.lease_s}, wait_for_disk {self.wait_for_disk}"
+        return text + ", automatic promotion" * self.is_automatic
+
+    @property
+    def lacks(self) -> str:
+        """What automatic promotion needs and these settings do not have; "" if it is off."""
+        if self.is_automatic and self.wait_for_disk is not WaitForDisk.ALWAYS:
+            return 'wait_for_disk = "always"'
+        return "a witness" if self.is_automatic and self.witness is None else ""
 
 
 class Membership(NamedTuple):
@@ -103,6 +113,8 @@ class Membership(NamedTuple):
     """The last value is the one that is wanted (sites/safety.py); (): each node's file decides."""
     joining: tuple[int, ...] = ()
     """New observers that count for nothing until they have caught up."""
+    reading_site: str = ""
+    """A third site, whose nodes only observe. The remaining one is the waiting site."""
 
     @property
     def is_changing(self) -> bool:
@@ -198,7 +210,9 @@ def change_command(
 
 def summary_of(new: Membership, before: Membership) -> Command:
     """Return the form in which the audit list keeps a change."""
-    summary = (MEMBERS, new.epoch, new.voter_ids, new.observer_ids, new.site, new.rules)
+    summary: Command = (MEMBERS, new.epoch, new.voter_ids, new.observer_ids, new.site, new.rules)
+    if new.reading_site not in ("", before.reading_site):
+        summary += (f"site {new.reading_site} only reads",)
     return summary if new.safety == before.safety else (*summary, *map(str, new.safety[-1:]))
 
 

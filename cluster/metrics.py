@@ -207,6 +207,12 @@ def _of_observers(status: Mapping[str, Any]) -> Iterator[tuple[str, str, Mapping
         "Time for which this site may still take orders",
         {"": status.get("lease_s")},
     )
+    obstacle = status.get("promotion_obstacle")
+    yield (
+        "promotion_blocked",
+        "At the waiting site, with automatic promotion: 1 while the site would not promote itself",
+        {"": None if obstacle is None else bool(obstacle)},
+    )
 
 
 def _labeled(label: str, values: Mapping[Any, float]) -> dict[str, float]:

@@ -72,6 +72,7 @@ def planned(
         )
     joining, staying = tuple[int, ...](), {*current.voter_ids}
     if rules >= _STAGED_SINCE_RULES:
+        current = current._replace(reading_site=_reading_site(current, added))
         joining = tuple(one.id for one in added if not vote and (removed or _waits(current, one)))
         staying |= {one.id for one in current.observers if joining or _waits(current, one)}
     gone = {*removed} - staying
@@ -85,7 +86,15 @@ def planned(
 
 def _waits(current: Membership, member: Member) -> bool:
     """Whether the log places a node at the waiting site."""
-    return member.site not in ("", current.site or member.site)
+    return member.site not in ("", current.site or member.site, current.reading_site)
+
+
+def _reading_site(current: Membership, added: Sequence[Member]) -> str:
+    """A site that joins two others only reads."""
+    present = {one.site for one in current.nodes} - {""}
+    if len(present) < 2 or current.reading_site in present:
+        return current.reading_site
+    return next((one.site for one in added if one.site not in {"", *present}), current.reading_site)
 
 
 def _check_added(current: Membership, added: Sequence[Member]) -> None:

@@ -12,7 +12,7 @@ from msgspec import Meta
 from cluster.access import Grant
 from cluster.address import Address as Address  # noqa: PLC0414  its public name is here
 from cluster.identity import Identity
-from cluster.membership import Membership
+from cluster.membership import Membership, Safety
 from cluster.membership import WaitForDisk as WaitForDisk  # noqa: PLC0414
 from cluster.service import Command
 
@@ -122,6 +122,18 @@ class SiteRules:
     """Whether an order is also on the disks of the second site before it is acknowledged: never,
     always (trading stops while that site does not answer), while-connected (trading continues
     without it after a second). This is the initial value; `exchange site set` changes it."""
+    automatic_promotion: bool = False
+    """Whether the waiting site promotes itself when the active one is lost and the witness agrees.
+    It needs a witness and wait_for_disk = "always". This is the initial value; `exchange site set`
+    changes it."""
+    reopening_call_s: Annotated[int, Meta(ge=1, le=86_400)] = 10
+    """After a disaster, orders are collected for this long, and an auction reopens the market."""
+
+    def safety(self, witness: Address | None) -> Safety:
+        """Return the values that the log takes from the file."""
+        return Safety(
+            witness, self.lease_s, self.wait_for_disk, is_automatic=self.automatic_promotion
+        )
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -16,6 +16,8 @@ LAG_S_MAX: Final = 5.0
 _OF_OBSERVER: Final = ("connected", "lag_entries", "lag_s")
 _DIFFERS: Final = "has_other_entries"
 _LACKS: Final = "lacked_events"
+_READS: Final = "only_reads"
+_OBSTACLE: Final = "promotion_obstacle"
 
 Facts = dict[str, Any]
 
@@ -62,7 +64,16 @@ def topology(
         "observers": observers,
         "sites": [_site(name, nodes, best, observers) for name, nodes in sites.items()],
         "witness": best.get("witness"),
+        **_automatic_promotion(statuses, best.get("epoch")),
     }
+
+
+def _automatic_promotion(statuses: Collection[Mapping[str, Any]], epoch: int | None) -> Facts:
+    """Only the nodes of the waiting site know it, and one that is ready suffices."""
+    waiting = (one for one in statuses if _OBSTACLE in one and one.get("epoch") == epoch)
+    if (best := min(waiting, key=lambda one: bool(one[_OBSTACLE]), default=None)) is None:
+        return {}
+    return {"automatic_promotion": {"site": best["site"], "obstacle": best[_OBSTACLE]}}
 
 
 def _authority(status: Mapping[str, Any]) -> tuple[int, bool, bool, int]:
@@ -77,6 +88,8 @@ def _site(
     own = [each for each in observers if each["node_id"] in nodes]
     site = {"name": name, "nodes": sorted(nodes), "is_active": name == best.get("active_site")}
     site |= dict.fromkeys(_OF_OBSERVER)
+    if name == best.get("reading_site"):
+        return site | {_READS: True}
     if site["is_active"] or all(each["connected"] is None for each in own):
         return site
     site["connected"] = sum(bool(each["connected"]) for each in own)
@@ -120,7 +133,9 @@ def lines(facts: Facts) -> Iterator[str]:
     yield "; ".join(filter(None, [version_text(facts), voters])) + upgrade
     for site in facts["sites"]:
         state = "active" if site["is_active"] else f"waits; {_lag_text(site)}"
-        if (named := (facts["witness"] or {}).get("later_site")) and site["is_active"]:
+        if _READS in site:
+            state = "only reads"
+        elif (named := (facts["witness"] or {}).get("later_site")) and site["is_active"]:
             state = f"active only according to an outdated log; site {named} now takes the orders"
         elif named == site["name"]:
             state = "has taken over"
@@ -132,6 +147,10 @@ def lines(facts: Facts) -> Iterator[str]:
         state = "answers" if witness["reachable"] else "does not answer"
         yield f"witness: {state}" + (
             f"; it names site {witness['site']}" if witness["site"] else ""
+        )
+    if automatic := facts.get("automatic_promotion"):
+        yield f"automatic promotion: site {automatic['site']} is " + (
+            "not ready" if automatic["obstacle"] else "ready"
         )
 
 
@@ -172,6 +191,8 @@ def problems(facts: Facts) -> Iterator[tuple[str, str]]:
     if facts["witness"] and not facts["witness"]["reachable"]:
         text = "Trading depends on the link to the other site, and no site can be promoted"
         yield "The witness does not answer", text
+    if (automatic := facts.get("automatic_promotion")) and (text := automatic["obstacle"]):
+        yield f"Site {automatic['site']} does not promote itself", text[0].upper() + text[1:]
 
 
 def _trouble(part: Facts) -> str:

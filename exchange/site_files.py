@@ -69,21 +69,28 @@ class FileNote:
 
 
 async def compare_sites(config: Config) -> Comparison:
-    """Compare the other site with this file, and with the processes that run at its site."""
-    here, names = config.sites.here, list(dict.fromkeys(config.sites.of_nodes))
+    """Compare each other site with this file, and with the processes that run at its site."""
+    here, names = config.sites.here, list(dict.fromkeys(config.node_sites.values()))
     if not names:
         return Comparison(unknown="the exchange has one site")
     try:
         noted = await _read_notes(config)
     except ConfigError as error:
         return Comparison(unknown=str(error))
-    if missing := [name for name in names if name != here and name not in noted]:
+    own, *others = sorted(names, key=lambda name: name != here)
+    found = [_compare(config, own, other, noted) for other in others if other in noted]
+    if not found or not (here or own in noted):
+        missing = own if found else others[0]
         return Comparison(
-            unknown=f"no post-trade process of site {missing[0]} has reported its {FILE_NAME}"
+            unknown=f"no post-trade process of site {missing} has reported its {FILE_NAME}"
         )
-    own, other = sorted(names, key=lambda name: name != here)
+    keys = dict.fromkeys(key for each in found for key in each.keys)
+    return Comparison(tuple(keys), "; ".join(each.text for each in found if each.keys))
+
+
+def _compare(config: Config, own: str, other: str, noted: dict[str, Digests]) -> Comparison:
     running = differing_keys(noted[own], noted[other]) if own in noted else []
-    written = differing_keys(_digests(config), noted[other]) if here else running
+    written = differing_keys(_digests(config), noted[other]) if config.sites.here else running
     sentences = []
     if written:
         keys = several(written, most=_NAMED_MAX)

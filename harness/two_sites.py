@@ -33,7 +33,6 @@ from exchange.new_folder import write_exchange_folder
 from harness.local import COMMON_CHANGES, WITH_POST_TRADE, SeparateExchange
 from harness.machines import CLONE_NEWNET, NoMachines, call_libc, missing, namespace_of_this_thread
 
-SITES: Final = ("east", "west")
 HOSTS: Final = {
     "east": "10.78.0.1",
     "west": "10.78.0.2",
@@ -175,7 +174,8 @@ def write_site_folders(
 ) -> dict[str, Config]:
     """Write an exchange.toml for each site and for the witness, with TLS and roles by default. In
     `changes`, THIS-SITE stands for the host of each."""
-    at_nodes = [hosts[site] for site in SITES for _ in range(3)]
+    sites = [name for name in hosts if name not in ("witness", "members")]
+    at_nodes = [hosts[site] for site in sites for _ in range(3)]
     common = COMMON_CHANGES | WITH_POST_TRADE | changes
     for key, port in (("node_raft", 7000), ("node_client", 7100), ("node_http", 7200)):
         addresses = [f"{host}:{port + node}" for node, host in enumerate(at_nodes, 1)]
@@ -185,14 +185,14 @@ def write_site_folders(
         "addresses.witness_http": toml_text(f"{hosts['witness']}:7301"),
         "addresses.fix": '["THIS-SITE:9001"]',
         "addresses.fix_http": '["THIS-SITE:9201"]',
-        "sites.of_nodes": toml_text([site for site in SITES for _ in range(3)]),
+        "sites.of_nodes": toml_text([site for site in sites for _ in range(3)]),
         "sites.here": '"east"',
         "allow_plaintext_on_network": "true",  # for the members, who have no certificates here
     }
     text = write_exchange_folder(folder, base_port, common, tls=tls, more=more).read_text()
     configs = {}
-    for name in (*SITES, "witness"):
-        here = f'here = "{name if name in SITES else ""}"'
+    for name in (*sites, "witness"):
+        here = f'here = "{name if name in sites else ""}"'
         (folder / name).mkdir()
         if tls:
             (folder / name / "tls").symlink_to(folder / "tls")

@@ -110,6 +110,15 @@ class Observer:
         known = max((each.leader_commit_index for each in self._recent().values()), default=0)
         return max(known, self._core.commit_index) - self._core.applied_index if known else None
 
+    @property
+    def has_caught_up(self) -> bool:
+        """Whether this node has all that a leader, which takes orders, has recently offered it."""
+        return any(
+            each.leader_commit_index and each.commit_index <= self._core.commit_index
+            for node, each in self._recent().items()
+            if each.leader == node
+        )
+
     def _recent(self) -> dict[int, NodePosition]:
         since_s = self._runtime.time() - _SILENCE_S
         return {node: each for node, each in self.positions.items() if each.heard_s >= since_s}

@@ -19,7 +19,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from cluster.sites.fence import WAIT_FACTOR, Fence, SmallFile
-from cluster.sites.messages import Activity, Renew
+from cluster.sites.messages import Activity, Pledge, Renew
 from cluster.storage.disk import Disk
 
 FILE: Final = SmallFile("fence-activity", b"EXCHACTV", Activity)
@@ -58,6 +58,8 @@ class ActiveSite:
             self._holders[""] = found.site_epoch if found.is_settled else -1, until_s
             if abs(wall_clock_ns() - found.renewed_ns) > lease_s * 1e9:
                 self._listens_until_s = until_s
+                if fence.epoch <= found.pledge.epoch:  # it may have been withdrawn since
+                    self.void_pledge()
         if fence.is_settled and fence.epoch > self.now.promotion_epoch:
             self._holders.clear()  # an earlier release has granted leases for this promotion
             self.now = Activity(fence.epoch, fence.epoch, fence.site, is_settled=True)
@@ -87,7 +89,7 @@ class ActiveSite:
             if is_promotion:
                 self._holders.clear()  # the fence waits for these leases
             site = report.active_site or report.site
-            self._write(Activity(*epochs, site, is_settled=is_promotion))
+            self._write(Activity(*epochs, site, is_settled=is_promotion, pledge=before.pledge))
             logger.warning("site %s takes the orders from epoch %d on", site, epochs[1])
         if report.epoch == self.now.promotion_epoch and report.event_seq > self.now.event_seq:
             last = {"event_seq": report.event_seq, "event_ns": report.event_ns}
@@ -98,6 +100,22 @@ class ActiveSite:
             for holder, (epoch, until_s) in self._holders.items()
             if until_s > now_s and not (holder == report.holder != "" and epoch < epochs[1])
         }
+
+    def take_pledge(self, new: Pledge) -> None:
+        """Store a leader's pledge before any answer, unless a later one is known."""
+        old = self.now.pledge
+        if new.order < old.order:
+            return
+        if new.reading_site is None:
+            new = replace(new, reading_site=old.reading_site)
+        self.now = replace(self.now, pledge=new)
+        if (new.order, new.site) != (old.order, old.site):
+            self._write(self.now)
+
+    def void_pledge(self) -> None:
+        """Let no site promote itself until a leader repeats its pledge."""
+        if self.now.pledge.site:
+            self._write(replace(self.now, pledge=replace(self.now.pledge, site="")))
 
     def permits(self, report: Renew) -> bool:
         """Whether no other site is active, or may still hold a lease. Call `learn` first."""

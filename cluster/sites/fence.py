@@ -132,6 +132,11 @@ class Grantor:
         """The time until every lease of a lower epoch than the fence's has expired."""
         return max(0.0, self._older_until_s - self._time())
 
+    @property
+    def lease_left_s(self) -> float:
+        """The time until every lease has expired."""
+        return max(0.0, self._granted_until_s - self._time())
+
     def allow(self, lease_s: float) -> None:
         """The log has leases of this length. So an earlier process may have granted one."""
         if lease_s > self._lease_s:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from ssl import SSLContext
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
 from cluster import codec
 from cluster.codec import CodecError, FrameKind
@@ -29,6 +29,15 @@ def name_of(target: int) -> str:
     """A node or the witness in a sentence."""
     names = {WITNESS: "the witness", FORMER_WITNESS: "the former witness"}
     return names.get(target, f"node {target}")
+
+
+class Asker(Protocol):
+    """A node's connections to the other nodes and to the witness; see Links."""
+
+    def ask_later(
+        self, target: int, question: Question, done: Callable[[Answer], None]
+    ) -> None: ...
+    def close(self) -> None: ...
 
 
 class Links:
@@ -68,7 +77,8 @@ class Links:
                 raise
             why = "no answer" if isinstance(error, TimeoutError) else reason(error)
             return Unreachable(f"{name_of(target)}: {why}")
-        self._idle[target] = link
+        if self._idle.setdefault(target, link) is not link:
+            link.abort()  # another question has run beside this one
         return ValueError(f"{name_of(target)}: {value}") if facts is None else facts
 
     async def _connect(self, link: _Link, target: int) -> None:

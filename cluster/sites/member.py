@@ -5,6 +5,8 @@ whole.
 * An observer of the second site grants leases, until a promotion seals it (promotion.py).
 * Each node reports its log to the witness, and none leads on a log that is known to be outdated.
 * A node exchanges Raft messages only with nodes behind the same fence.
+* A node of the waiting site may promote that site (automatic.py), on the leader's pledge.
+* A node of a third site, the reading one, only observes, and publishes the feed there.
 * A node that learns of a promotion which has left its log behind records the loss and stops.
 """
 
@@ -14,7 +16,7 @@ import logging
 import math
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -24,33 +26,39 @@ from cluster.clock import MESSAGES as CLOCK_MESSAGES
 from cluster.codec import RENUMBER, TOOL_PREFIX, ClientFrame, encode_batch, pack_commands
 from cluster.core import NodeCore
 from cluster.errors import Superseded
+from cluster.interface import NodeRole
 from cluster.membership import Member, Membership, Promotion, change_command
 from cluster.new_history import Loss, unrecorded_loss
 from cluster.runtime import Message, Runtime, Timer
 from cluster.server.tls import client_context, is_client, is_node
 from cluster.settings import Address, WaitForDisk
 from cluster.sites import waiting_nodes
+from cluster.sites.automatic import AutomaticPromotion
 from cluster.sites.fence import FORMER_WITNESS, WITNESS, Fence, Grantor, Lease, quorum_of
 from cluster.sites.later_history import activity_of, later_events, later_site, named_site, utc_text
-from cluster.sites.link import Answer, Links
+from cluster.sites.link import Answer, Asker, Links
 from cluster.sites.losses import read_loss, record_loss
 from cluster.sites.messages import (
+    ONLY_NODES,
     Activity,
     AnyQuestion,
     Facts,
     HandOver,
     Look,
+    Pledge,
     Promote,
-    Question,
     Renew,
     Seal,
     SetSafety,
     check_exchange,
+    is_for_nodes,
     question_of,
 )
+from cluster.sites.pledges import Pledges
 from cluster.sites.safety import depends_on_other_site, witnesses_of
 from cluster.sites.safety_keeper import SafetyKeeper, values_of
 from cluster.sites.second_disks import SecondDisks
+from cluster.sites.witness import reading_text
 from cluster.snapshots.node_storage import NodeStorage
 
 _TICK_S: Final = 0.1
@@ -60,18 +68,10 @@ _RENEWAL_S_MAX: Final = 1.0
 _YIELD_AFTER_S: Final = 0.5
 """A leader without a lease steps down after this time, if another voter has one."""
 _NO_LEASE: Final = "grants no lease on its port for clients"
+_NODES_CHANGE: Final = "a change of the nodes is under way: see `exchange cluster nodes list`"
 _OF_ANY_HISTORY: Final = frozenset({"era", *CLOCK_MESSAGES})
 
 logger = logging.getLogger(__name__)
-
-
-class Asker(Protocol):
-    """Connections to the other nodes and to the witness; see Links."""
-
-    def ask_later(
-        self, target: int, question: Question, done: Callable[[Answer], None]
-    ) -> None: ...
-    def close(self) -> None: ...
 
 
 def links_of(core: NodeCore) -> Links:
@@ -112,6 +112,11 @@ class SiteMember:
         self.safety = SafetyKeeper(core, self)
         absent, lease_s = Fence(is_settled=True), settings.site_rules.lease_s
         self.grantor = Grantor(storage.disk, storage.folders.wal, absent, lease_s, self._time)
+        self.pledges = Pledges(core, lambda: self._asked_s.pop(WITNESS, None))
+        self._automatic = AutomaticPromotion(core, self, runtime, asker, self._time)
+        self._has_followed = False
+        self._feed_role: NodeRole | None = None
+        """The role as which this node publishes the feed at the reading site."""
         self.disks: SecondDisks | None = None
         self._follow_wait_for_disk()
         self._members_index = core.raft.applied_index
@@ -164,14 +169,22 @@ class SiteMember:
                 self.sites.setdefault(name, []).append(node)
         node_id = self._core.node_id
         self.site = self._placed.get(node_id, self._settings.sites.get(node_id, ""))
-        others = (ids for name, ids in self.sites.items() if name != self.active_site)
-        self.second_site: Sequence[int] = [node for ids in others for node in ids]
+        others = [name for name in dict.fromkeys(self._placed.values()) if name != self.active_site]
+        # Until the log has the settings, the order of the file decides.
+        first = "" if membership.safety or len(others) < 2 else others[1]
+        self.reading_site = membership.reading_site or first
+        self.waiting_site = next((name for name in others if name != self.reading_site), "")
+        self.second_site: Sequence[int] = self.sites.get(self.waiting_site, ())
         self._promotions, self._site_epoch = membership.promotions, membership.site_epoch
         self._promotion_epoch = membership.promotions[-1].epoch if membership.promotions else 0
 
     def _members_changed(self, before: Membership, now: Membership) -> None:
+        reading_site = self.reading_site
         self._note_sites(now)
         self._members_index = self._core.replica.log_index
+        if self.waiting_site == reading_site != "":
+            self.disks = None  # it has counted the disks of the former waiting site
+            self._follow_wait_for_disk()
         if now.safety != before.safety:
             self._safety_changed()
         if now.site_epoch != before.site_epoch:
@@ -204,7 +217,9 @@ class SiteMember:
         if mode is WaitForDisk.NEVER:
             self.disks, raft.feed.on_report = None, lambda _: None
         elif self.disks is None:
-            self.disks = SecondDisks(self._core, mode, lambda: self.second_site, self._time)
+            self.disks = SecondDisks(
+                self._core, mode, lambda: self.second_site, self.pledges, self._time
+            )
             raft.feed.on_report = lambda _: raft.advance()
         else:
             self.disks.mode = mode
@@ -223,18 +238,32 @@ class SiteMember:
         return waiting_nodes.absence(self.second_site, self._core.changes.all_faults())
 
     def lease_faults(self) -> dict[int, str]:
-        waiting = (node for node, name in self._placed.items() if name != self.active_site)
+        waiting = (node for node, name in self._placed.items() if name == self.waiting_site)
         granting = {node for node, facts in self.heard.items() if facts.granted_s}
         return dict.fromkeys({*waiting} - granting if self.safety.witnesses else (), _NO_LEASE)
 
     def change_problem(self, new: Membership, faults: Mapping[int, str]) -> str | None:
         """Return why the nodes must not become those of `new`, without the ones that leave."""
         staying = [each for each in new.nodes if each.id not in new.leaving]
-        after = [each.id for each in staying if self.site_of(each) not in ("", self.active_site)]
-        if len(names := {self.site_of(each) or self.active_site for each in new.nodes}) > 2:
-            return f"an exchange has two sites, and these would be {', '.join(sorted(names))}"
+        others = "", self.active_site, new.reading_site or self.reading_site
+        after = [each.id for each in staying if self.site_of(each) not in others]
+        if len(names := {*map(self.site_of, new.nodes)} - {*others}) > 1:
+            return (
+                f"sites {' and '.join(sorted(names))} would both wait. An exchange has one waiting "
+                "site, and since rules 6 one more that only reads"
+            )
         is_needed = bool(self.safety.witnesses) or self.disks is not None
         return waiting_nodes.change_problem(self.second_site, after, faults, is_needed=is_needed)
+
+    def swap_problem(self, name: str) -> str | None:
+        """Return why a site cannot become the waiting one now."""
+        if name != self.reading_site or name not in self.sites:
+            found = f"site {self.reading_site}" if self.reading_site in self.sites else "none"
+            return f"only a third site can become the waiting one, and this exchange has {found}"
+        if self._core.members.current.is_changing:
+            return _NODES_CHANGE
+        faults = self._core.changes.faults()
+        return waiting_nodes.change_problem((), self.sites[name], faults, is_needed=True)
 
     # --- fences ---
 
@@ -259,7 +288,11 @@ class SiteMember:
     @property
     def is_awaited(self) -> bool:
         """Whether a leader may be waiting for this node's disk."""
-        return self.disks is not None and self.site != self.active_site
+        return self.disks is not None and self.site != self.active_site and not self._reads
+
+    @property
+    def _reads(self) -> bool:
+        return self.site == self.reading_site != ""
 
     @property
     def _is_voter(self) -> bool:
@@ -364,7 +397,14 @@ class SiteMember:
 
     def commit_limit(self, agreed_index: int) -> int:
         """On the leader: return how many of the entries on a majority of disks it may commit."""
-        return agreed_index if self.disks is None else self.disks.limit(agreed_index)
+        index = agreed_index if self.disks is None else self.disks.limit(agreed_index)
+        return self.pledges.limit(index)
+
+    def _pledge(self) -> Pledge | None:
+        awaited: str | None = ""
+        if self._core.raft.is_leader and self.disks is not None and self.disks.is_awaited:
+            awaited = self.waiting_site if self.disks.has_all else None
+        return self.pledges.latest(awaited, self.reading_site)
 
     def _yield_to_a_peer(self) -> None:
         """Only this node may be cut off from the witness and the other site."""
@@ -384,6 +424,8 @@ class SiteMember:
         self._timer = self._runtime.call_later(_TICK_S, self._tick)
         if (observer := self._core.raft.observer) is not None:
             observer.is_awaited = self.is_awaited
+            self._has_followed = self._has_followed or observer.has_caught_up
+        self._publish_feed()
         self.safety.tick()
         if self.disks is not None:
             self.disks.stalled(max(late_s, 0.0))
@@ -391,6 +433,22 @@ class SiteMember:
         self._ask_all()
         self._step_down_if_due()
         self._yield_to_a_peer()
+        if self.safety.wanted.is_automatic and not (self._stopped or self._core.raft.is_closed):
+            self._automatic.tick()
+
+    def _publish_feed(self) -> None:
+        """At the reading site, the first two nodes that answer each other publish lines A and B.
+        Like a standby, each starts when it has caught up, and stops when it hears no leader."""
+        core, role = self._core, None
+        is_level = core.behind_leader == 0 or (self._feed_role and core.behind_leader is not None)
+        if self._reads and is_level:
+            heard = self.heard.items()
+            before = sum(node < core.node_id for node, one in heard if one.site == self.site)
+            role = {0: NodeRole.LEADER, 1: NodeRole.STANDBY}.get(before, NodeRole.OBSERVER)
+        if role != self._feed_role:
+            self._feed_role = role
+            for sink in core.applier.sinks.values():
+                sink.on_role(role or core.role)
 
     # --- questions of this node ---
 
@@ -406,12 +464,12 @@ class SiteMember:
         site = self._promotions[-1].site if self._promotions else ""
         wanted_s = safety.lease_s if self._is_voter else 0
         log = core.replica.next_event_seq - 1, core.replica.last_time_ns
-        report = self._holder, self._site_epoch, self.active_site, *log
+        report = self._holder, self._site_epoch, self.active_site, *log, self._pledge()
         renew = Renew(core.cluster_id, self._promotion_epoch, site, wanted_s, logged_s, *report)
         for target in (*safety.witnesses, *self._placed):
             is_due = now_s - self._asked_s.get(target, float("-inf")) >= period_s
             if is_due and target != core.node_id and target not in self._asking:
-                is_grantor = self._placed.get(target) != self.active_site
+                is_grantor = self._placed.get(target) == self.waiting_site
                 is_witness = target in safety.witnesses
                 question = renew if is_witness or (is_grantor and self._is_voter) else look
                 self._asking.add(target)
@@ -432,6 +490,7 @@ class SiteMember:
         if isinstance(answer, Facts):
             if target == WITNESS:
                 self._heard_witness_s = self._time()
+                self.pledges.answered(answer)
             self._fences[target] = answer
             if (found := activity_of(answer)).promotion_epoch == self._promotion_epoch:
                 self._known_event_seq = max(self._known_event_seq, found.event_seq)
@@ -491,7 +550,8 @@ class SiteMember:
         has_more = raft.commit_index > first.kept_index
         has_diverged = has_more and raft.journal.term_at(first.kept_index + 1) != first.term
         # S4: the other entries of the old site may have been reported too, so they are listed.
-        is_old_site = latest.site != self.site and not self.is_sealed and raft.commit_index > 1
+        is_other = self.site != latest.site and not self._reads
+        is_old_site = is_other and not self.is_sealed and raft.commit_index > 1
         if common < len(own) or has_diverged or is_old_site:
             cut = min((*own[common : common + 1], first), key=lambda each: each.kept_index)
             self._stop(cut._replace(epoch=latest.epoch, site=latest.site))
@@ -523,14 +583,14 @@ class SiteMember:
 
     def answer_port(self, value: Any, names: Names | None, *, has_roles: bool) -> Facts:
         """Answer a query from the owner of a certificate. Everybody may look, only nodes get
-        leases, and only operators promote. Raises ValueError."""
+        leases or promote automatically, and only operators do the rest. Raises ValueError."""
         question = question_of(value)
         if names is None or isinstance(question, Look):
             return self.answer(question)
         found = ", ".join(sorted(names))
-        if isinstance(question, Renew):
+        if is_for_nodes(question):
             if not is_node(names):
-                raise Denied(f"leases are for nodes, and the certificate is that of {found}")
+                raise Denied(f"{ONLY_NODES}, and the certificate is that of {found}")
         elif not is_client(names) or (
             has_roles and grant_of(self._core.grants, names, TOOL_PREFIX).role != Role.OPERATOR
         ):
@@ -567,7 +627,7 @@ class SiteMember:
 
     def _grant(self, question: Renew) -> float:
         """Only a node that follows the holder's history grants a lease."""
-        if question.epoch != self._promotion_epoch or self.site == self.active_site:
+        if question.epoch != self._promotion_epoch or self.site != self.waiting_site:
             return 0.0
         if question.holder and question.site_epoch < self._site_epoch:
             return 0.0
@@ -594,13 +654,21 @@ class SiteMember:
         raft.commit_alone()
         if not self.is_sealed or len(ids := self.sites.get(self.site, ())) < 3:
             raise ValueError(f"site {self.site} needs at least three nodes")
+        if self._reads and not question.may_be_reading:
+            raise ValueError(reading_text(self.site))
+        is_pledged = question.pledged_serial in (0, core.members.current.serial)
+        if not is_pledged and self.site != self.active_site:
+            raise ValueError("the end of its log has changed the settings or the nodes")
+        # Without a gap, the entry also counts as a hand-over: clients are treated as after one.
+        epoch = question.epoch + question.continues_numbers
         kept = journal.last_index, journal.last_term, core.replica.next_event_seq - 1
         record = Promotion(question.epoch, self.site, question.term, *kept)
         new = core.members.current.with_voters(
             ids,
-            epoch=question.epoch,
+            epoch=epoch,
             site=self.site,
-            site_epoch=question.epoch,
+            site_epoch=epoch,
+            reading_site=self.waiting_site if self._reads else core.members.current.reading_site,
             promotions=(*self._promotions, record),
             is_level=False,
             safety=self.safety.promoted(question.safety),
@@ -608,7 +676,7 @@ class SiteMember:
             tokens=question.tokens,
         )
         commands = (
-            (RENUMBER, int(Loss.PROMOTION)),
+            *([] if question.continues_numbers else [(RENUMBER, int(Loss.PROMOTION))]),
             *core.service.reopening_commands(question.call_s),
             change_command(new, question.operator, question.reason, certificate),
         )
@@ -623,8 +691,11 @@ class SiteMember:
             raise ValueError(f"site {question.site} is active already, or has too few nodes")
         current = core.members.current
         if current.is_changing:
+            raise ValueError(_NODES_CHANGE)
+        if question.site == self.reading_site:
             raise ValueError(
-                "a change of the nodes is under way: see `exchange cluster nodes list`"
+                f"site {question.site} only reads: first run `exchange site set --waiting-site "
+                f"{question.site}`. Nothing was changed"
             )
         if WITNESS in self.safety.witnesses and WITNESS not in self.heard:
             raise ValueError(
@@ -646,6 +717,7 @@ class SiteMember:
             fence.site,
             self.grantor.wait_s,
             granted_s,
+            lease_left_s=self.grantor.lease_left_s,
             site=self.site,
             site_nodes=tuple(self.sites.get(self.site, ())),
             active_site=self.active_site,
@@ -666,6 +738,9 @@ class SiteMember:
             safety=self.safety.reported,
             configured=self.safety.configured,
             waits_for=core.waits_for,
+            waiting_site=self.waiting_site,
+            reading_site=self.reading_site,
+            has_followed=self._has_followed,
         )
 
     # --- status ---
@@ -697,6 +772,10 @@ class SiteMember:
         facts: dict[str, Any] = {"site": self.site, "sites": self.sites}
         facts |= {"active_site": self.active_site, "promotion_epoch": self._promotion_epoch}
         facts |= self.safety.status()
+        if self.reading_site in self.sites:
+            facts["reading_site"] = self.reading_site
+        if self.safety.wanted.is_automatic and self._automatic.obstacle is not None:
+            facts["promotion_obstacle"] = self._automatic.obstacle
         if self.disks is not None:
             facts["waits_for_second_site"] = self.disks.is_awaited
         if WITNESS in self.safety.witnesses:

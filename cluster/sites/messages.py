@@ -14,6 +14,7 @@ from msgspec import Meta, Struct
 from cluster.membership import Promotion, Safety
 
 SINK: Final = "site"
+ONLY_NODES: Final = "automatic promotions and leases are for nodes"
 
 _Name: TypeAlias = Annotated[str, Meta(max_length=64)]
 _Text: TypeAlias = Annotated[str, Meta(max_length=1_024)]
@@ -29,6 +30,29 @@ class Question(Struct, array_like=True, frozen=True):
 
 class Look(Question, tag="look", frozen=True):
     """Changes nothing."""
+
+
+class Pledge(Struct, frozen=True, omit_defaults=True):
+    """What a leader tells the witness about promotions (pledges.py)."""
+
+    epoch: _Number = 0
+    """That of the latest promotion in its log."""
+    term: _Number = 0
+    number: _Number = 0
+    """Rises with each change within a term."""
+    serial: _Number = 0
+    """That of its membership."""
+    site: _Name = ""
+    """The site without which nothing is committed, and which may promote itself; or ""."""
+    reading_site: _Name | None = None
+    """The site that must not be promoted. None leaves it as it is."""
+    log_index: _Number = 0
+    """A committed entry of `term`."""
+
+    @property
+    def order(self) -> tuple[int, int, int]:
+        """It is greater in each later pledge."""
+        return self.epoch, self.term, self.number
 
 
 class Renew(Question, tag="renew", frozen=True):
@@ -48,6 +72,7 @@ class Renew(Question, tag="renew", frozen=True):
     event_seq: _Number = 0
     event_ns: _Number = 0
     """Its last event, and the time of its last entry."""
+    pledge: Pledge | None = None
 
 
 class Seal(Question, tag="seal", frozen=True):
@@ -56,21 +81,35 @@ class Seal(Question, tag="seal", frozen=True):
     epoch: _Number
     site: _Name
     logged_lease_s: _Seconds = 0.0
+    is_automatic: bool = False
+    """Whether a node asks. The witness then agrees only on the leader's pledge."""
+    may_be_reading: bool = False
+    """Whether an operator has stated that the active and the waiting site are switched off."""
 
 
 class Promote(Question, tag="promote", frozen=True):
     """The node that was sealed for `epoch` and has the longest log starts the new history."""
 
     epoch: _Number
-    term: _Number
-    last_index: _Number
-    tokens: Annotated[tuple[_Number, ...], Meta(max_length=64)]
+    term: _Number = 0
+    last_index: _Number = 0
+    tokens: Annotated[tuple[_Number, ...], Meta(max_length=64)] = ()
     """Those of the sealed nodes, which may then vote at once (cluster/consensus/epochs.py)."""
-    call_s: Annotated[int, Meta(ge=0, le=86_400)]
-    operator: _Name
-    reason: _Text
+    call_s: Annotated[int, Meta(ge=0, le=86_400)] = 0
+    operator: _Name = ""
+    reason: _Text = ""
     safety: Safety | None = None
     """The settings that the promotion has obeyed."""
+    may_be_reading: bool = False
+    """As in Seal."""
+    pledged_serial: _Number = 0
+    """In an automatic promotion, the serial of the pledge on which the witness has agreed."""
+    continues_numbers: bool = False
+    """Whether it is proven that no event is lost, so that no number jumps."""
+
+    @property
+    def is_automatic(self) -> bool:
+        return bool(self.pledged_serial)
 
 
 class HandOver(Question, tag="hand over", frozen=True):
@@ -91,9 +130,14 @@ class SetSafety(Question, tag="set", frozen=True):
     is_for_promotion: bool
     operator: _Name
     reason: _Text
+    waiting_site: _Name = ""
+    """The reading site, if it is to change places with the waiting one."""
+    is_other_site_off: bool = False
 
     def __post_init__(self) -> None:
         witness = self.after.witness
+        if self.after.lacks:
+            raise ValueError(f"automatic promotion needs {self.after.lacks}")
         if not 1 <= self.after.lease_s <= 3_600:
             raise ValueError("a lease lasts 1 to 3,600 s")
         if witness and not (0 < len(witness.host) <= 255 and 0 < witness.port <= 65_535):
@@ -119,10 +163,11 @@ class Activity(Struct, frozen=True):
     event_seq: _Number = 0
     event_ns: _Number = 0
     """The last event that any node has reported."""
+    pledge: Pledge = Pledge()
 
 
 class Facts(Struct, frozen=True, omit_defaults=True):
-    """The answer to every question. The witness has only the first six fields."""
+    """The answer to every question. The witness has only the first seven fields."""
 
     cluster_id: _Name = ""
     fence_epoch: _Number = 0
@@ -133,6 +178,8 @@ class Facts(Struct, frozen=True, omit_defaults=True):
     """The lease that answers a Renew."""
     activity: Activity | None = None
     """None from a node, and from the witness of an earlier release."""
+    lease_left_s: _Seconds = 0.0
+    """The time until all leases that it has granted have expired."""
     site: _Name = ""
     site_nodes: tuple[int, ...] = ()
     """The nodes of its site, as far as its log knows them."""
@@ -158,6 +205,15 @@ class Facts(Struct, frozen=True, omit_defaults=True):
     """The settings of its file; None from a program of rules 5."""
     waits_for: str = ""
     """Why its log must not lead."""
+    waiting_site: _Name = ""
+    reading_site: _Name = ""
+    has_followed: bool = False
+    """Whether it has caught up with a leader since its start."""
+
+    @property
+    def pledge(self) -> Pledge:
+        """The latest one that the witness has stored."""
+        return self.activity.pledge if self.activity else Pledge()
 
     @property
     def promotion_epoch(self) -> int:
@@ -172,6 +228,13 @@ def question_of(value: Any) -> AnyQuestion:
     except msgspec.ValidationError as error:
         raise ValueError(f"the question about sites is malformed: {error}") from error
     return question
+
+
+def is_for_nodes(question: AnyQuestion) -> bool:
+    """Whether a question needs the certificate of a node, and not that of an operator."""
+    if isinstance(question, Seal | Promote):
+        return question.is_automatic
+    return isinstance(question, Renew)
 
 
 def facts_of(value: Any) -> Facts:

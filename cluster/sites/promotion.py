@@ -16,20 +16,23 @@ from collections.abc import Callable, Collection, Generator, Mapping
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
+from msgspec.structs import replace
+
 from cluster.identity import listed, nodes_text
 from cluster.membership import Promotion, Safety
 from cluster.new_history import term_after_rescue
 from cluster.sites.fence import EPOCH_STEP, WITNESS
 from cluster.sites.later_history import later_events, later_site, utc_text
 from cluster.sites.link import Answer
-from cluster.sites.messages import Facts, HandOver, Look, Promote, Question, Seal
+from cluster.sites.messages import AnyQuestion, Facts, HandOver, Look, Promote, Seal
+from cluster.sites.witness import reading_text
 
 _POLL_S: Final = 0.1
 _LEADER_POLLS: Final = 300
 _POLLS_PER_REPORT: Final = 30
 _AGAIN: Final = "Run `exchange site promote` again"
 
-Step: TypeAlias = Mapping[int, Question] | float
+Step: TypeAlias = Mapping[int, AnyQuestion] | float
 """Questions by target, whose answers the caller sends back, or seconds to wait."""
 Answers: TypeAlias = Mapping[int, Answer]
 
@@ -54,6 +57,8 @@ class Request:
     this one is active."""
     safety: Safety | None = None
     """The settings in the site's log, if it has any."""
+    may_be_reading: bool = False
+    """Whether the site may be the one that only reads, because both others are switched off."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,15 +80,17 @@ def _problems(answers: Answers, among: Collection[int]) -> str:
     return "; ".join(str(one) for one in found if type(one) is not Facts)
 
 
-def _completeness(facts: Facts) -> tuple[int, int, int]:
+def completeness(facts: Facts) -> tuple[int, int, int]:
+    """The longest log has the greatest value."""
     return facts.promotion_epoch, facts.last_term, facts.last_index
 
 
-def _highest_epoch(facts: Facts) -> int:
+def highest_epoch(facts: Facts) -> int:
+    """A promotion starts above this epoch."""
     return max(facts.fence_epoch, facts.epoch, facts.activity.site_epoch if facts.activity else 0)
 
 
-def _has_majority(found: Mapping[int, Facts]) -> bool:
+def has_majority(found: Mapping[int, Facts]) -> bool:
     """Whether these are most of their site's nodes, as each of their logs knows the site."""
     return bool(found) and all(
         2 * len(found.keys() & one.site_nodes) > len(one.site_nodes) for one in found.values()
@@ -103,7 +110,7 @@ def promote(
     witness = [WITNESS] if request.has_witness else []
     seen = yield dict.fromkeys([*witness, *request.sites], look)
     everyone = _facts(seen, seen)
-    highest = max(map(_highest_epoch, everyone.values()), default=0)
+    highest = max(map(highest_epoch, everyone.values()), default=0)
     if _is_active(site, _facts(seen, own), everyone) and not request.forces:
         waits = [one.waits_for for one in _facts(seen, own).values() if one.waits_for]
         if waits and not any(one.is_ready for one in everyone.values()):
@@ -112,36 +119,71 @@ def promote(
             )
         return (yield from _await_leader(request, own, say, is_new=False))
     _check_start(request, seen, own)
-    best = max(_facts(seen, own).values(), key=_completeness)
+    best = max(_facts(seen, own).values(), key=completeness)
     if loss := _known_loss(best, {key: one for key, one in everyone.items() if key not in own}):
         say(f"LOST: {loss}")
     confirm(best)
 
     lease_s = request.safety.lease_s if request.safety else 0.0
-    seal = Seal(request.cluster_id, highest + EPOCH_STEP, site, lease_s)
+    cluster_id, epoch = request.cluster_id, highest + EPOCH_STEP
+    seal = Seal(cluster_id, epoch, site, lease_s, may_be_reading=request.may_be_reading)
+    sealed = yield from seal_site(seal, witness, _facts(seen, own), say, _AGAIN)
+    question = Promote(
+        cluster_id,
+        epoch,
+        call_s=request.call_s,
+        operator=request.operator,
+        reason=request.reason,
+        safety=request.safety,
+        may_be_reading=request.may_be_reading,
+    )
+    logs = _facts(sealed, own)
+    yield from start_history(question, logs, everyone | logs, say, randbelow, _AGAIN)
+    return (yield from _await_leader(request, own, say, is_new=True))
+
+
+def seal_site(
+    seal: Seal,
+    witness: Collection[int],
+    own: Collection[int],
+    say: Callable[[str], None],
+    again: str,
+) -> Generator[Step, Answers, dict[int, Facts]]:
+    """Steps 2 and 3. Return the facts of the sealed witness and nodes. Raises NotPromoted, whose
+    text ends with `again`."""
     sealed: dict[int, Answer] = {}
     if witness:
         sealed |= yield {WITNESS: seal}
         if problem := _problems(sealed, witness):
-            raise NotPromoted(f"{problem}. No node was changed. {_AGAIN}")
-    sealed |= yield dict.fromkeys(_facts(seen, own), seal)
+            raise NotPromoted(f"{problem}. No node was changed. {again}")
+    sealed |= yield dict.fromkeys(own, seal)
     logs = _facts(sealed, own)
-    if not _has_majority(logs):
-        raise NotPromoted(f"too few nodes were sealed: {_problems(sealed, own)}. {_AGAIN}")
+    if not has_majority(logs):
+        raise NotPromoted(f"too few nodes were sealed: {_problems(sealed, own)}. {again}")
     say(f"nodes {listed(tuple(logs))} are sealed for epoch {seal.epoch}")
     if witness and (wait_s := max(one.wait_s for one in _facts(sealed, sealed).values())):
         say(f"waiting {wait_s:.1f} s, until the other site's lease has expired")
         yield wait_s
+    return _facts(sealed, sealed)
 
-    longest = max(logs, key=lambda node: _completeness(logs[node]))
+
+def start_history(
+    question: Promote,
+    logs: Mapping[int, Facts],
+    everyone: Mapping[int, Facts],
+    say: Callable[[str], None],
+    randbelow: Callable[[int], int],
+    again: str,
+) -> Generator[Step, Answers, None]:
+    """Step 4, among the sealed `logs`. Raises NotPromoted, whose text ends with `again`."""
+    longest = max(logs, key=lambda node: completeness(logs[node]))
     say(f"node {longest} has the longest log: {logs[longest].last_index} entries")
-    term = term_after_rescue(max(one.term for one in (everyone | logs).values()), randbelow)
+    term = term_after_rescue(max(one.term for one in everyone.values()), randbelow)
     tokens = tuple(one.token for one in logs.values())
-    rest = logs[longest].last_index, tokens, request.call_s, request.operator, request.reason
-    done = yield {longest: Promote(request.cluster_id, seal.epoch, term, *rest, request.safety)}
+    last_index = logs[longest].last_index
+    done = yield {longest: replace(question, term=term, last_index=last_index, tokens=tokens)}
     if problem := _problems(done, [longest]):
-        raise NotPromoted(f"{problem}. {_AGAIN}")
-    return (yield from _await_leader(request, own, say, is_new=True))
+        raise NotPromoted(f"{problem}. {again}")
 
 
 def hand_over(
@@ -175,7 +217,7 @@ def _is_active(site: str, own: Mapping[int, Facts], everyone: Mapping[int, Facts
     nodes = (one for target, one in everyone.items() if target != WITNESS)
     newest = max(nodes, key=lambda one: one.epoch, default=Facts())
     has_voter = any(one.is_voter and one.promotion_epoch >= fence for one in own.values())
-    is_passed = bool(own) and later_site(max(own.values(), key=_completeness), everyone)
+    is_passed = bool(own) and later_site(max(own.values(), key=completeness), everyone)
     return has_voter and newest.active_site == site and not is_passed
 
 
@@ -215,13 +257,16 @@ def _check_start(request: Request, seen: Answers, own: Collection[int]) -> None:
             f"site {request.sites[leaders[0]]} takes orders: node {leaders[0]} leads. {unchanged}. "
             "`exchange site promote --planned` hands over without loss"
         )
-    if not _has_majority(logs):
+    if not has_majority(logs):
         raise NotPromoted(
             f"a majority of the nodes of site {site} must answer: {_problems(seen, own)}. "
             f"{unchanged}. Start them and repeat"
         )
-    best = max(logs.values(), key=_completeness)
+    best = max(logs.values(), key=completeness)
     others = {target: one for target, one in _facts(seen, seen).items() if target not in own}
+    barred = best.reading_site, others.get(WITNESS, Facts()).pledge.reading_site
+    if site in barred and not request.may_be_reading:
+        raise NotPromoted(f"{reading_text(site)}. {unchanged}")
     if not any(one.event_seq for one in logs.values()):
         known = later_site(best, others) or later_events(best, others)
         raise NotPromoted(

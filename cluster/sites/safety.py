@@ -24,7 +24,12 @@ from cluster.sites.fence import FORMER_WITNESS, WITNESS
 SINCE_RULES: Final = 6
 """Programs of older rules cannot read a membership with these settings."""
 _VALUES_MAX: Final = 8
-_KEYS: Final = ("addresses.witness", "sites.lease_s", "sites.wait_for_disk")
+_KEYS: Final = (
+    "addresses.witness",
+    "sites.lease_s",
+    "sites.wait_for_disk",
+    "sites.automatic_promotion",
+)
 
 Values: TypeAlias = tuple[Safety, ...]
 """The former values, and last the one that is wanted."""
@@ -67,14 +72,25 @@ def depends_on_other_site(values: Values) -> bool:
 def facts_of(value: Safety) -> dict[str, str | int | None]:
     """Return the settings for JSON."""
     witness = None if value.witness is None else str(value.witness)
-    return {"witness": witness, "lease_s": value.lease_s, "wait_for_disk": str(value.wait_for_disk)}
+    return {
+        "witness": witness,
+        "lease_s": value.lease_s,
+        "wait_for_disk": str(value.wait_for_disk),
+        "automatic_promotion": value.is_automatic,
+    }
+
+
+def value_text(value: object) -> str:
+    """Return a value of `facts_of` for a sentence."""
+    return str(value).lower() if value is None or isinstance(value, bool) else str(value)
 
 
 def differences(file: Safety, other: Safety) -> Iterator[tuple[str, str]]:
     """Yield each key that differs with its value in `file`, and then its `other` value."""
-    for key, ours, theirs in zip(_KEYS, file, other, strict=False):
+    values = facts_of(file).values(), facts_of(other).values()
+    for key, ours, theirs in zip(_KEYS, *values, strict=True):
         if ours != theirs:
-            yield f"{key} = {ours or 'none'}", f"{theirs or 'none'}"
+            yield f"{key} = {value_text(ours)}", value_text(theirs)
 
 
 def difference_text(whose: str, file: Safety, logged: Safety) -> str:

@@ -18,7 +18,9 @@ from cluster.new_history import unrecorded_loss
 from cluster.service import Command
 from cluster.settings import WaitForDisk
 from cluster.sites import safety
+from cluster.sites.fence import WITNESS
 from cluster.sites.messages import Facts, SetSafety
+from cluster.sites.pledges import Pledges
 from cluster.sites.second_disks import SecondDisks
 
 _UNDER_OLD_RULES: Final = (
@@ -33,7 +35,10 @@ class Site(Protocol):
     """SiteMember, as far as the keeper needs it."""
 
     active_site: str
+    waiting_site: str
+    reading_site: str
     disks: SecondDisks | None
+    pledges: Pledges
 
     @property
     def heard(self) -> Mapping[int, Facts]: ...
@@ -45,6 +50,7 @@ class Site(Protocol):
     def rival(self) -> Facts | None: ...
     def lacks_lease(self) -> bool: ...
     def absence(self) -> str: ...
+    def swap_problem(self, name: str) -> str | None: ...
 
 
 class _Order(NamedTuple):
@@ -57,8 +63,7 @@ class _Order(NamedTuple):
 
 
 def _configured(core: NodeCore) -> Safety:
-    rules = core.settings.site_rules
-    return Safety(core.settings.witness, rules.lease_s, rules.wait_for_disk)
+    return core.settings.site_rules.safety(core.settings.witness)
 
 
 def values_of(core: NodeCore) -> safety.Values:
@@ -130,26 +135,51 @@ class SafetyKeeper:
             raise ValueError(safety.rival_text(rival.fence_site, rival.fence_epoch))
         if core.raft.applied_index == core.raft.journal.last_index and core.waits_for:
             raise ValueError(core.waits_for)
-        obstacles = list(self._obstacles(new))
+        if swaps := self._swaps(question):
+            self._check_swap(question)
+        obstacles = list(self._obstacles(new, swaps=swaps))
+        is_unheard = self._site.pledges.is_binding and WITNESS not in self._site.heard
+        if obstacles and is_unheard and not question.is_other_site_off:
+            raise ValueError(
+                f"the witness does not answer, so site {self._site.waiting_site} may have promoted "
+                "itself, or may still do so. Restore the link to the witness. Or ensure that the "
+                "nodes of that site stay off, and repeat with --force --other-site-is-off"
+            )
         if obstacles and not question.forces:
             raise ValueError(f"{'. '.join(obstacles)}. To accept that, repeat with --force")
         values = safety.changed(self.values, new, forces=bool(obstacles))
-        if values != core.members.current.safety:
+        if swaps or values != core.members.current.safety:
             self._order = _Order(core.term, question, certificate, bool(obstacles))
             self.tick()
 
-    def _obstacles(self, new: Safety) -> Iterator[str]:
+    def _swaps(self, question: SetSafety) -> bool:
+        return question.waiting_site not in ("", self._site.waiting_site)
+
+    def _check_swap(self, question: SetSafety) -> None:
+        """The former waiting site may never learn of the change, so its witness must."""
+        if problem := self._site.swap_problem(question.waiting_site):
+            raise ValueError(problem)
+        witness = self.wanted.witness
+        if witness != question.after.witness or safety.depends_on_other_site(self.values):
+            raise ValueError("the change of the witness must end before the waiting site changes")
+        if witness is not None and WITNESS not in self._site.heard:
+            raise ValueError("the witness does not answer, and must store the change. Start it")
+
+    def _obstacles(self, new: Safety, *, swaps: bool) -> Iterator[str]:
         """Yield what prevents a safe change, each with what a forced one gives up."""
         disks, absence = self._site.disks, self._site.absence()
         waits = self.wanted.wait_for_disk is WaitForDisk.ALWAYS and disks and disks.is_awaited
         if waits and disks and (absence or disks.is_stalled):
             why = f"orders wait for the other site, but {absence or 'it does not store the log'}"
-            if new.wait_for_disk is WaitForDisk.ALWAYS:
+            if new.wait_for_disk is not WaitForDisk.ALWAYS:
+                yield (
+                    f"{why}. With this change, acknowledged orders are on the disks of one site "
+                    "only, and a promotion of the other site loses them"
+                )
+            elif swaps:
+                yield f"{why}. Until the new one has stored this change, orders wait for no site"
+            else:
                 raise ValueError(f"{why}. Add --wait-for-disk while-connected, or never")
-            yield (
-                f"{why}. With this change, acknowledged orders are on the disks of one site only, "
-                "and a promotion of the other site loses them"
-            )
         lacks_lease = self._site.lacks_lease()
         if (absence or lacks_lease) and safety.depends_on_other_site(
             safety.changed(self.values, new)
@@ -192,14 +222,25 @@ class SafetyKeeper:
         if order.term != core.term or not raft.is_leader or raft.has_stopped:
             self._order = None  # the command repeats its question
             return
-        disks = self._site.disks
-        if order.is_forced and disks and question.after.wait_for_disk is not WaitForDisk.ALWAYS:
-            disks.give_up()
+        site, swaps = self._site, self._swaps(question)
+        always = question.after.wait_for_disk is WaitForDisk.ALWAYS
+        # S13: the nodes of the new waiting site grant leases that a promotion of the former one
+        # would not end. So the witness must refuse that promotion first.
+        if swaps and WITNESS in self.witnesses and not site.pledges.withdraw(site.waiting_site):
+            return
+        if order.is_forced and site.disks and (swaps or not always):
+            if question.is_other_site_off:
+                site.pledges.waive()
+            site.disks.give_up()
+            if site.disks and site.disks.is_awaited:
+                return
         is_idle = raft.applied_index == raft.journal.last_index and core.clock.knows_time
         if not (core.is_ready or (is_idle and not self._site.has_taken_orders)):
             return
         self._order = None
         new = self._with(safety.changed(self.values, question.after, forces=order.is_forced))
+        if swaps:
+            new = new._replace(reading_site=site.waiting_site, is_level=always)
         reason = f"{question.reason} (forced)".lstrip() if order.is_forced else question.reason
         if core.is_ready:
             self._submit(new, question.operator, reason, order.certificate)
@@ -218,6 +259,7 @@ class SafetyKeeper:
             voters=placed(current.voters),
             observers=placed(current.observers),
             site=site.active_site,
+            reading_site=site.reading_site,
             safety=values,
             is_level=waits and site.disks is not None and site.disks.is_awaited,
         )

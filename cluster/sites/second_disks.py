@@ -11,11 +11,11 @@ import logging
 from collections.abc import Callable, Collection
 from typing import Final
 
-from cluster.codec import MEMBERS, batch_payload, decode_batch, unpack_commands
 from cluster.core import NodeCore
-from cluster.membership import change_command, membership_of
+from cluster.membership import change_command
 from cluster.settings import WaitForDisk
 from cluster.sites.fence import quorum_of
+from cluster.sites.pledges import Pledges, unapplied_memberships
 
 PATIENCE_S: Final = 1.0
 """The second site counts as disconnected when an entry has waited this long."""
@@ -34,8 +34,10 @@ class SecondDisks:
         core: NodeCore,
         mode: WaitForDisk,
         nodes: Callable[[], Collection[int]],
+        pledges: Pledges,
         time: Callable[[], float],
     ) -> None:
+        self._pledges = pledges
         self._core, self.mode, self._nodes, self._time = core, mode, nodes, time
         self._decided: tuple[int, bool] | None = None
         """Term and decision of this leader, which the log may not have yet."""
@@ -44,11 +46,16 @@ class SecondDisks:
         self._waiting_since_s: float | None = None
         self._commit_before = 0
         self._submitted = self._searched = (0, 0)
+        self._is_ended = False
 
     @property
     def is_awaited(self) -> bool:
-        if self._decided is not None and self._decided[0] == self._core.term:
-            return self._decided[1]
+        """S9: a leader waits until the witness has stored that its pledge is withdrawn. Story: (1)
+        the link is cut, and an operator ends the waiting by force; (2) the leader takes orders, and
+        its site is lost; (3) the second site still has `always` in its log, and promotes itself."""
+        decided = self._decided
+        if decided is not None and decided[0] == self._core.term and not self._pledges.is_binding:
+            return decided[1]
         return self._core.members.current.is_level and bool(self._nodes())
 
     @property
@@ -63,6 +70,11 @@ class SecondDisks:
         if not self.is_awaited:
             return True
         return not self.is_stalled and self._stored() >= self._core.raft.applied_index
+
+    @property
+    def has_all(self) -> bool:
+        """Whether the second site has every committed entry."""
+        return self._stored() >= self._core.raft.commit_index
 
     def limit(self, agreed_index: int) -> int:
         """Return the entry up to which the leader may commit."""
@@ -108,8 +120,11 @@ class SecondDisks:
             )
 
     def give_up(self) -> None:
-        """On the leader: commit without the second site, until that has caught up again."""
-        if self.is_awaited:
+        """On the leader: commit without the second site, until that has caught up again. Call it
+        again while `is_awaited`: the witness may have to answer first."""
+        if self._pledges.is_binding:
+            self._pledges.withdraw()
+        elif self.is_awaited:
             logger.error("the second site does not answer: trading continues without its disks")
             self._decided, self._waiting_since_s = (self._core.term, False), None
             self._core.raft.advance()
@@ -119,17 +134,14 @@ class SecondDisks:
         operator ends it by force; (2) the nodes are killed, and forget that this entry is
         committed; (3) the next leader waits for the second site before it commits the entry."""
         core, journal = self._core, self._core.raft.journal
-        if self._searched == (position := (core.term, journal.last_index)):
-            return False
-        self._searched = position
-        for index in range(journal.last_index, core.raft.applied_index, -1):
-            if (payload := batch_payload(journal.entry(index)[0])) is None:
-                continue
-            for frame in decode_batch(payload, type(core.service)).frames:
-                command = () if frame.client_id else unpack_commands(frame.commands)[0]
-                if command and command[0] == MEMBERS:
-                    return not membership_of(command[1]).is_level
-        return False
+        if self._searched != (position := (core.term, journal.last_index)):
+            now = core.members.current
+            last = next((each for _, each in unapplied_memberships(core)), now)
+            self._searched = position
+            self._is_ended = last is not now and (
+                not last.is_level or last.reading_site not in ("", now.reading_site)
+            )
+        return self._is_ended
 
     def _has_caught_up(self, index: int) -> bool:
         reports, nodes = self._core.raft.feed.reports, self._nodes()

@@ -16,6 +16,34 @@ from cluster.storage.segment import JournalError
 logger = logging.getLogger(__name__)
 
 
+def is_under_way(witness: Facts, site: str) -> bool:
+    """Whether the witness has let a site promote itself, and has not heard its leader yet."""
+    pledge = witness.pledge
+    return pledge.site == site == witness.fence_site and witness.fence_epoch > pledge.epoch
+
+
+def pledge_problem(witness: Facts, site: str) -> str:
+    """Return why the witness would not let a site promote itself, even if it heard no other."""
+    pledge = witness.pledge
+    if witness.fence_epoch > pledge.epoch and not is_under_way(witness, site):
+        return f"an operator has started a promotion of site {witness.fence_site}"
+    if pledge.site != site:
+        return (
+            f"the witness cannot confirm that orders wait for site {site}: the waiting is "
+            "suspended or has not started, or the witness has heard no leader since it was down"
+        )
+    return ""
+
+
+def reading_text(site: str) -> str:
+    """Return why the reading site is not promoted."""
+    return (
+        f"site {site} only reads, and its promotion would not stop the other two. Make it the "
+        f"waiting site with `exchange site set --waiting-site {site}`. If both other sites are "
+        "lost, ensure that they stay off, and promote it with --force --other-site-is-off"
+    )
+
+
 class Witness:
     """Raises JournalError if a file is damaged or belongs to another exchange.
 
@@ -51,22 +79,35 @@ class Witness:
     def answer(self, question: AnyQuestion) -> Facts:
         """Raises ValueError with the reason of a refusal, and JournalError."""
         check_exchange(question, self._cluster_id)
-        grantor, granted_s = self.grantor, 0.0
+        granted_s = 0.0
         if isinstance(question, Renew | Seal):
             self._allow(question.logged_lease_s)
         if isinstance(question, Renew):
             granted_s = self._grant(question)
         elif isinstance(question, Seal):
-            grantor.seal(self._cluster_id, question.epoch, question.site)
-            logger.warning(
-                "site %s is recorded as the active site of epoch %d", question.site, question.epoch
-            )
+            self._seal(question)
         elif not isinstance(question, Look):
             raise ValueError("this is the witness, not a node: see [addresses] in exchange.toml")
-        fence = grantor.fence
-        return Facts(
-            self._cluster_id, fence.epoch, fence.site, grantor.wait_s, granted_s, self.active.now
-        )
+        return self._facts(granted_s)
+
+    def _facts(self, granted_s: float = 0.0) -> Facts:
+        grantor, fence = self.grantor, self.grantor.fence
+        leases = grantor.wait_s, granted_s, self.active.now, grantor.lease_left_s
+        return Facts(self._cluster_id, fence.epoch, fence.site, *leases)
+
+    def _seal(self, question: Seal) -> None:
+        site, facts = question.site, self._facts()
+        if question.is_automatic:
+            if problem := pledge_problem(facts, site):
+                raise ValueError(problem)
+            if facts.lease_left_s and not is_under_way(facts, site):
+                raise ValueError("it still hears the active site")
+        elif site == facts.pledge.reading_site and not question.may_be_reading:
+            raise ValueError(reading_text(site))
+        self.grantor.seal(self._cluster_id, question.epoch, site)
+        if not question.is_automatic:
+            self.active.void_pledge()  # the nodes must not finish it with other options
+        logger.warning("site %s is recorded as the active site of epoch %d", site, question.epoch)
 
     def _allow(self, lease_s: float) -> None:
         """Follow the lease of the log; 0 if that has none."""
@@ -85,6 +126,8 @@ class Witness:
         promotion, granted_s = (self._cluster_id, question.epoch, question.site), 0.0
         self.grantor.learn(*promotion)
         self.active.learn(question)
+        if question.pledge is not None and question.epoch == self.grantor.fence.epoch:
+            self.active.take_pledge(question.pledge)
         if not question.lease_s:
             return 0.0
         if self.active.permits(question):

@@ -19,7 +19,7 @@ from cluster.server.limited_log import LimitedLog
 from cluster.server.tls import Listener, is_node, server_context
 from cluster.settings import Address, TlsSettings
 from cluster.sites.later_history import named_site
-from cluster.sites.messages import SINK, AnyQuestion, Look, Renew, question_of
+from cluster.sites.messages import ONLY_NODES, SINK, AnyQuestion, Look, is_for_nodes, question_of
 from cluster.sites.witness import Witness
 from cluster.storage.disk import RealDisk
 from cluster.storage.segment import JournalError
@@ -47,7 +47,8 @@ class WitnessSettings:
 
 
 class WitnessServer:
-    """Only nodes get leases, and only operators may seal. Any certificate may look."""
+    """Only nodes get leases. Operators may seal, and nodes for an automatic promotion. Any
+    certificate may look."""
 
     def __init__(self, settings: WitnessSettings) -> None:
         self._settings = settings
@@ -112,9 +113,9 @@ class WitnessServer:
         if names is None or isinstance(question, Look):
             return
         found = ", ".join(sorted(names))
-        if isinstance(question, Renew):
+        if is_for_nodes(question):
             if not is_node(names):
-                raise ValueError(f"leases are for nodes, and the certificate is that of {found}")
+                raise ValueError(f"{ONLY_NODES}, and the certificate is that of {found}")
         elif not set(names_in(names)) & set(self._settings.operators):
             raise ValueError(
                 f"{found} may not promote a site: add the operator to sites.operators in the "
@@ -133,6 +134,7 @@ class WitnessServer:
             "active_since_ns": active.since_ns,
             "renewed_ns": active.renewed_ns,
             "event_seq": active.event_seq,
+            "may_promote_itself": active.pledge.site,
             "wait_s": round(witness.wait_s, 1),
             "leases": witness.leases,
             "refusals": witness.refusals,

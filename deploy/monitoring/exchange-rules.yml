@@ -216,6 +216,14 @@ groups:
     annotations:
       summary: The witness does not answer the leader, so trading depends on the link between the sites.
       runbook_url: docs/operate/runbooks.md#the-witness-does-not-answer
+  - alert: ExchangePromotionBlocked
+    expr: min by (exchange) (exchange_node_promotion_blocked) == 1
+    for: 30s
+    labels:
+      severity: page
+    annotations:
+      summary: The waiting site does not promote itself. `exchange status` has the reason.
+      runbook_url: docs/operate/runbooks.md#the-waiting-site-does-not-promote-itself
   - alert: ExchangeNoSiteServes
     expr: |-
       group by (exchange) (up{job="exchange", site!=""})

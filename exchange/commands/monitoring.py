@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -53,9 +53,12 @@ def _address_option(name: str, reached_by: str) -> Callable[[Any], Any]:
 )
 @click.option(
     "--other-site",
+    "other_sites",
+    multiple=True,
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
     metavar="FILE",
-    help="The exchange.toml of the other site, which has the addresses of its gateways.",
+    help="The exchange.toml of the other site, which has the addresses of its gateways. Repeat it "
+    "for a third site.",
 )
 @click.option(
     "--runbooks",
@@ -76,7 +79,11 @@ def _address_option(name: str, reached_by: str) -> Callable[[Any], Any]:
 @_address_option("prometheus", "Grafana")
 @_address_option("alertmanager", "Prometheus")
 def monitoring(
-    config: Config, folder: Path | None, name: str | None, other_site: Path | None, **choices: Any
+    config: Config,
+    folder: Path | None,
+    name: str | None,
+    other_sites: Sequence[Path],
+    **choices: Any,
 ) -> None:
     """Write the files for Prometheus, Alertmanager and Grafana.
 
@@ -85,7 +92,7 @@ def monitoring(
     scrape job for a Prometheus that you already have.
     """
     name = name or _default_name(config)
-    watched = files.watched(config, _other_site(config, other_site))
+    watched = files.watched(config, *_other_sites(config, other_sites))
     if hidden := files.on_loopback_only(watched):
         warn(
             f"the metrics of {joined(hidden)} are on loopback, so only a Prometheus on their own "
@@ -109,26 +116,28 @@ def monitoring(
     report(facts, Table(f"{folder}: {len(processes)} processes of the exchange {name}", rows))
 
 
-def _other_site(config: Config, path: Path | None) -> Config | None:
-    """Raises UsageError unless the two files are those of the two sites of one exchange."""
+def _other_sites(config: Config, paths: Sequence[Path]) -> list[Config]:
+    """Raises UsageError unless the files are those of different sites of one exchange."""
     sites = config.sites
-    if path is None:
+    if not paths:
         if sites.of_nodes:
             warn(
                 "only this file's gateways, market data and post-trade process are watched, and "
                 "after a promotion those of the other site serve. Add --other-site FILE"
             )
-        return None
+        return []
     if not sites.here:
         raise click.UsageError("--other-site needs a configuration with sites.here")
-    other = load(path)
-    (wanted,) = {*sites.of_nodes} - {sites.here}
-    if (other.cluster.id, other.sites.here) != (config.cluster.id, wanted):
-        raise click.UsageError(
-            f"--other-site {path} has cluster.id {other.cluster.id!r} and sites.here "
-            f"{other.sites.here!r}. Name the file with {config.cluster.id!r} and {wanted!r}"
-        )
-    return other
+    wanted = sorted({*config.node_sites.values()} - {sites.here})
+    others = {other.sites.here: (path, other) for path in paths for other in [load(path)]}
+    for path, other in others.values():
+        if other.cluster.id != config.cluster.id or other.sites.here not in wanted:
+            raise click.UsageError(
+                f"--other-site {path} has cluster.id {other.cluster.id!r} and sites.here "
+                f"{other.sites.here!r}. Name the file with {config.cluster.id!r} and "
+                f"{' or '.join(map(repr, wanted))}"
+            )
+    return [other for _, other in others.values()]
 
 
 def _warn_of_unused_options(setup: files.Setup) -> None:

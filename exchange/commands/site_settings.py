@@ -68,7 +68,23 @@ def _address(ctx: click.Context, param: click.Parameter, text: str | None) -> Ad
     "--wait-for-disk", type=click.Choice([*map(str, WaitForDisk)]), help="As sites.wait_for_disk."
 )
 @click.option(
+    "--automatic-promotion",
+    "automatic",
+    type=click.Choice(["on", "off"]),
+    help="As sites.automatic_promotion.",
+)
+@click.option(
+    "--waiting-site", metavar="NAME", help="Let the third site and the waiting one change places."
+)
+@click.option(
     "--force", is_flag=True, help="Proceed even if the other site cannot learn of the change."
+)
+@click.option(
+    "--other-site-is-off",
+    "is_off",
+    is_flag=True,
+    help="With --force, if the witness does not answer: state that the waiting site stays off, and "
+    "so cannot promote itself.",
 )
 def set_settings(
     config: Config,
@@ -76,7 +92,10 @@ def set_settings(
     no_witness: bool,
     lease_s: int | None,
     wait_for_disk: str | None,
+    automatic: str | None,
+    waiting_site: str | None,
     force: bool,
+    is_off: bool,
 ) -> None:
     """Change the settings while the exchange trades, or while they keep it from trading.
 
@@ -86,21 +105,30 @@ def set_settings(
     """
     if witness and no_witness:
         raise click.UsageError("give --witness or --no-witness, not both")
-    if not (witness or no_witness or lease_s or wait_for_disk):
-        raise click.UsageError("give --witness, --no-witness, --lease-s or --wait-for-disk")
+    if not (witness or no_witness or lease_s or wait_for_disk or automatic or waiting_site):
+        raise click.UsageError(
+            "give --witness, --no-witness, --lease-s, --wait-for-disk, --automatic-promotion or "
+            "--waiting-site"
+        )
+    if waiting_site and waiting_site not in (names := dict.fromkeys(config.node_sites.values())):
+        raise click.UsageError(f"--waiting-site {waiting_site}: the sites are {joined(names)}")
     seen = _look(config)
     before = seen.values[-1].plain
     after = Safety(
         None if no_witness else witness or before.witness,
         lease_s or before.lease_s,
         WaitForDisk(wait_for_disk or before.wait_for_disk),
+        is_automatic=automatic == "on" if automatic else before.is_automatic,
     )
+    if after.lacks:
+        remedy = "Set that too" if automatic else "Add --automatic-promotion off"
+        raise Failed(f"automatic promotion needs {after.lacks}. {remedy}. {_UNCHANGED}")
     witnesses = _ask_witnesses(config, (*seen.values, after))
     if after.witness not in (None, before.witness) and not isinstance(witnesses[WITNESS], Facts):
         raise Failed(f"{witnesses[WITNESS]}. Start it at {after.witness} first. {_UNCHANGED}")
     has_voters = any(one.is_voter for one in seen.nodes.values())
-    recorded = operator_name(config), reason()
-    question = SetSafety(config.cluster.id, before, after, force, not has_voters, *recorded)
+    rest = operator_name(config), reason(), waiting_site or "", is_off
+    question = SetSafety(config.cluster.id, before, after, force, not has_voters, *rest)
     if not has_voters:
         _set_for_promotion(config, seen, question, witnesses)
         return
@@ -125,7 +153,7 @@ class _Seen(NamedTuple):
 
 
 def _written(config: Config) -> Safety:
-    return Safety(config.addresses.witness, config.sites.lease_s, config.sites.wait_for_disk)
+    return config.sites.safety(config.addresses.witness)
 
 
 async def _ask(
@@ -192,6 +220,7 @@ async def _change(config: Config, question: SetSafety, seen: _Seen) -> _Seen:
     newest = max((one.promotion_epoch, one.epoch) for one in seen.nodes.values() if one.is_voter)
     while system.monotonic() - begun_s < (_CHANGE_S if is_accepted else _ELECTION_S):
         is_logged = bool(seen.best.safety) and seen.values[-1].plain == question.after
+        is_logged &= question.waiting_site in ("", seen.best.waiting_site)
         if is_accepted and is_logged and not safety.depends_on_other_site(seen.values):
             return seen
         leaders = {
@@ -221,7 +250,8 @@ def _set_for_promotion(
     """No voter answers. The waiting site can only replace a witness that is lost, too."""
     before, after = question.before, question.after
     former = witnesses.get(FORMER_WITNESS)
-    if former is None or isinstance(former, Facts) or before[1:] != after[1:]:
+    changes_more = question.waiting_site or before[1:3] != after[1:3]
+    if former is None or isinstance(former, Facts) or changes_more:
         raise NoQuorum(
             "no node of the active site answers. If that site is lost, run `exchange site promote` "
             "first. Before that, only a witness that is lost too can be removed or replaced. "
@@ -261,7 +291,11 @@ def _report(config: Config, seen: _Seen) -> None:
     facts |= {"active_site": seen.best.active_site, "forced": wanted.is_forced}
     facts["other_site_has_it"] = is_logged and len(seen.values) == 1
     facts["files_that_differ"] = {str(node): safety.facts_of(one) for node, one in differ.items()}
+    waiting, reading = seen.best.waiting_site, seen.best.reading_site
+    facts |= {"waiting_site": waiting or None, "reading_site": reading or None}
     lines = [f"site {seen.best.active_site} is active; {wanted}"]
+    if reading:
+        lines.append(f"site {waiting} waits, and " * bool(waiting) + f"site {reading} only reads")
     if not is_logged:
         lines.append("The log does not have these settings yet, so each node obeys its own file")
     elif wanted.is_forced:

@@ -100,7 +100,8 @@ def _own_site(config: Config) -> str:
     "--other-site-is-off",
     "is_off",
     is_flag=True,
-    help="Without a witness: state that no node of the other site runs or will be started.",
+    help="Without a witness, or at a third site: state that no node of another site runs or will "
+    "be started.",
 )
 @click.option(
     "--force", is_flag=True, help="Promote even if a site is still active, or has later events."
@@ -142,6 +143,7 @@ def promote(
         reason=reason(),
         forces=force,
         safety=safety if is_logged else None,
+        may_be_reading=force and is_off,
     )
 
     def ask_operator(longest: Facts) -> None:
@@ -518,7 +520,8 @@ def rejoin(config: Config, force: bool, yes: bool) -> None:
         _check_promoted_site(best.by, nodes, forces=force)
         count = sum(1 for loss, rows in found.values() if loss is best for _ in rows)
         _announce_lacked(config, best, count, forces=force)
-        if is_replaced and not force:
+        has_voter = any(loss.node_id in loss.voters for loss in losses)
+        if is_replaced and has_voter and not force:
             _require_complete_list(data, losses)
     confirm(yes, f"Move {joined(names)} to {data / 'aside'}?", "nothing was changed")
     with reraised(OSError, Failed), reraised(JournalError, Failed):

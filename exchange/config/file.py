@@ -150,6 +150,8 @@ class Config:
     """The records are those of the post-trade process's spare."""
     only_site: Annotated[str, NO_KEY] = ""
     """Set in a process that uses only the nodes of this site."""
+    only_reads: Annotated[bool, NO_KEY] = False
+    """Set in a process that serves at the reading site, whose nodes have no leader."""
     learned: Annotated[Membership | None, NO_KEY] = None
     """The nodes by DATA/nodes.json, which replace those of the file; None without that file."""
 
@@ -516,10 +518,8 @@ def parse(document: dict[str, Any], folder: Path = Path()) -> Config:
         source = Path(document[name]).name if is_csv else f"[[{name}]]"
         notes += check(source, written.get(name, {}), has_columns=is_csv)
     config = Config(**values, file_warnings=notes)
-    has_witness = config.addresses.witness is not None
-    check_sites(
-        config.sites, len(config.addresses.node_raft), config.cluster.id, has_witness=has_witness
-    )
+    node_count = len(config.addresses.node_raft)
+    check_sites(config.sites, node_count, config.cluster.id, config.addresses.witness)
     _check_addresses(config)
     _check_spares(config)
     _check_unicast_feed(config)

@@ -6,9 +6,7 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-from msgspec import Meta
-
-from cluster.settings import SiteRules, Text
+from cluster.settings import Address, SiteRules, Text
 from exchange.config.keys import ConfigError, Kind, list_of, matching, toml_text
 
 _EXAMPLE: Final = '["east", "east", "east", "west", "west", "west"]'
@@ -27,11 +25,9 @@ class Sites(SiteRules):
 
     of_nodes: Annotated[tuple[str, ...], _SITES] = ()
     """The site of each node, starting with node 1; []: the exchange has one site. A new exchange
-    trades at the site of node 1, and the other nodes observe."""
+    trades at the site of node 1. The site that is named next waits, and a third one only reads."""
     here: Annotated[str, Text(20, "east", may_be_empty=True)] = ""
     """The site of the processes that use this file; "" for the witness."""
-    reopening_call_s: Annotated[int, Meta(ge=1, le=86_400)] = 10
-    """After a disaster, orders are collected for this long, and an auction reopens the market."""
     operators: Annotated[tuple[str, ...], _NAMES] = ()
     """With TLS: the operators whose promotions the witness accepts, besides tls.operator."""
 
@@ -45,10 +41,13 @@ class Sites(SiteRules):
         return tuple(node for node, site in self.by_node.items() if site != self.of_nodes[0])
 
 
-def check_sites(sites: Sites, node_count: int, cluster_id: str, *, has_witness: bool) -> None:
-    """There are two sites or none, and each could hold the voters."""
+def check_sites(sites: Sites, node_count: int, cluster_id: str, witness: Address | None) -> None:
+    """There are no sites, or two that could each hold the voters, and perhaps a third."""
+    if lacked := sites.safety(witness).lacks:
+        problem = f"is true, but needs {lacked}. Otherwise a promotion could lose orders"
+        raise ConfigError("sites.automatic_promotion", problem, "false")
     if not sites.of_nodes:
-        if sites.here or has_witness:
+        if sites.here or witness:
             needs = "sites.here" if sites.here else "addresses.witness"
             raise ConfigError("sites.of_nodes", f"is not set, but {needs} is", _EXAMPLE)
         return
@@ -56,9 +55,9 @@ def check_sites(sites: Sites, node_count: int, cluster_id: str, *, has_witness: 
         problem = f"{len(sites.of_nodes)} names, but addresses.node_raft has {node_count} nodes"
         raise ConfigError("sites.of_nodes", problem, _EXAMPLE)
     sizes = Counter(sites.of_nodes)
-    if len(sizes) != 2:
-        raise ConfigError("sites.of_nodes", f"it names {len(sizes)} sites, not 2", _EXAMPLE)
-    for name, size in sizes.items():
+    if len(sizes) not in (2, 3):
+        raise ConfigError("sites.of_nodes", f"it names {len(sizes)} sites, not 2 or 3", _EXAMPLE)
+    for name, size in [*sizes.items()][:2]:
         if size not in (3, 5):
             raise ConfigError(
                 "sites.of_nodes", f"site {name} has {size} nodes, not 3 or 5", _EXAMPLE

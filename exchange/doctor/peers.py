@@ -132,7 +132,8 @@ def judge(machine: Machine, seen: Seen) -> Iterator[Check]:
     leader, config = leader_of(seen.statuses), machine.config
     members = topology(seen.statuses.values(), config.node_ids, config.observer_ids)
     active = next((site["name"] for site in members["sites"] if site["is_active"]), None)
-    yield sites.processes(machine, seen.not_ready, active)
+    reading = next((site["name"] for site in members["sites"] if site.get("only_reads")), "")
+    yield sites.processes(machine, seen.not_ready, active, reading)
     yield spares.readiness(seen.pairs)
     lacks = _quorum(seen.statuses, len(members["voters"]))
     yield of_faults("peers.quorum", lacks, f"node {leader} is the leader")

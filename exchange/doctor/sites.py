@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from exchange.config.process_table import WITNESS
+from cluster.sites.safety import facts_of, value_text
+from exchange.config.process_table import MARKET_DATA, WITNESS
 from exchange.config.sites import waiting_text
 from exchange.doctor.check import Check, Fault, of_faults, skipped
 from exchange.doctor.machine import Machine
@@ -19,11 +20,18 @@ _WARNING: Final = "WARNING: "
 Statuses = Mapping[int, Mapping[str, Any]]
 
 
-def processes(machine: Machine, reasons: Mapping[str, str], active_site: str | None) -> Check:
-    """`reasons` say why processes are not ready. At the waiting site, the clients of the nodes must
-    wait. `active_site` is None if there is one site, or no node answers."""
+def processes(
+    machine: Machine, reasons: Mapping[str, str], active_site: str | None, reading_site: str = ""
+) -> Check:
+    """`reasons` say why processes are not ready. At the other sites, the clients of the nodes must
+    wait, except for market data at the reading site. `active_site` is None if there is one site, or
+    no node answers."""
     sites = machine.config.sites
-    twins = [each.name for each in machine.config.processes() if each.client_id]
+    twins = [
+        each.name
+        for each in machine.config.processes()
+        if each.client_id and not (each.kind is MARKET_DATA and sites.here == reading_site)
+    ]
     waits = active_site not in (None, sites.here)
     if sites.of_nodes and (not sites.here or [*machine.pids] == [WITNESS.name]):
         return skipped("peers.processes", "the witness need not reach the gateways of a site")
@@ -117,16 +125,11 @@ def _settings(machine: Machine, statuses: Statuses) -> Iterator[Fault]:
     remedy = (
         "Correct the file and restart its nodes, or change the exchange with `exchange site set`."
     )
-    witness = config.addresses.witness
-    written = {
-        "witness": witness and str(witness),
-        "lease_s": config.sites.lease_s,
-        "wait_for_disk": str(config.sites.wait_for_disk),
-    }
+    written = facts_of(config.sites.safety(config.addresses.witness))
     for status in statuses.values():
         for sentence in status.get("files_that_differ", ()):
             yield Fault(sentence.partition(". ")[0], remedy)
         for key, value in status.get("site_settings", {}).items():
             if written.get(key, value) != value:
-                found = f"this file has {key} = {written[key] or 'none'}"
-                yield Fault(f"{found}, but the exchange has {value or 'none'}", remedy)
+                found = f"this file has {key} = {value_text(written[key])}"
+                yield Fault(f"{found}, but the exchange has {value_text(value)}", remedy)

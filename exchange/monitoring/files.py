@@ -63,12 +63,11 @@ class Target(NamedTuple):
         return f"{self.process.name} at {self.site}" if self.site else self.process.name
 
 
-def watched(config: Config, other_site: Config | None = None) -> list[Target]:
-    """The processes of a file, and those that only the other site's file has. The only port of the
-    operations page is for browsers."""
+def watched(config: Config, *other_sites: Config) -> list[Target]:
+    """The processes of a file, and those that only the other sites' files have. The only port of
+    the operations page is for browsers."""
     found = [(config, process) for process in config.processes()]
-    if other_site is not None:
-        found += [(other_site, process) for process in other_site.processes() if process.client_id]
+    found += [(other, one) for other in other_sites for one in other.processes() if one.client_id]
     return [
         Target(process, _address(file, process), file.sites.here if process.client_id else "")
         for file, process in found

@@ -234,6 +234,12 @@ ALERTS: Final = (
         f"max by (exchange) (exchange_node_witness_reachable {_ON_LEADER}) == 0",
     ),
     Alert(
+        "ExchangePromotionBlocked", PAGE, "30s", "the-waiting-site-does-not-promote-itself",
+        "automatic promotion is on, but no node of the waiting site would start it",
+        "The waiting site does not promote itself. `exchange status` has the reason.",
+        "min by (exchange) (exchange_node_promotion_blocked) == 1",
+    ),
+    Alert(
         "ExchangeNoSiteServes", PAGE, "1m", "no-site-or-both-sites-serve",
         "no watched site has a gateway that is ready",
         "No site that Prometheus watches has a gateway that serves clients.",

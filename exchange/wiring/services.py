@@ -190,6 +190,11 @@ def market_data(config: Config, process: Process) -> Factory:
 
     own = settings.marketdata_settings(config, process.number)
     tls = settings.client_tls(config, process.name)
+    if config.only_reads:
+        from cluster.sites.query_client import QueryClient
+
+        client = partial(QueryClient, own.client_id, own.nodes, on_batch=lambda _: None, tls=tls)
+        return lambda: MarketDataServer(own, client())
     return partial(MarketDataServer, own, tls=tls, cluster_id=configured_exchange(config))
 
 

@@ -2,7 +2,8 @@
 
 Both sites have these processes under the same names. At the other site they wait with their public
 ports closed, so a member who tries both addresses reaches the right one. The post-trade process
-keeps its own records up to date meanwhile (standby.py).
+keeps its own records up to date meanwhile (standby.py). At a third site, which only reads, market
+data is served from the nodes of that site.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from exchange.config import settings
 from exchange.config.exposure import check_exposure
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
-from exchange.config.process_table import DROP_COPY, FIX, POST_TRADE, Process
+from exchange.config.process_table import DROP_COPY, FIX, MARKET_DATA, POST_TRADE, Process
 from exchange.config.shared_keys import with_present_clients
 from exchange.config.sites import waiting_text
 from exchange.records.posttrade_status import STANDBY_PATH
@@ -70,6 +71,7 @@ class AtActiveSite:
         self._polls: list[asyncio.Task[None]] = []
         self._newest = Facts()
         """The answer with the highest epoch."""
+        self._serial = 0
         self._is_active, self._has_moved = asyncio.Event(), asyncio.Event()
         self._copies: SiteCopies | None = None
         self._standby: Standby | None = None
@@ -115,7 +117,9 @@ class AtActiveSite:
             if not moving.done():
                 running.result()
                 return
-            logger.warning("site %s takes the orders now", self._newest.active_site)
+            logger.warning(
+                "this process waits again, and site %s is active", self._newest.active_site
+            )
         finally:
             running.cancel()
             moving.cancel()
@@ -155,7 +159,11 @@ class AtActiveSite:
         here, look = self._config.sites.here, Look(self._config.cluster.id)
         while True:
             facts = await self._links.ask(node_id, look)
-            if isinstance(facts, Facts) and facts.epoch >= self._newest.epoch:
+            if (
+                isinstance(facts, Facts)
+                and not self._serves_for_readers(facts)
+                and facts.epoch >= self._newest.epoch
+            ):
                 self._newest = facts
                 if facts.is_ready and facts.site == here:
                     self._is_active.set()
@@ -163,6 +171,19 @@ class AtActiveSite:
                 elif facts.active_site != here and self._is_active.is_set():
                     self._has_moved.set()
             await asyncio.sleep(_POLL_S)
+
+    def _serves_for_readers(self, facts: Facts) -> bool:
+        """Start market data at the reading site, and end it when that becomes the waiting one."""
+        here = self._config.sites.here
+        if self._process.kind is MARKET_DATA and facts.serial >= self._serial:
+            self._serial = facts.serial
+            if facts.reading_site == here and not self._is_active.is_set():
+                self._config = dataclasses.replace(self._config, only_reads=True)
+                self._is_active.set()
+            elif self._config.only_reads and facts.serial and facts.reading_site != here:
+                self._newest = facts
+                self._has_moved.set()
+        return self._config.only_reads
 
     async def _wait(self) -> None:
         """Answer health checks until this site takes orders."""

@@ -480,6 +480,7 @@ def _topology(members: dict[str, Any]) -> dict[str, Any]:
         "sites": [
             {"name": each["name"], "nodes": each["nodes"], "isActive": each["is_active"]}
             | lag(each)
+            | ({"onlyReads": True} if each.get("only_reads") else {})
             for each in members["sites"]
         ],
         "witness": witness and {"answers": witness["reachable"], "site": witness["site"] or None},

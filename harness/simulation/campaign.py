@@ -11,7 +11,6 @@ from typing import Any
 from harness.simulation.mutants import why_not
 from harness.simulation.mutations import MUTATIONS, notice
 from harness.simulation.run import Outcome, run_seed
-from harness.simulation.sites import has_sites
 
 _VIOLATIONS_SHOWN = 20
 _SEEDS_AT_A_TIME = 8
@@ -86,7 +85,7 @@ def run_mutations(
             started_s = time.monotonic()
             found: tuple[int, str] | None = None
             tried = 0
-            own = [*filter(has_sites, seeds)] if mutation.needs_sites else seeds
+            own = [*filter(mutation.suits, seeds)]
             while found is None and tried < len(own):
                 if seconds_max is not None and time.monotonic() - started_s > seconds_max:
                     break

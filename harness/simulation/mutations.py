@@ -31,11 +31,12 @@ from cluster.consensus.raft import RaftCore
 from cluster.identity import Introductions
 from cluster.leadership import Leadership
 from cluster.replica import Replica
+from cluster.sites import automatic, promotion, safety, second_disks, witness
 from cluster.sites import member as site_member
-from cluster.sites import promotion, safety, second_disks
 from cluster.sites.activity import ActiveSite
 from cluster.sites.fence import Grantor, Lease
 from cluster.sites.member import SiteMember
+from cluster.sites.pledges import Pledges
 from cluster.sites.safety_keeper import SafetyKeeper
 from cluster.sites.second_disks import SecondDisks
 from cluster.sites.witness import Witness
@@ -47,10 +48,12 @@ from cluster.storage import journal, segment
 from cluster.storage.journal import Journal
 from cluster.storage.segment import SegmentWriter
 from cluster.upgrades import Upgrades
+from harness.simulation.automatic import is_automatic
 from harness.simulation.checks import Checks
 from harness.simulation.member import Member
 from harness.simulation.mutants import steady_way_without
 from harness.simulation.run import run_seed, steady_kind
+from harness.simulation.sites import has_sites
 
 Without = Callable[[Any], Any]
 
@@ -60,8 +63,8 @@ class Mutation(NamedTuple):
 
     `also` lists further changes as (owner, name, replacement). `noticed_by` must occur in the
     violation; it is for rules that stop a node only after another rule is broken. `unneeded` gives
-    the reason why no seed has to detect the removal. With `needs_sites`, only seeds with
-    two sites are tried. With `is_steady`, the nodes have the steady way.
+    the reason why no seed has to detect the removal. Only the seeds that it `suits` are
+    tried. With `is_steady`, the nodes have the steady way.
     """
 
     rule: str
@@ -72,7 +75,7 @@ class Mutation(NamedTuple):
     also: tuple[tuple[Any, str, Without], ...] = ()
     noticed_by: str = ""
     unneeded: str = ""
-    needs_sites: bool = False
+    suits: Callable[[int], bool] = lambda seed: True
     is_steady: bool = False
 
 
@@ -741,7 +744,7 @@ EPOCHS = (
     ),
 )
 
-_of_sites = partial(Mutation, needs_sites=True)
+_of_sites = partial(Mutation, suits=has_sites)
 
 SITES = (
     _of_sites(
@@ -851,7 +854,7 @@ SITES = (
         "sites: the promotion waits",
         "a lease that the promoted site has granted is still valid",
         promotion,
-        "promote",
+        "seal_site",
         edited("yield wait_s"),
     ),
     _of_sites(
@@ -894,7 +897,7 @@ SITES = (
         "sites: the longest log",
         "a node that lacks acknowledged entries is promoted",
         promotion,
-        "promote",
+        "start_history",
         edited("longest = max(", "longest = min("),
     ),
     _of_sites(
@@ -945,7 +948,7 @@ SITES = (
         "the promoted site uses the numbers of lost events again",
         SiteMember,
         "_promote",
-        edited("(RENUMBER, int(Loss.PROMOTION)),", ""),
+        edited("[(RENUMBER, int(Loss.PROMOTION))]", "[]"),
     ),
     _of_sites(
         "sites: the auction",
@@ -953,6 +956,66 @@ SITES = (
         SiteMember,
         "_promote",
         edited("*core.service.reopening_commands(question.call_s),", ""),
+    ),
+)
+
+
+_of_automatic = partial(Mutation, suits=is_automatic)
+
+AUTOMATIC = (
+    _of_automatic(
+        "S9",
+        "the leader ends the waiting before the witness knows it",
+        Pledges,
+        "is_binding",
+        lambda _: property(lambda self: False),
+    ),
+    _of_automatic(
+        "S10",
+        "a new leader commits its log under the settings before the pledge",
+        Pledges,
+        "limit",
+        edited("if is_armed(each)]", "if False]"),
+    ),
+    _of_automatic(
+        "S11",
+        "a node that has lost its disk counts towards the majority",
+        automatic,
+        "readiness_problem",
+        edited(" if one.has_followed}", "}"),
+    ),
+    _of_automatic(
+        "S12",
+        "the numbers continue although a node that is down has applied more",
+        automatic,
+        "continues_numbers",
+        always(True),
+    ),
+    _of_automatic(
+        "automatic: the pledge",
+        "a site promotes itself after the other one has traded alone",
+        automatic,
+        "readiness_problem",
+        always(""),
+        also=(
+            (witness, "pledge_problem", always("")),
+            (automatic, "log_problem", always("")),
+            (SiteMember, "_promote", edited("if not is_pledged and", "if False and")),
+        ),
+    ),
+    _of_automatic(
+        "automatic: the end of the log",
+        "a site promotes itself on a log that is known to be too short",
+        automatic,
+        "log_problem",
+        always(""),
+    ),
+    _of_automatic(
+        "automatic: the witness is heard",
+        "a site promotes itself when only the link between the sites is cut",
+        Witness,
+        "_facts",
+        edited("grantor.lease_left_s", "0.0"),
     ),
 )
 
@@ -1073,6 +1136,7 @@ STEADY = (
 MUTATIONS = (
     *STEADY,
     *SITES,
+    *AUTOMATIC,
     *EPOCHS,
     *OBSERVERS,
     *GUARD,

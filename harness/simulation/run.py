@@ -16,6 +16,7 @@ from cluster.consensus.raft import RaftCore, use_clock
 from cluster.snapshots import keeper
 from harness.simulation import epoch_scenarios, fault_scenarios, node_changes
 from harness.simulation.auditor import Auditor
+from harness.simulation.automatic import AutomaticRun, is_automatic
 from harness.simulation.checks import Checks
 from harness.simulation.clocks import WrongClock, has_wrong_clocks, with_limit
 from harness.simulation.epoch_checks import EpochChecks
@@ -314,13 +315,13 @@ def run_seed(seed: int) -> Outcome:
     """Run one seed. The same seed gives the same run, in any process."""
     with as_it_was(), _quiet_and_quick():
         disk_gate._SLOW_S = _SLOW_FLUSH_S  # type: ignore[misc]
-        return _run_sites(seed) if has_sites(seed) else Run(seed).go()
+        return _run_sites(seed) if has_sites(seed) or is_automatic(seed) else Run(seed).go()
 
 
 def _run_sites(seed: int) -> Outcome:
     world, violation, healing_s = World(seed), None, 0.0
     try:
-        healing_s = SiteRun(world).go()
+        healing_s = (AutomaticRun if is_automatic(seed) else SiteRun)(world).go()
     except Violation as error:
         violation = str(error)
     except Exception as error:  # a bug anywhere is a finding, with its seed

@@ -43,7 +43,7 @@ from oms.state.invariants import check_invariants
 
 SITES: Final = {1: "east", 2: "east", 3: "east", 4: "west", 5: "west", 6: "west"}
 _FIRST_SEED: Final = 2_009
-_EVERY: Final = 20
+EVERY: Final = 20
 """Such a run takes ten times as long as others, so a short campaign has none."""
 _PATIENCE_S: Final = 20.0
 _ATTEMPTS_MAX: Final = 12
@@ -58,23 +58,30 @@ Script: TypeAlias = Iterator[float]
 
 
 def has_sites(seed: int) -> bool:
-    return seed >= _FIRST_SEED and seed % _EVERY == _FIRST_SEED % _EVERY
+    return seed >= _FIRST_SEED and seed % EVERY == _FIRST_SEED % EVERY
 
 
 def site_seeds(count: int) -> range:
     """The first seeds with two sites."""
-    return range(_FIRST_SEED, _FIRST_SEED + count * _EVERY, _EVERY)
+    return range(_FIRST_SEED, _FIRST_SEED + count * EVERY, EVERY)
 
 
 class SiteRun:
     """One seed. `go` raises Violation."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(
+        self,
+        world: World,
+        plots: Sequence[Plot] = (),
+        first_seed: int = _FIRST_SEED,
+        checks: SiteChecks | None = None,
+    ) -> None:
         self.world, self._rng = world, (rng := world.rng)
-        turn, number = divmod((world.seed - _FIRST_SEED) // _EVERY, len(PLOTS))
-        self._plot, self._is_plain = PLOTS[number], turn == 0
+        self._plots = plots = plots or PLOTS
+        turn, number = divmod((world.seed - first_seed) // EVERY, len(plots))
+        self._plot, self._is_plain = plots[number], turn == 0
         self._has_witness, mode = self._plot.has_witness, self._plot.mode
-        if not self._is_plain and rng.random() < 0.4:
+        if not (self._is_plain or self._plot.is_automatic) and rng.random() < 0.4:
             mode = rng.choice(list(WaitForDisk))
         options = Options(observers=(4, 5, 6))
         options.nodes = replace(
@@ -85,12 +92,12 @@ class SiteRun:
             clock_tick_ms=250,
             snapshot_after_bytes=rng.choice((8_000, 1 << 30, 1 << 30)),
             sites=SITES,
-            site_rules=SiteRules(LEASE_S, mode),
+            site_rules=SiteRules(LEASE_S, mode, self._plot.is_automatic, reopening_call_s=1),
             witness=FIRST_WITNESS if self._has_witness else None,
         )
-        self._safety = Safety(options.nodes.witness, LEASE_S, mode)
+        self._safety = options.nodes.site_rules.safety(options.nodes.witness)
         use_clock(world.time)
-        self._checks = SiteChecks(world)
+        self._checks = checks or SiteChecks(world)
         self._fabric = Fabric(world, tuple(SITES), Faults(rng.choice((0.0005, 0.005)), 0.002))
         self._fabric.keeps_first_messages = True
         self._witness = SimulatedWitness(world)
@@ -132,7 +139,7 @@ class SiteRun:
         rng = self._rng
         steps: list[Plot | None] = [self._plot]
         if not self._is_plain:
-            another = rng.choice(PLOTS[3:]) if self._has_witness else _WITHOUT_WITNESS
+            another = rng.choice(self._plots[3:]) if self._has_witness else _WITHOUT_WITNESS
             steps.insert(rng.randrange(2), rng.choice((None, None, another)))
         for plot in steps:
             yield from self._until(self._is_whole, "both sites have the log")
@@ -629,6 +636,8 @@ class Plot(NamedTuple):
     has_witness: bool = True
     is_planned: bool = False
     """Whether `strike` hands over, so that no promotion follows."""
+    is_automatic: bool = False
+    """Whether it is one of automatic.py."""
 
 
 _ALWAYS: Final = WaitForDisk.ALWAYS

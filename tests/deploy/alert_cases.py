@@ -126,6 +126,7 @@ TWO_SITES = of(("node-4", "node-5", "node-6"), {
     "node_witness_reachable": ONE,
 })
 SERVES, WAITING = {"up": ONE, "gateway_ready": ONE}, {"up": ONE, "process_waits": ONE}
+BLOCKED = "node_promotion_blocked"
 GONE = {"up": from_5m(1, 0)}
 SPARES = FIX_SPARE, POST_SPARE = f"{FIX}-spare", f"{POST}-spare"
 READY_SPARES = of(SPARES, {"up": ONE, "spare_ready": ONE})
@@ -194,6 +195,11 @@ CASES = (
     Case("the witness is silent",
          TWO_SITES | of("node-1", {"node_witness_reachable": from_5m(1, 0)}),
          {4: "", 6: "WitnessSilent"}),
+    Case("one node of the waiting site is cut off from the witness",
+         TWO_SITES | of("node-4", {BLOCKED: ONE}) | of("node-5", {BLOCKED: ZERO}), {6: ""}),
+    Case("the waiting site would not promote itself",
+         TWO_SITES | of(("node-4", "node-5"), {BLOCKED: from_5m(0, 1)}),
+         {4: "", 6: "PromotionBlocked"}),
     Case("a node has missed a change from five voters to three",
          of(NODES[:2], {"node_epoch": ONE}) | of("node-3", {"node_voters": steady(5)}),
          {4: "", 6: "EpochsDiffer"}),

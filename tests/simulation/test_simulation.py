@@ -12,7 +12,16 @@ from harness.simulation.fault_scenarios import SCENARIOS, TWO_CLOCKS
 from harness.simulation.faults import FAULT_KINDS
 from harness.simulation.mistakes import MISTAKES
 from harness.simulation.mutants import why_not
-from harness.simulation.mutations import EPOCHS, MUTATIONS, OBSERVERS, UPGRADES, Mutation, notice
+from harness.simulation.mutations import (
+    AUTOMATIC,
+    EPOCHS,
+    MUTATIONS,
+    OBSERVERS,
+    SITES,
+    UPGRADES,
+    Mutation,
+    notice,
+)
 from harness.simulation.options import SCENARIO_NAMES
 from harness.simulation.run import run_seed
 from harness.simulation.upgrades import has_upgrade
@@ -230,7 +239,7 @@ def test_a_seed_gives_the_same_run_after_others():
     [
         pytest.param(mutation, marks=OF_THE_CORE if mutation.is_steady else ())
         for mutation in MUTATIONS
-        if not (mutation.unneeded or mutation.needs_sites)
+        if not (mutation.unneeded or mutation in (*SITES, *AUTOMATIC))
     ],
     ids=lambda mutation: mutation.rule,
 )

@@ -50,8 +50,8 @@ class EmbeddedPlace(EmbeddedExchange):
 
 
 @asynccontextmanager
-async def embedded_sites(folder, net, changes, more="", *, only_nodes=False):
-    configs = write_site_folders(folder, HOSTS, AT_BOTH_SITES | changes, free_base_port(), more)
+async def embedded_sites(folder, net, changes, more="", *, only_nodes=False, hosts=HOSTS):
+    configs = write_site_folders(folder, hosts, AT_BOTH_SITES | changes, free_base_port(), more)
     places = {name: EmbeddedPlace(name, config, net) for name, config in configs.items()}
     try:
         for place in places.values():

@@ -13,6 +13,10 @@ from harness.two_sites import write_site_folders
 from replicated_exchange.embedded.ports import free_base_port
 
 LEASE_S = 2
+AUTOMATIC = {"sites.automatic_promotion": "true", "sites.reopening_call_s": "1"}
+THREE_SITES = {"east": "127.0.0.2", "west": "127.0.0.3", "north": "127.0.0.5"} | {
+    "witness": HOSTS["witness"]
+}
 ISOLATED = (("east", "west"), ("east", "witness"))
 
 
@@ -45,6 +49,14 @@ class Site(EmbeddedPlace):
 
         await wait_for(all_hold, what, 20, poll_s=0.2)
 
+    async def until_it_says(self, text):
+        """Wait for a text in `exchange status`."""
+
+        async def says():
+            return text in (await self.verb("status")).stdout
+
+        await wait_for(says, f"the status at {self.name} has: {text}", 20, poll_s=0.5)
+
     def edit(self, **values):
         """Give keys of the file other values."""
         text = self.config.source.read_text()
@@ -59,18 +71,18 @@ class Site(EmbeddedPlace):
 
 
 @asynccontextmanager
-async def site_nodes(folder, wait_for_disk="never", changes=None):
-    """Yields the network, east, west and the witness, once all nodes have the settings."""
+async def site_nodes(folder, wait_for_disk="never", changes=None, hosts=HOSTS, *, tls=True):
+    """Yields the network, the sites and the witness, once all nodes have the settings."""
     net = EmbeddedNetwork(asyncio.get_running_loop())
     keys = {"sites.lease_s": str(LEASE_S), "sites.wait_for_disk": f'"{wait_for_disk}"'}
     keys = AT_BOTH_SITES | keys | (changes or {})
-    configs = write_site_folders(folder, HOSTS, keys, free_base_port())
-    places = east, west, _ = [Site(name, config, net) for name, config in configs.items()]
+    configs = write_site_folders(folder, hosts, keys, free_base_port(), tls=tls)
+    places = [Site(name, config, net) for name, config in configs.items()]
     try:
         for place in places:
             place.names = [name for name in place.names if name.startswith(("node", "witness"))]
             await place.spawn_all()
-        for site in (east, west):
+        for site in places[:-1]:
             await site.until_all(
                 "the log has the settings",
                 lambda one: (

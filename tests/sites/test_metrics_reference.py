@@ -24,6 +24,8 @@ from posttrade.server import FIGURES, new_family
 PAGE = ROOT / "docs/reference/metrics.md"
 EVERY_PROCESS = {
     "sites.lease_s": "2",
+    "sites.wait_for_disk": '"always"',
+    "sites.automatic_promotion": "true",
     "history.enabled": "true",
     "surveillance.enabled": "true",
     "archive.folder": '"archive"',

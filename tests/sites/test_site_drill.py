@@ -1,8 +1,9 @@
 """Two sites, 30 ms apart, under FIX load. They are processes in network namespaces, which
 `make site-drill TRIALS=10` measures. The story with all steps also runs embedded.
 
-The operator runs `exchange site promote` as soon as the site is lost. These trials have the default
-times. Each test has its own network, so several can run at once.
+The operator runs `exchange site promote` as soon as the site is lost, unless the other site
+promotes itself. These trials have the default times. Each test has its own network, so several can
+run at once.
 """
 
 from __future__ import annotations
@@ -278,6 +279,43 @@ def test_a_site_is_lost(tmp_path: Path, net: Network, wait_for_disk: str, trial:
             if "SITE_TRIALS" in os.environ:  # these need a machine that is not overloaded
                 assert resumed_s < 30
                 assert span_s < 1
+
+    system.run(drill())
+
+
+@pytest.mark.long
+@pytest.mark.processes
+@pytest.mark.parametrize("trial", TRIALS)
+def test_a_lost_site_is_replaced_without_a_command(tmp_path: Path, net: Network, trial: int):
+    async def drill() -> None:
+        changes = {"sites.wait_for_disk": '"always"', "sites.automatic_promotion": "true"}
+        async with two_sites(tmp_path, net, changes) as places:
+            east, west = places["east"], places["west"]
+
+            async def is_ready_to_promote() -> bool:
+                return [one.get("promotion_obstacle") for one in await statuses(west)] == [""] * 3
+
+            async with trading_at(east) as before, trading_at(west) as after:
+                await before.until_it_trades()
+                await wait_for(is_ready_to_promote, "west is ready to promote itself", 60, 0.3)
+                await asyncio.sleep(1 + system.uniform(0, 1))
+                lost_s = system.monotonic()
+                net.cut(*ISOLATED)
+                await east.destroy()
+                await after.until_it_trades()
+            kept = by_number(await run(west, "events", "read"))
+            reports = before.reports | after.repeated | after.reports
+            assert {seq: kept[seq]["event"]["cl_ord_id"] for seq in reports} == reports
+            assert not before.reports.keys() & after.reports.keys()
+            assert "moved to this site" in after.news[0], "no number has jumped"
+            accepted_s = min(after.accepted.values()) - lost_s
+            report(
+                f"automatic, trial {trial + 1}: orders taken after {accepted_s:.1f} s, trading "
+                f"after {after.traded_s[0] - lost_s:.1f} s; all {len(before.accepted)} "
+                "acknowledged orders kept"
+            )
+            if "SITE_TRIALS" in os.environ:  # this needs a machine that is not overloaded
+                assert accepted_s < 30
 
     system.run(drill())
 

@@ -39,7 +39,7 @@ function memberFigures({ nodes, topology }) {
   const voters = nodes.filter((/** @type {any} */ each) => each.isVoter);
   const ready = voters.filter((/** @type {any} */ each) => each.isReady).length;
   const connected = observers.filter((/** @type {any} */ each) => each.connected).length;
-  const waiting = sites.find((/** @type {any} */ each) => !each.isActive);
+  const waiting = sites.find((/** @type {any} */ each) => !each.isActive && !each.onlyReads);
   /** @type {import("./parts.js").Figure[]} */
   const figures = [
     ["Voters ready", `${ready} of ${voters.length}`, `${Math.floor(voters.length / 2) + 1} are needed`, ready < voters.length],
@@ -82,7 +82,7 @@ function Sites({ topology }) {
   if (!topology.sites.length) return null;
   return html`<${Panel} title="Sites" kind="whole" foot="A promotion would lose what the best disk of the waiting site lacks.">
     <${Table} caption="Sites" heads=${["Site", "Nodes", "State", "Entries not on disk#", "Lag#"]} rows=${topology.sites}
-      cells=${(/** @type {any} */ each) => [each.name, each.nodes.join(", "), ...(each.isActive ? ["active", "–", "–"] : lagCells(each, topology, "waits"))]} />
+      cells=${(/** @type {any} */ each) => [each.name, each.nodes.join(", "), ...(each.isActive || each.onlyReads ? [each.isActive ? "active" : "only reads", "–", "–"] : lagCells(each, topology, "waits"))]} />
   <//>`;
 }
 
