@@ -37,6 +37,7 @@ def register(cli: click.Group) -> None:
     )
     @click.option("--slips", is_flag=True, help="With --whole: operators make mistakes.")
     @click.option("--spares", is_flag=True, help="With --whole: spares take over.")
+    @click.option("--sites", is_flag=True, help="With --whole: a second site promotes itself.")
     @click.option(
         "--rounds", type=click.IntRange(1), help="With --whole: rounds of a seed.  [default: 2]"
     )
@@ -50,6 +51,7 @@ def register(cli: click.Group) -> None:
         whole: bool,
         slips: bool,
         spares: bool,
+        sites: bool,
         rounds: int | None,
         as_json: bool,
     ) -> int:
@@ -65,7 +67,8 @@ def register(cli: click.Group) -> None:
         With --whole --slips, operators empty disks, put back old folders, and promote or restore
         at the wrong place. --mutations then takes out the guards against that.
 
-        With --spares, each process that can have a spare has one, and is lost in every way.
+        With --spares, each process that can have a spare has one, and is lost in every way. With
+        --sites, the nodes stand at two sites, and the active one is lost.
 
         A seed repeats exactly. Exit 1 when a seed finds a violation (or, with --mutations, when a
         missing rule goes unnoticed).
@@ -76,11 +79,13 @@ def register(cli: click.Group) -> None:
             )
         if (slips or spares) and not whole:
             raise click.UsageError(f"{'--slips' if slips else '--spares'} needs --whole")
+        if sites and (slips or not whole):
+            raise click.UsageError("--sites needs --whole, and cannot be combined with --slips")
         if whole and seconds:
             raise click.UsageError("--whole has no time limit: limit it with --seeds instead")
         if whole:
             return _simulate_whole(
-                range(seed, seed + seeds), rounds, jobs, mutations, slips, spares, as_json
+                range(seed, seed + seeds), rounds, jobs, mutations, slips, spares, sites, as_json
             )
         from harness.simulation.campaign import run_campaign, run_mutations
 
@@ -102,6 +107,7 @@ def _simulate_whole(
     mutations: bool,
     slips: bool,
     spares: bool,
+    sites: bool,
     as_json: bool,
 ) -> int:
     from harness.whole.campaign import run_campaign, run_mutations
@@ -109,7 +115,9 @@ def _simulate_whole(
 
     if mutations:
         return _show_mutations(run_mutations(seeds, jobs, say, slips=slips), as_json)
-    facts = run_campaign(seeds, rounds or ROUNDS, jobs, say, slips=slips, spares=spares)
+    facts = run_campaign(
+        seeds, rounds or ROUNDS, jobs, say, slips=slips, spares=spares, sites=sites
+    )
     if as_json:
         print_json(facts)
     else:

@@ -24,19 +24,28 @@ def _each(work: Callable[[int], T], numbers: range, jobs: int) -> Iterator[T]:
 
 
 def run_campaign(
-    seeds: range, rounds: int, jobs: int, say: Say, *, slips: bool, spares: bool = False
+    seeds: range,
+    rounds: int,
+    jobs: int,
+    say: Say,
+    *,
+    slips: bool,
+    spares: bool = False,
+    sites: bool = False,
 ) -> dict[str, Any]:
     """Return what `exchange dev simulate --whole --json` prints. `say` gets a line for each
     seed."""
     counts: Counter[str] = Counter()
     runs, violations = [], []
-    play = with_slips.run_seed if slips else run_seed
+    play = with_slips.run_seed if slips else partial(run_seed, sites=sites)
     for outcome in _each(partial(play, rounds=rounds, spares=spares), seeds, jobs):
         counts.update(outcome.counts)
         runs.append({"seed": outcome.seed, "cpu_s": round(outcome.cpu_s, 1), **outcome.digests})
         if outcome.failure:
             violations.append({"seed": outcome.seed, "violation": outcome.failure})
-            for line in describe(outcome, rounds, slips=slips, spares=spares).splitlines():
+            for line in describe(
+                outcome, rounds, slips=slips, spares=spares, sites=sites
+            ).splitlines():
                 say(line)
         else:
             say(f"seed {outcome.seed} has passed in {outcome.cpu_s:.1f} s of CPU time")
@@ -75,11 +84,16 @@ def run_mutations(seeds: range, jobs: int, say: Say, *, slips: bool) -> list[dic
 
 
 def describe(
-    outcome: Outcome, rounds: int = ROUNDS, *, slips: bool = False, spares: bool = False
+    outcome: Outcome,
+    rounds: int = ROUNDS,
+    *,
+    slips: bool = False,
+    spares: bool = False,
+    sites: bool = False,
 ) -> str:
     """The last actions of a seed that has failed, its failure, and the command that repeats it."""
     command = "exchange dev simulate --whole" + " --slips" * slips + " --spares" * spares
-    command += f" --seed {outcome.seed} --seeds 1"
+    command += " --sites" * sites + f" --seed {outcome.seed} --seeds 1"
     command += f" --rounds {rounds}" * (rounds != ROUNDS)
     log = [f"    {line}" for line in outcome.log]
     head = f"seed {outcome.seed} has failed after these actions:"

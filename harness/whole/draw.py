@@ -15,8 +15,8 @@ T = TypeVar("T")
 class Draw:
     """Each decision has a name, and depends on no other."""
 
-    def __init__(self, seed: int, *, has_spares: bool = False) -> None:
-        self.seed, self.has_spares = seed, has_spares
+    def __init__(self, seed: int, *, has_spares: bool = False, has_sites: bool = False) -> None:
+        self.seed, self.has_spares, self.has_sites = seed, has_spares, has_sites
         self._group, self._place = divmod(seed - 1, GROUP)
 
     def chance(self, name: str) -> Random:

@@ -55,6 +55,8 @@ fault = Registry[Action]()
 each other, beside its operations."""
 spare_fault = Registry[Action]()
 """A further fault for the seeds with spares."""
+site_fault = Registry[Action]()
+"""The loss of the active site. A seed with sites has one, at the end of its first round."""
 before_round = Registry[Callable[[World], Awaitable[None]]]()
 """Runs before each round, while nobody trades."""
 after_rounds = Registry[Callable[[World], Awaitable[None]]]()

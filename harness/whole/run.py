@@ -31,10 +31,12 @@ from harness.whole.registry import (
     files,
     operation,
     settings,
+    site_fault,
     spare_fault,
     tally,
     view,
 )
+from harness.whole.sites import SETTINGS as OF_SITES
 from harness.whole.store_rows import contents
 from harness.whole.views import Gateway, MarketData
 from harness.whole.world import ACCOUNTS, SYMBOLS, World
@@ -63,7 +65,7 @@ class Outcome(NamedTuple):
 
 def new_config(draw: Draw, folder: Path, more: dict[str, Any] | None = None) -> Config:
     """Write an exchange.toml with the settings of all features, and `more` of them."""
-    chosen: dict[str, Any] = {}
+    chosen: dict[str, Any] = {**OF_SITES} if draw.has_sites else {}
     for of_feature in settings:
         chosen |= of_feature(draw)
     (folder / "exchange").mkdir(parents=True)
@@ -80,16 +82,22 @@ def new_config(draw: Draw, folder: Path, more: dict[str, Any] | None = None) -> 
     )
 
 
-def run_seed(seed: int, rounds: int = ROUNDS, *, spares: bool = False) -> Outcome:
+def run_seed(
+    seed: int, rounds: int = ROUNDS, *, spares: bool = False, sites: bool = False
+) -> Outcome:
     """Play a seed on a loop of its own."""
-    return on_own_loop(seed, partial(_outcome, rounds=rounds), spares=spares)
+    return on_own_loop(seed, partial(_outcome, rounds=rounds), spares=spares, sites=sites)
 
 
 def on_own_loop(
-    seed: int, play: Callable[[Draw, Path], Coroutine[Any, Any, Outcome]], *, spares: bool = False
+    seed: int,
+    play: Callable[[Draw, Path], Coroutine[Any, Any, Outcome]],
+    *,
+    spares: bool = False,
+    sites: bool = False,
 ) -> Outcome:
     """Give `play` virtual time and an empty folder, and add its CPU time to the outcome."""
-    draw, begun_s = Draw(seed, has_spares=spares), time.process_time()
+    draw, begun_s = Draw(seed, has_spares=spares, has_sites=sites), time.process_time()
     loop = EmbeddedLoop(_MONDAY_NS + draw.chance("weekday").randrange(5) * _DAY_NS, seed)
     with tempfile.TemporaryDirectory(prefix="exchange-whole-") as folder:
         logging.getLogger("asyncio").addFilter(_is_error)
@@ -177,6 +185,11 @@ async def _play_round(world: World, traders: Sequence[Client]) -> None:
         async with running(traders), asyncio.TaskGroup() as group:
             group.create_task(_one_by_one(world, operations, contextlib.nullcontext()))
             group.create_task(_one_by_one(world, faults, world.disturbance))
+        if world.draw.has_sites and world.round == 1:
+            async with running(traders):
+                await _one_by_one(
+                    world, world.draw.share("sites", [*site_fault]), world.disturbance
+                )
 
 
 async def _one_by_one(

@@ -18,11 +18,12 @@ from typing import Any, Final, NamedTuple
 from cluster import admin, system
 from cluster.client import ClusterClient, EventBatch
 from cluster.codec import TOOL_PREFIX
+from cluster.errors import Superseded
 from cluster.server.http_library import aiohttp
 from exchange.commands.options import EXIT_NO_QUORUM, EXIT_UNREACHABLE
 from exchange.commands.users import ROLES
 from exchange.config.file import Config, load
-from exchange.config.process_table import MARKET_DATA
+from exchange.config.process_table import MARKET_DATA, NODE, WITNESS
 from exchange.config.settings import node_addresses
 from exchange.new_folder import write_exchange_folder
 from exchange.processes import check_data_dir
@@ -31,11 +32,13 @@ from harness.local import WatchedExchange, wait_for
 from harness.whole.disks import Disks
 from harness.whole.draw import Draw
 from harness.whole.network import Network
+from harness.whole.sites import with_sites
 from harness.whole.truth import Truth
 from oms.commands import AddUser, CommandKind
 from oms.events import EventKind
 from replicated_exchange.embedded.host import Host
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.embedded.service import RunningService
 from replicated_exchange.embedded.services import Services
 
 SYMBOLS: Final = ("AAPL", "MSFT", "NVDA")
@@ -88,6 +91,18 @@ class Reply(NamedTuple):
 class WholeExchange(Services, WatchedExchange):
     """The services, and what their pages show."""
 
+    of_sites: Config | None = None
+    """In a seed with sites, the configuration of the nodes and of the sites' witness."""
+
+    def spawn(self, name: str, config: Config | None = None) -> RunningService:
+        is_at_site = name == WITNESS.name or name.startswith(NODE.name)
+        return super().spawn(name, (self.of_sites if is_at_site else None) or config)
+
+    def check(self) -> None:
+        """The nodes of a site that has been replaced must stop, so that is no failure."""
+        if not any(isinstance(each.error, Superseded) for each in self.running.values()):
+            super().check()
+
     async def restart(self, name: str) -> None:
         """Start a service, and wait until it is ready."""
         self.spawn(name, self.config)
@@ -102,8 +117,10 @@ class World:
         self.counts: Counter[str] = Counter()
         """How often each thing has happened."""
         self.log: deque[str] = deque(maxlen=_LOG_LINES)
-        self.disks = Disks(config, folder / "synced")
+        of_sites = with_sites(config) if draw.has_sites else None
+        self.disks = Disks(of_sites or config, folder / "synced")
         self.exchange = WholeExchange(config, self._on_host)
+        self.exchange.of_sites = of_sites
         self.witness = WholeExchange(_witness_of(config, folder / "witness"))
         self.exchange.loop.clients.write_log = lambda _: None  # they would report each lost link
         self.network = Network(self.exchange.loop, draw.chance("network"), self.counts)
@@ -152,6 +169,9 @@ class World:
             stack.push_async_callback(self.exchange.stop)
             stack.push_async_callback(self.witness.stop)
             await stack.enter_async_context(self.http)
+            if self.draw.has_sites:
+                check_data_dir(self.config)
+                self.exchange.spawn(WITNESS.name)
             await self.exchange.start()
             check_data_dir(self.witness.config)
             await self.witness.restart(MARKET_DATA.name)
@@ -324,7 +344,8 @@ def _witness_of(config: Config, folder: Path) -> Config:
     values |= {
         "addresses.line_a": str(at.line_a),
         "addresses.line_b": str(at.line_b),
-        "addresses.node_client": [str(each) for each in at.node_client],
+        **{f"addresses.{key}": [*map(str, config.addresses_of(key))] for key in NODE.ports},
+        "cluster.observers": config.cluster.observers,
         "cluster.id": config.cluster.id,
         "marketdata.feed_session": config.marketdata.feed_session,
         "marketdata.client_id": "witness",
