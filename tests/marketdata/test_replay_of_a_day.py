@@ -84,7 +84,7 @@ def test_a_replay_from_the_start_is_the_file_and_one_behind_the_end_is_empty(day
 
 def test_a_replay_refuses_the_session_and_the_addresses_of_the_live_feed():
     def found(lines=LINES, rerequest=Address("127.0.0.1", 5111)):  # noqa: B008
-        return conflict(lines, rerequest, LineSettings(), REREQUEST)
+        return conflict(lines, rerequest, LineSettings(), [REREQUEST])
 
     assert found() == ""
     assert "session" in found(LineSettings("exch000001", LINES.line_a, LINES.line_b))
