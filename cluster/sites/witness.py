@@ -25,14 +25,14 @@ def is_under_way(witness: Facts, site: str) -> bool:
 def pledge_problem(witness: Facts, site: str) -> str:
     """Return why the witness would not let a site promote itself, even if it heard no other."""
     pledge = witness.pledge
-    if witness.fence_epoch > pledge.epoch and not is_under_way(witness, site):
+    if is_under_way(witness, site) or (pledge.site, pledge.epoch) == (site, witness.fence_epoch):
+        return ""
+    if witness.activity and witness.fence_epoch > witness.activity.promotion_epoch:
         return f"an operator has started a promotion of site {witness.fence_site}"
-    if pledge.site != site:
-        return (
-            f"the witness cannot confirm that orders wait for site {site}: the waiting is "
-            "suspended or has not started, or the witness has heard no leader since it was down"
-        )
-    return ""
+    return (
+        f"the witness cannot confirm that orders wait for site {site}: the waiting is suspended or "
+        "has not started, or the witness has heard no leader since it was down"
+    )
 
 
 def reading_text(site: str) -> str:

@@ -80,3 +80,32 @@ async def test_numbers_continue_there_and_back_and_restart_after_lost_history(
         assert lost not in [name for name, *_ in await again.everything()]
         assert "was restored" in again.news[0]
         await asyncio.gather(seller.client.stop(0), desk.client.stop(0))
+
+
+async def test_numbers_continue_when_the_waiting_site_promotes_itself(tmp_path, embedded_loop):
+    net = EmbeddedNetwork(embedded_loop)
+    automatic = {"sites.wait_for_disk": '"always"', "sites.automatic_promotion": "true"}
+    async with embedded_sites(tmp_path, net, CHANGES | automatic, RISK_DESK) as places:
+        east, west = places["east"], places["west"]
+        buyer, seller = (Member(east.config, name, spare=None) for name in ("CLIENT1", "CLIENT2"))
+        await log_on(buyer, east)
+        await log_on(seller, east)
+
+        async def is_ready():
+            return "site west is ready" in (await west.verb("status")).stdout
+
+        await wait_for(is_ready, "west is ready to promote itself", 30, poll_s=1)
+        bought = buyer.order("1", 50)
+        await wait_for(lambda: buyer.answers(bought), "the order rests", 30)
+        await buyer.client.stop()
+        sold = seller.order("2", 1)
+        await wait_for(lambda: len(seller.answers(sold)) == 2, "the fill", 30)
+        await east.destroy()
+        await log_on(buyer, west)
+        await log_on(seller, west)
+        seller.order("2", 2)
+        await wait_for(lambda: len(buyer.answers(bought)) == 3, "both fills", 30)
+        assert [each.get(14) for each in buyer.answers(bought)] == ["0", "1", "3"]
+        assert len(seller.answers(sold)) == 2
+        assert buyer.news == seller.news == []
+        await asyncio.gather(buyer.client.stop(0), seller.client.stop(0))
