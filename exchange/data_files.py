@@ -19,6 +19,9 @@ STORE_FILE: Final = "store/store.db"
 POST_TRADE_FOLDERS: Final = ("store", "history", "surveillance", "notifications", "posttrade")
 SPARE_RECORDS: Final = "posttrade-spare"
 """The folder in DATA in which the spare of the post-trade process has these folders."""
+SERVED_MARK: Final = "posttrade/served"
+"""A post-trade process with a spare keeps its token here until it sees that the other one serves.
+Only its presence and its order among two count, so it has no checksum."""
 _WRITERS: Final = {
     "node": ("node-", "audit-"),
     "witness": ("witness",),
@@ -312,6 +315,12 @@ KINDS: Final = (
         Format.UNCHECKED,
         *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.SET_ASIDE),
     ),
+    Kind(
+        "the mark of the post-trade process that has served last",
+        (SERVED_MARK, f"{SERVED_MARK}.tmp"),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.SET_ASIDE),
+    ),
     # An older copy would not show that a child has been sent.
     Kind(
         "the router's FIX sessions",
@@ -383,9 +392,15 @@ KINDS: Final = (
 )
 
 
+def without_spare(name: PurePath) -> PurePath:
+    """The name below DATA that a file of the post-trade spare would have at the first process."""
+    is_of_spare = name.parts[:2] in ((SPARE_RECORDS, folder) for folder in POST_TRADE_FOLDERS)
+    return name.relative_to(SPARE_RECORDS) if is_of_spare else name
+
+
 def kind_of(name: PurePath | str) -> Kind | None:
     """The kind of a file, by its path below DATA; None if no process writes such a file."""
-    parts = PurePath(name).parts
+    parts = without_spare(PurePath(name)).parts
     if parts[0].endswith(".partial"):  # such as node-2.partial, which is no node's folder yet
         parts = (".partial", *parts[1:])
     return next((kind for kind in KINDS if any(_fits(parts, p) for p in kind.patterns)), None)
@@ -400,17 +415,25 @@ def _fits(parts: tuple[str, ...], pattern: str) -> bool:
 
 def is_top_name(name: str, kinds: Iterable[Kind] = KINDS) -> bool:
     """Whether an entry of DATA with this name is or holds files of these kinds."""
-    return any(fnmatchcase(name, each.split("/")[0]) for kind in kinds for each in kind.patterns)
+    tops = (each.split("/")[0] for kind in kinds for each in _patterns(kind))
+    return any(fnmatchcase(name, top) for top in tops)
+
+
+def _patterns(kind: Kind) -> Iterator[str]:
+    for pattern in kind.patterns:
+        yield pattern
+        if pattern.split("/")[0] in POST_TRADE_FOLDERS:
+            yield f"{SPARE_RECORDS}/{pattern}"
 
 
 def process_of(folder: str) -> str:
     """The name under which `restore --process` knows the writer of an entry of DATA."""
-    return "posttrade" if folder in POST_TRADE_FOLDERS else folder
+    return "posttrade" if folder in POST_TRADE_FOLDERS else folder.partition("/")[0]
 
 
 def files_of(kind: Kind, data: Path) -> Iterator[Path]:
     """The files of a kind in a data folder. Each pattern is looked up when its turn has come."""
-    for pattern in kind.patterns:
+    for pattern in _patterns(kind):
         for path in sorted(data.glob(f"{pattern}/*" if pattern.endswith("**") else pattern)):
             if not path.is_dir() and kind_of(path.relative_to(data)) is kind:
                 yield path
@@ -440,7 +463,7 @@ def unknown_files(data: Path) -> Iterator[Path]:
 
 def _has_kinds(folder: tuple[str, ...]) -> bool:
     """Whether patterns name single files in or below a folder."""
-    patterns = (each.split("/") for kind in KINDS for each in kind.patterns if "**" not in each)
+    patterns = (each.split("/") for kind in KINDS for each in _patterns(kind) if "**" not in each)
     return any(
         len(wanted) > len(folder) and all(map(fnmatchcase, folder, wanted)) for wanted in patterns
     )

@@ -21,7 +21,7 @@ from cluster.folders import make_folder
 from cluster.server.small_files import PRIVATE, write_file
 from cluster.storage.database import open_to_read
 from exchange.config.file import Config
-from exchange.data_files import ASIDE
+from exchange.data_files import ASIDE, SPARE_RECORDS
 from exchange.output import joined
 from oms.commands import as_tuples
 from posttrade.consumer import Unavailable
@@ -97,7 +97,8 @@ def set_aside_copies(data: Path) -> list[Path]:
 
 def files_in(folder: Path) -> list[Path]:
     """Those of a data folder or a backup."""
-    return [folder / name for name in (NOTIFICATIONS, REGISTER) if (folder / name).exists()]
+    paths = folder / NOTIFICATIONS, folder / SPARE_RECORDS / NOTIFICATIONS, folder / REGISTER
+    return [path for path in paths if path.exists()]
 
 
 def found_in(

@@ -19,9 +19,9 @@ Report: TypeAlias = Callable[[], tuple[int | str, ...] | None]
 """Gives a holder's query to the nodes, or None while it has nothing to report."""
 
 
-def report_of(runner: ConsumerRunner) -> Report:
+def report_of(runner: ConsumerRunner, name: str) -> Report:
     """A part that waits is silent, so the nodes warn. Its position may be of another history."""
-    return lambda: (HOLD_QUERY, runner.name, runner.number) if runner.is_following else None
+    return lambda: (HOLD_QUERY, name, runner.number) if runner.is_following else None
 
 
 def report_of_archive(archiver: Archiver) -> Report:

@@ -13,7 +13,7 @@ from contextlib import closing
 from posttrade.ledger import saving
 from posttrade.ledger import schema as ledger
 from posttrade.store.connect import connect
-from posttrade.store.database import EMPTYING, Database, Location, StoreState
+from posttrade.store.database import EMPTYING, FENCES, Database, Location, StoreState
 from posttrade.store.lost_rows import set_aside
 from posttrade.store.schema import OF_EVENTS, STORE, TABLES, VERSION, ZONES, Table
 from posttrade.store.upkeep import save_state
@@ -32,6 +32,8 @@ def set_store_aside(location: Location, time_zone: str) -> str:
         else:
             prefix = _copy(database, (STORE, *ledger.TABLES))
             saving.remove(database)
+            if database.has_table(FENCES):  # the tokens start again after a reset
+                database.execute(f"DELETE FROM {FENCES}")
             marks = EMPTYING, json.dumps([version, prefix])
             database.execute("UPDATE store SET version = ?, carry = ?", marks)
         database.commit()

@@ -56,12 +56,14 @@ from exchange.config.process_table import POST_TRADE, Process
 from exchange.config.settings import client_tls, node_addresses
 from exchange.data_files import (
     KINDS,
+    POST_TRADE_FOLDERS,
     STORE_FILE,
     Backup,
     Format,
     files_of,
     is_top_name,
     unknown_files,
+    without_spare,
 )
 from exchange.exchange_ids import FILE_NAME as ID_NAME
 from exchange.exchange_ids import configured_exchange, noted_exchange
@@ -73,6 +75,7 @@ from marketdata.message_store import MESSAGE_FILES
 from marketdata.publisher import SINK_NAME
 from posttrade import store_copy
 from posttrade.consumer import Unavailable
+from posttrade.exports.short_codes import FILE_NAME as REGISTER
 from posttrade.store.connect import NoStore, read_store
 from posttrade.store.database import Location
 
@@ -275,7 +278,9 @@ def make_sure_of_room(
 ) -> None:
     """Raise BackupError if the target's disk is too small, or that of the data folder, on which an
     encrypted backup keeps one file at a time. Node 0 is none."""
-    paths = [path for root in (config.data_dir, *included) for path in _process_files(root)]
+    roots = config.data_dir, *included
+    copies = {without_spare(p.relative_to(root)): p for root in roots for p in _process_files(root)}
+    paths = copies.values()
     sizes = [_size(path) + _size(path.with_name(f"{path.name}-wal")) for path in paths]
     day_files = 0
     if (store := _postgres_to_copy(config, included, has_node=bool(node_id))) is not None:
@@ -328,6 +333,8 @@ class _Copier:
         self._config = config
         self._container = container
         self._sources = sources
+        folders, parts = ([s.root for s in sources if s.is_part is kind] for kind in (False, True))
+        self._records = post_trade.copy_to_back_up(config, folders, parts)
         self._files: dict[str, Copied] = {}
         self._owners: dict[str, _Source] = {}
         """The source of each process."""
@@ -414,7 +421,8 @@ class _Copier:
         for kind in (kind for kind in KINDS if kind.backup is treatment):
             for source in self._sources:
                 for path in files_of(kind, source.root):
-                    name = path.relative_to(source.root)
+                    if (name := self._name_in_backup(source, path)) is None:
+                        continue
                     is_file_unused = post_trade.in_postgres(self._config) and not source.is_part
                     if kind.format is Format.STORE and is_file_unused:
                         self.notes.append(f"{path} is NOT in the backup: store.postgres is set")
@@ -425,6 +433,17 @@ class _Copier:
                             "backup takes one folder of each process"
                         )
                     yield source, path, name.as_posix(), kind.format
+
+    def _name_in_backup(self, source: _Source, path: Path) -> Path | None:
+        """None for a file of which the other post-trade process of a pair has a copy."""
+        found = path.relative_to(source.root)
+        name = Path(without_spare(found))
+        if self._records is None:
+            return name if name == found else None
+        if name.parts[0] in POST_TRADE_FOLDERS:
+            return name if path == self._records / name else None
+        is_taken = self._owners.get(name.parts[0], source) is not source
+        return None if is_taken and path.name == Path(REGISTER).name else name
 
     def _one_exchange(self, exchange_id: str) -> str:
         """The exchange to which all folders belong."""

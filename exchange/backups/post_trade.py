@@ -7,7 +7,7 @@ restored into SQLite and into PostgreSQL.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
@@ -16,8 +16,9 @@ from cluster.storage.database import open_to_read
 from exchange.backups.manifest import BackupError, Manifest
 from exchange.config.file import Config
 from exchange.config.process_table import POST_TRADE
-from exchange.data_files import POST_TRADE_FOLDERS, STORE_FILE, Format
+from exchange.data_files import POST_TRADE_FOLDERS, SPARE_RECORDS, STORE_FILE, Format
 from exchange.exchange_ids import configured_exchange
+from exchange.records.serving import has_records, of_serving
 from posttrade import store_copy
 from posttrade.consumer import Unavailable
 from posttrade.file_checks import Span, alerts_span, history_span, store_span
@@ -64,8 +65,25 @@ def in_postgres(config: Config) -> Location | None:
 
 def has_run_in(data: Path) -> bool:
     """Whether the post-trade process uses this data folder."""
-    traces = (*POST_TRADE_FOLDERS, f"run/{POST_TRADE.name}.*", f"log/{POST_TRADE.name}.log")
-    return any(any(data.glob(each)) for each in traces)
+    traces = (*POST_TRADE_FOLDERS, f"run/{POST_TRADE.name}*", f"log/{POST_TRADE.name}*.log")
+    return any(any(data.glob(each)) for each in (*traces, SPARE_RECORDS))
+
+
+def copy_to_back_up(config: Config, folders: Sequence[Path], parts: Sequence[Path]) -> Path | None:
+    """A backup has the records of one process of a pair: preferably of the one that serves, then
+    those of a part. Returns the folder that has them; None without a spare, or without records."""
+    if config.addresses.posttrade_spare is None:
+        return None
+    first, spare = folders, [folder / SPARE_RECORDS for folder in folders]
+    serving, waiting = (spare, first) if of_serving(config).of_spare else (first, spare)
+    return next(filter(has_records, (*serving, *parts, *waiting)), None)
+
+
+def folders_of_spare(config: Config, manifest: Manifest) -> list[str]:
+    """The spare gets notifications from the other process, and shares a store in PostgreSQL."""
+    own = {"history", "surveillance", *([] if config.store.postgres else [STORE])}
+    names = sorted(own.intersection(manifest.processes)) if config.addresses.posttrade_spare else []
+    return [f"{SPARE_RECORDS}/{name}" for name in names]
 
 
 def later_event_in(location: Location, manifest: Manifest, *, as_copy: bool) -> int:

@@ -25,6 +25,7 @@ from exchange.config.settings import marketdata_settings
 from exchange.data_files import (
     ASIDE,
     KINDS,
+    SPARE_RECORDS,
     STORE_FILE,
     Format,
     Rescue,
@@ -76,6 +77,7 @@ def sources(config: Config, manifest: Manifest) -> dict[str, str]:
         other = process._replace(is_spare=not process.is_spare).name
         if follows_the_log(manifest, other):
             found.setdefault(process.name, other)
+    found |= {name: Path(name).name for name in post_trade.folders_of_spare(config, manifest)}
     return dict(sorted(found.items()))
 
 
@@ -117,15 +119,16 @@ def _reason_to_leave_out(config: Config, manifest: Manifest, name: str, as_copy:
             f"{store} has events up to {later}, which follow the backup, so it is not touched. To "
             "load the backup's store instead, name an empty database in store.postgres"
         )
-    for file in (file for file in manifest.behind if Path(file).parts[0] == name):
-        if (config.data_dir / file).exists():
+    for file in (file for file in manifest.behind if Path(file).parts[0] == folder.name):
+        if (folder.parent / file).exists():
             return f"the backup's copy cannot catch up, so {folder} stays in use"
     return ""
 
 
 def _notice_of_replacing(config: Config, name: str) -> str:
     for kind in (kind for kind in _REPLACED if kind.format in post_trade.SPANS):
-        for path in files_of(kind, config.data_dir) if is_top_name(name, [kind]) else ():
+        folder = config.data_dir / name
+        for path in (path for path in files_of(kind, config.data_dir) if path.parent == folder):
             try:
                 content = f"has events up to {post_trade.span_of(path, kind.format).last}"
             except sqlite3.Error as error:
@@ -138,12 +141,13 @@ def folders_of_processes(
     config: Config, manifest: Manifest, processes: Sequence[str], *, as_copy: bool
 ) -> list[str]:
     """The folders that the options --process name. Raises BackupError."""
-    names = set(processes) - {POST_TRADE.name}
-    if POST_TRADE.name in processes:
-        names.update(restored_folders(config, manifest, as_copy=as_copy, process=POST_TRADE.name))
+    whole = [name for name in processes if name in (POST_TRADE.name, SPARE_RECORDS)]
+    names = set(processes).difference(whole)
+    for process in whole:
+        names.update(restored_folders(config, manifest, as_copy=as_copy, process=process))
         if not names:
-            raise BackupError(f"--process {POST_TRADE.name}: nothing of it can be restored here")
-    for name in (name for name in processes if is_top_name(name, _REPLACED)):
+            raise BackupError(f"--process {process}: nothing of it can be restored here")
+    for name in (name for name in processes if name not in whole and is_top_name(name, _REPLACED)):
         if reason := _reason_to_leave_out(config, manifest, name, as_copy):
             raise BackupError(f"--process {name}: {reason}")
         if notice := _notice_of_replacing(config, name):
@@ -270,11 +274,12 @@ def clear_the_way(config: Config, made: Sequence[str], *, with_keys: bool = True
     for kind in KINDS if with_keys else ():
         paths += files_of(kind, data) if kind.restore is Restore.SET_ASIDE else ()
     if paths:
-        say(f"moved {joined(path.name for path in paths)} to {set_aside(data, paths)}")
+        names = joined(str(path.relative_to(data)) for path in paths)
+        say(f"moved {names} to {set_aside(data, paths, keeps_folders=True)}")
 
 
 def _is_replaced(name: str) -> bool:
-    return _has_candles(name) or is_top_name(name, _REPLACED)
+    return _has_candles(name) or is_top_name(Path(name).name, _REPLACED)
 
 
 def _has_candles(name: str) -> bool:
@@ -326,12 +331,21 @@ def restore_processes(
             for name in filter(_has_candles, names):
                 _stage_own_candles(config, manifest, staging / name)
             clear_the_way(config, names, with_keys=not is_repair)
-            for name in names:
-                _DISK.rename(staging / name, config.data_dir / name)
-        _DISK.sync_directory(config.data_dir)
+            move_into_place(config, names, staging)
     except OSError as error:
         needed = manifest.size_of(names)
         raise not_created(config, names, error, needed) from error
+
+
+def move_into_place(config: Config, names: Sequence[str], staging: Path) -> None:
+    """Give the folders of `stage` their final names. Raises OSError."""
+    for name in names:
+        _DISK.make_directory((config.data_dir / name).parent)
+        _DISK.rename(staging / name, config.data_dir / name)
+    if (staging / SPARE_RECORDS).exists():
+        _DISK.sync_directory(config.data_dir / SPARE_RECORDS)
+        (staging / SPARE_RECORDS).rmdir()
+    _DISK.sync_directory(config.data_dir)
 
 
 def not_created(config: Config, names: Sequence[str], error: Exception, needed: int) -> BackupError:

@@ -44,7 +44,13 @@ from exchange.backups.manifest import (
     damaged_files,
     load_state,
 )
-from exchange.backups.process_folders import clear_the_way, not_created, stage, stage_local_candles
+from exchange.backups.process_folders import (
+    clear_the_way,
+    move_into_place,
+    not_created,
+    stage,
+    stage_local_candles,
+)
 from exchange.config.file import Config
 from exchange.config.settings import any_client_tls, node_addresses, node_settings
 from exchange.output import counted, warn
@@ -161,9 +167,7 @@ def restore(
         except BaseException:
             shutil.rmtree(staging, ignore_errors=True)
             raise
-        for name in made:
-            _DISK.rename(staging / name, config.data_dir / name)
-        _DISK.sync_directory(config.data_dir)
+        move_into_place(config, made, staging)
         staging.rmdir()
         _DISK.sync_directory(config.data_dir)
     except (OSError, JournalError) as error:

@@ -314,7 +314,7 @@ async def _flush(config: Config, timeout_s: int | None) -> int:
                     f"{archived} of {wanted}. `exchange status` shows whether the post-trade "
                     "process waits"
                 )
-            status = None if watched is None else await post_trade_status(watched, wanted)
+            status = None if watched is None else await post_trade_status(config, wanted)
             part = status["parts"].get("archive", {}) if status else {}
             if "later_events" in part:
                 raise Failed(part["problem"])

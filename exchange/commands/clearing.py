@@ -351,13 +351,14 @@ def rebuild(config: Config, force: bool, yes: bool) -> None:
     store is. Exit 1 if neither the archive nor the nodes have the ledger's first event.
     """
     from exchange.commands.store import announce_loss
+    from exchange.records.serving import of_serving
     from exchange.records.store_location import store_location
     from posttrade.consumer import Unavailable
     from posttrade.store.connect import read_store
     from posttrade.store_aside import set_ledger_aside
 
     LedgerReader(config)
-    location = store_location(config)
+    location = store_location(of_serving(config))
     with reraised(Unavailable, Failed):
         with read_store(location):
             announce_loss(config, location, force=force, of_ledger=True)

@@ -97,9 +97,9 @@ def _check_site(config: Config) -> None:
 
 
 def _parts(config: Config) -> Parts | None:
-    if (address := config.addresses.posttrade) is None:
+    if config.addresses.posttrade is None:
         return {}
-    status = system.run(post_trade_status(address, 0))
+    status = system.run(post_trade_status(config, 0))
     if not status["reachable"]:
         return None
     return {name: part for name, part in status["parts"].items() if name in _OUTSIDE}

@@ -217,6 +217,11 @@ def _elsewhere(config: Config, search: Search, in_use: Sequence[Path]) -> Iterat
             "this machine has no notifications. The post-trade process erases those of revoked "
             "users; run this command on its machine too, so that no restore brings them back"
         )
+    if config.addresses.posttrade_spare is not None:
+        yield (
+            "a post-trade process on another machine erases its copies when it runs: run this "
+            "command there too, for its set-aside files and so that no restore brings them back"
+        )
     if config.sites.of_nodes:
         yield "run this command at the other site too, for its KYC records and set-aside files"
 

@@ -35,6 +35,7 @@ from exchange.config.keys import ConfigError
 from exchange.config.settings import line_settings
 from exchange.output import Table, report, say, warn
 from exchange.records.posttrade_status import why_it_waits
+from exchange.records.serving import serving_process
 from marketdata import replay as replays
 from marketdata.settings import LineSettings
 from oms.settlement_dates import date_text
@@ -60,7 +61,7 @@ def _address(config: Config) -> Address:
         raise ConfigError("addresses.posttrade", problem, '"127.0.0.1:8095"')
     if not config.history.enabled:
         raise ConfigError("history.enabled", "is false, so no historical data is recorded", "true")
-    return config.addresses.posttrade
+    return serving_process(config).http
 
 
 def _run(config: Config, work: Coroutine[None, None, _Result]) -> _Result:

@@ -35,13 +35,16 @@ def notifications() -> None:
 
 @contextmanager
 def _file(config: Config, *, erases: bool = False) -> Iterator[sqlite3.Connection]:
+    from exchange.records.serving import of_serving
     from posttrade.consumer import Unavailable
     from posttrade.gateway_port import Refusal
     from posttrade.notifications.database import Database
 
-    path = config.data_dir / FILE_NAME
+    path = of_serving(config).records_dir / FILE_NAME
     if not path.exists():
         remedy = "run this command where the post-trade process runs"
+        if config.addresses.posttrade_spare:
+            remedy = "run this command on the machine whose post-trade process serves"
         if not config.notifications.is_enabled:
             remedy = "set notifications.webhook_hosts or notifications.mail_server"
         raise Failed(f"there is no {path}: {remedy}")

@@ -179,6 +179,7 @@ def _is_wanted(order_id: int, match_number: int, side: str, event: Event) -> boo
 def _event_on_exchange(config: Config, order_id: int, match_number: int, side: str) -> int:
     """Look in the store, which reaches further back, and then in the nodes' events."""
     from exchange.records.own_records import confirm_store
+    from exchange.records.serving import of_serving
     from exchange.records.store_location import store_location
     from posttrade.consumer import Unavailable
     from posttrade.store.connect import read_store
@@ -187,7 +188,7 @@ def _event_on_exchange(config: Config, order_id: int, match_number: int, side: s
     if match_number:
         query = f"SELECT {side}_event_seq FROM trades WHERE match_number = ?"
     try:
-        with read_store(store_location(config)) as store:
+        with read_store(store_location(of_serving(config))) as store:
             rows = list(store.rows(query, (order_id or match_number,)))
             if rows and (state := store.state()):
                 confirm_store(config, state.event_seq, state.time_ns)

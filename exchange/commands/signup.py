@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import closing
 from datetime import UTC
+from pathlib import Path
 from typing import Any, Final
 
 import click
@@ -21,6 +22,7 @@ from exchange.commands.nodes import (
 from exchange.commands.options import Failed, acting_verb, cli, config_verb, reraised
 from exchange.config.file import Config
 from exchange.config.settings import WEB_FACTORS_KEY
+from exchange.data_files import SPARE_RECORDS
 from exchange.output import Table, counted, report, shown_zone, time_text, wants_json, warn
 from exchange.teams import team_key
 from gateway.web.signup.digests import AddressDigests, code_digest, digests_of, key_in, new_code
@@ -256,7 +258,8 @@ def _kept_key(config: Config, key_id: str) -> bytes:
     from posttrade.consumer import Unavailable
     from posttrade.notifications.database import Database, address_key
 
-    if not (key_id and (path := config.data_dir / FILE_NAME).exists()):
+    paths = (folder / FILE_NAME for folder in (config.data_dir, config.data_dir / SPARE_RECORDS))
+    if not (key_id and (path := next(filter(Path.exists, paths), None))):
         return b""
     with reraised(Unavailable, Failed), closing(Database(path)) as file, file.reading() as db:
         return address_key(db, key_id)

@@ -210,7 +210,7 @@ def _warn_of_records(config: Config) -> list[str]:
 
     if config.addresses.posttrade is None:
         return []
-    parts = system.run(post_trade_status(config.addresses.posttrade, 0, waits=True))["parts"]
+    parts = system.run(post_trade_status(config, 0, waits=True))["parts"]
     found = {name: part["problem"] or part.get("alert") for name, part in parts.items()}
     for name in (names := [name for name in found if found[name]]):
         say(f"WARNING: the part {name} of this site's records is incomplete: {found[name]}")

@@ -80,9 +80,9 @@ def status(config: Config) -> int:
     if config.addresses.posttrade is not None:
         newest: Any = max(answering, key=lambda node: node.get("event_seq", 0), default={})
         events = newest.get("event_seq", 0), newest.get("event_gaps", ())
-        here, address = config.sites.here, config.addresses.posttrade
+        here = config.sites.here
         is_waiting = bool(here) and newest.get("active_site", here) != here
-        facts["posttrade"] = system.run(post_trade_status(address, *events, waits=is_waiting))
+        facts["posttrade"] = system.run(post_trade_status(config, *events, waits=is_waiting))
         if is_waiting:
             lines.append(f"post-trade: serves at site {newest['active_site']}, and follows here")
             lines += post_trade_lines(facts["posttrade"])

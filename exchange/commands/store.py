@@ -31,11 +31,12 @@ def store() -> None:
 
 
 def _location(config: Config) -> Location:
+    from exchange.records.serving import of_serving
     from exchange.records.store_location import store_location
 
     if not config.store.enabled:
         raise ConfigError("store.enabled", "is false, so this exchange has no store", "true")
-    return store_location(config)
+    return store_location(of_serving(config))
 
 
 @config_verb(store, "status", "exchange records store status")

@@ -368,7 +368,8 @@ def _post_trade_settings(config: Config, gateway: Process) -> PostTradeSettings 
     if address is None or config.addresses.posttrade is None:
         return None
     name = config.process(kinds.POST_TRADE).name_in_certificate
-    return PostTradeSettings(address, client_tls(config, gateway.name), name)
+    spare = config.addresses.posttrade_spare_web
+    return PostTradeSettings(address, client_tls(config, gateway.name), name, spare)
 
 
 def watched_processes(config: Config) -> tuple[Watched, ...]:

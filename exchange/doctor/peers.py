@@ -114,7 +114,7 @@ async def _standby(machine: Machine, statuses: Statuses) -> dict[str, Any] | Non
     if address is None or not here or newest.get("active_site", here) == here:
         return None
     events = newest.get("event_seq", 0), newest.get("event_gaps", ())
-    return await post_trade_status(address, *events, waits=True)
+    return await post_trade_status(machine.config, *events, waits=True)
 
 
 def _tls(machine: Machine) -> ssl.SSLContext | None:

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from cluster.access import OPERATOR
 from exchange.config.file import Config
+from exchange.records.serving import of_serving
 from exchange.records.store_location import alerts_path
 from exchange.records.store_reader import operators_port
 from posttrade.consumer import Unavailable
@@ -35,7 +36,7 @@ class AlertReader:
                 "addresses.posttrade in exchange.toml, and restart the post-trade process"
             )
         try:
-            return questions.answer(alerts_path(config), question, values)
+            return questions.answer(alerts_path(of_serving(config)), question, values)
         except (Unavailable, OSError) as error:
             problem = error
         if (port := operators_port(config, self._process)) is None:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
@@ -109,7 +110,7 @@ def _open(
 
 
 def _work_folder(config: Config) -> Path:
-    return config.data_dir / POST_TRADE.name / "archive"
+    return config.records_dir / POST_TRADE.name / "archive"
 
 
 def _opener(config: Config) -> Callable[[], Archive]:
@@ -149,6 +150,24 @@ def archive_client(config: Config, process: Process | None = None) -> ArchiveCli
         cluster_id=configured_exchange(config),
         patience_s=_PATIENCE_S,
     )
+
+
+async def check_is_shared(config: Config, process: Process) -> None:
+    """Raise Unavailable or OSError unless the archive, as this machine sees it, has all events that
+    its writer has reported to the nodes."""
+
+    def last_event() -> int:
+        archive = _open(config.archive, FEW_ATTEMPTS)
+        numbers = archive.numbers()
+        return archive.part(numbers[-1]).last_event if numbers else 0
+
+    with closing(archive_client(config, process)) as nodes:
+        reported = await nodes.archived()
+    if (found := await asyncio.to_thread(last_event)) < reported:
+        raise Unavailable(
+            f"the archive {config.archive.folder} ends at event {found} on this machine, and at "
+            f"{reported} on the other: mount one folder on both, or keep the archive in a bucket"
+        )
 
 
 def archiver(

@@ -16,6 +16,7 @@ from exchange.config import settings
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.exchange_ids import configured_exchange
+from exchange.records.serving import of_serving
 from exchange.records.store_location import store_location
 from posttrade.consumer import Unavailable
 from posttrade.dates import ZoneChanges, changes_at
@@ -48,7 +49,7 @@ def zone_changes(config: Config) -> ZoneChanges:
     from posttrade.reports.selection import Store  # noqa: PLC0415
     from posttrade.store.connect import read_store  # noqa: PLC0415
 
-    with suppress(Unavailable, OSError), read_store(store_location(config)) as database:
+    with suppress(Unavailable, OSError), read_store(store_location(of_serving(config))) as database:
         return Store(database).calendar.changes
     return ()
 

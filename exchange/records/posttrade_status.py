@@ -6,31 +6,32 @@ from collections.abc import Sequence
 from typing import Any
 
 from cluster.gaps import Gaps
-from cluster.settings import Address
 from exchange.config.file import Config
+from exchange.config.process_table import POST_TRADE
 from exchange.config.sites import waiting_text
-from exchange.http_client import CONNECT_ERRORS, get_json, readiness
+from exchange.http_client import readiness
 from exchange.output import counted
+from exchange.records.serving import first_answer
 
 STANDBY_PATH = "/standby"
-"""In place of /status, while the process waits for its site."""
+"""In place of /status, while the process waits."""
 _TIMEOUT_S = 1.0
 
 
 async def post_trade_status(
-    address: Address,
+    config: Config,
     last_event_seq: int,
     gaps: Sequence[Sequence[int]] = (),
     *,
     waits: bool = False,
 ) -> dict[str, Any]:
-    """The /status of the process. A part that waits reads no events and so does not know its lag,
-    which is then taken from `last_event_seq`, the last event of the nodes, and their `gaps`.
-    The same holds for each part at a site that `waits`, whose nodes may be behind."""
-    try:
-        parts = (await get_json(address, STANDBY_PATH if waits else "/status", _TIMEOUT_S))["parts"]
-    except (*CONNECT_ERRORS, ValueError, KeyError):
-        return {"reachable": False, "http": str(address), "parts": {}}
+    """The /status of the process that serves. A part that waits reads no events and so does not
+    know its lag, which is then taken from `last_event_seq`, the last event of the nodes, and their
+    `gaps`. The same holds for each part at a site that `waits`, whose nodes may be behind."""
+    found = await first_answer(config, STANDBY_PATH if waits else "/status")
+    if found is None or "parts" not in found[1]:
+        return {"reachable": False, "http": str(config.addresses.posttrade), "parts": {}}
+    address, parts = found[0].http, found[1]["parts"]
     for part in parts.values():
         if (waits or part["problem"]) and "event_seq" in part:
             part["behind"] = max(Gaps(gaps).count(part["event_seq"], last_event_seq), 0)
@@ -39,8 +40,11 @@ async def post_trade_status(
 
 async def why_it_waits(config: Config) -> str:
     """A refusal for commands that need the serving process; "" unless it waits for its site."""
-    address, sentence = config.addresses.posttrade, waiting_text(config.sites)
-    if not (address and config.sites.here) or await readiness(address, _TIMEOUT_S) != sentence:
+    sentence, asked = (
+        waiting_text(config.sites),
+        config.processes(POST_TRADE) * bool(config.sites.here),
+    )
+    if sentence not in [await readiness(each.http, _TIMEOUT_S) for each in asked]:
         return ""
     return (
         f"the post-trade process {sentence}. Run this command at the active site, which "

@@ -7,18 +7,19 @@ from pathlib import Path
 
 from exchange.config.file import Config
 from exchange.exchange_ids import configured_exchange
+from posttrade.fence import Fence
 from posttrade.store.database import Location
 
 
-def store_location(config: Config) -> Location:
+def store_location(config: Config, fence: Fence | None = None) -> Location:
     """The argument of posttrade.store.connect.read_store."""
-    path, store = config.data_dir / "store" / "store.db", config.store
-    return Location(path, store.postgres, store.password_file, configured_exchange(config))
+    path, store = config.records_dir / "store" / "store.db", config.store
+    return Location(path, store.postgres, store.password_file, configured_exchange(config), fence)
 
 
 def alerts_path(config: Config) -> Path:
     """The file of surveillance."""
-    return config.data_dir / "surveillance" / "alerts.db"
+    return config.records_dir / "surveillance" / "alerts.db"
 
 
 def store_zone(config: Config) -> tzinfo:

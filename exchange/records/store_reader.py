@@ -17,6 +17,7 @@ from exchange.config import settings
 from exchange.config.file import Config
 from exchange.config.process_table import POST_TRADE
 from exchange.records.own_records import confirm_store
+from exchange.records.serving import of_serving
 from exchange.records.store_location import store_location
 from gateway.http.tokens import Tokens, read_or_make_key
 from gateway.records.store_search import AskStore
@@ -47,15 +48,18 @@ def store_asker(
 
 def operators_port(config: Config, process: str) -> remote.Remote | None:
     """The port of the post-trade process, as `process` reaches it; None if it cannot."""
-    address = config.addresses.posttrade_web
+    address, other = config.addresses.posttrade_web, config.addresses.posttrade_spare_web
     if address is None or config.addresses.posttrade is None:
         return None
+    if other is not None and of_serving(config).of_spare:
+        address, other = other, address
     if tls := settings.client_tls(config, process):
-        return remote.Remote(address, tls, config.process(POST_TRADE).name_in_certificate)
+        name = config.process(POST_TRADE).name_in_certificate
+        return remote.Remote(address, tls, name, other=other)
     key = config.data_dir / settings.WEB_LOGINS_KEY
     if not key.exists():
         return None
-    return remote.Remote(address, key=Tokens(read_or_make_key(key)).post_trade_key)
+    return remote.Remote(address, key=Tokens(read_or_make_key(key)).post_trade_key, other=other)
 
 
 class StoreReader:
@@ -86,7 +90,8 @@ class StoreReader:
             yield from items
 
     def _answer(self, question: str, values: Mapping[str, Any]) -> Generator[Any, None, None]:
-        with closing(questions.answer(store_location(self._config), question, values)) as items:
+        config = self._config if self._config.store.postgres else of_serving(self._config)
+        with closing(questions.answer(store_location(config), question, values)) as items:
             try:
                 state = next(items)
             except Unavailable as error:

@@ -29,14 +29,14 @@ def history_writer(config: Config) -> HistoryWriter:
         return Recorder(config.trading_day.time_zone, ItchFeed(), new_orders(), state)
 
     keys = config.history
-    return HistoryWriter(config.data_dir / _FOLDER, new_recorder, keys.kept_days, keys.max_bytes)
+    return HistoryWriter(config.records_dir / _FOLDER, new_recorder, keys.kept_days, keys.max_bytes)
 
 
 def history_parts(
     config: Config, process: Process, follow: Callable[[Consumer], ConsumerRunner]
 ) -> tuple[ConsumerRunner, HistoryService]:
     """The part that records, and the one that makes and serves the files."""
-    folder, writer = config.data_dir / _FOLDER, history_writer(config)
+    folder, writer = config.records_dir / _FOLDER, history_writer(config)
     follower = follow(writer)
     reader = EventReader(
         process.client_id,

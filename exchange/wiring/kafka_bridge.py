@@ -11,12 +11,15 @@ from oms.events.table import Category
 from posttrade.bus.bridge import Bridge
 from posttrade.bus.nodes import Nodes
 from posttrade.bus.settings import BusSettings
+from posttrade.fence import Fence
 from posttrade.takeover import Takeover
 
 _PATIENCE_S = 5.0
 
 
-def kafka_bridge(config: Config, process: Process, takeover: Takeover) -> Bridge:
+def kafka_bridge(
+    config: Config, process: Process, takeover: Takeover, fence: Fence | None
+) -> Bridge:
     """The consumer for [kafka]."""
     reader = EventReader(
         process.client_id,
@@ -28,4 +31,4 @@ def kafka_bridge(config: Config, process: Process, takeover: Takeover) -> Bridge
         patience_s=_PATIENCE_S,
     )
     own = BusSettings(**same_names(BusSettings._fields, config.kafka))
-    return Bridge(own, Nodes(reader), takeover=takeover)
+    return Bridge(own, Nodes(reader), takeover=takeover, fence=fence)

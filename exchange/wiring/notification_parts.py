@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+from collections.abc import Awaitable, Callable
 from functools import partial
 from importlib.util import find_spec
 
@@ -39,6 +40,7 @@ def notification_parts(
     for_web: list[PortRoute],
     takeover: Takeover,
     surveillance: tuple[ConsumerRunner, AlertWriter] | None,
+    share: Callable[[], Awaitable[None]] | None,
 ) -> list[Part]:
     """Return the parts, and add their routes to `for_web`. Raises ConfigError."""
     reader = EventReader(
@@ -50,7 +52,7 @@ def notification_parts(
         cluster_id=configured_exchange(config),
     )
     source = event_source(config, reader, Watcher.categories, Watcher.kinds)
-    own, database = config.notifications, Database(config.data_dir / FILE_NAME)
+    own, database = config.notifications, Database(config.records_dir / FILE_NAME)
     if own.push_contact and find_spec("pywebpush") is None:
         problem = missing_extra("is set, and Web Push", "push")
         raise ConfigError("notifications.push_contact", problem, '""')
@@ -60,7 +62,7 @@ def notification_parts(
     wake = partial(asyncio.get_running_loop().call_soon_threadsafe, dispatcher.wake)
     follower = ConsumerRunner(Watcher(database, own, wake, takeover), NewEvents(source, reader))
     standing = Standing(database, own, reader, follower, wake)
-    for_web += Requests(database, own, standing, wake).routes()
+    for_web += Requests(database, own, standing, wake, share).routes()
     parts: list[Part] = [follower, dispatcher, standing]
     if (signup := config.signup).is_enabled:
         limits = signup.mails_per_address, signup.mails_per_hour, signup.link_minutes

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import aclosing, closing
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cluster import system
 from cluster.access import Names, names_in
@@ -28,6 +28,7 @@ from gateway.http.tokens import Tokens, read_or_make_key
 from posttrade.business import BusinessCounter
 from posttrade.caretaker import Caretaker
 from posttrade.consumer import GATHER_S, Consumer, EventSource, Unavailable
+from posttrade.fence import Fence
 from posttrade.follower import ConsumerRunner
 from posttrade.gateway_port import Caller, Certificates, GatewayPort, PortRoute, Refusal
 from posttrade.gateway_roles import GatewayRoles
@@ -42,16 +43,23 @@ from posttrade.takeover import Takeover
 
 if TYPE_CHECKING:
     from posttrade.archive.archiver import Supplement
+    from posttrade.ledger.fail_statements import Submit
     from posttrade.ledger.writer import LedgerWriter
     from posttrade.surveillance.writer import AlertWriter
 
 
-def post_trade(config: Config, process: Process) -> Callable[[], PostTradeServer]:
-    """The service of the process table."""
-    return partial(_server, config, process)
+class Holder(NamedTuple):
+    """What a process with a spare has while it holds the name. `share` gives the nodes the latest
+    changes to the notifications."""
+
+    fence: Fence
+    submit: Submit
+    share: Callable[[], Awaitable[None]]
 
 
-def _server(config: Config, process: Process) -> PostTradeServer:
+def server(config: Config, process: Process, holder: Holder | None = None) -> PostTradeServer:
+    """Raises ConfigError."""
+    fence = holder.fence if holder else None
     parts: list[Part] = []
     for_web: list[PortRoute] = []
     counters: list[BusinessCounter] = []
@@ -59,10 +67,12 @@ def _server(config: Config, process: Process) -> PostTradeServer:
     reports: list[Report] = []
     takeover = takeover_of(config, process)
     if config.store.enabled:
-        from posttrade.ledger.fail_statements import StatingFollower  # noqa: PLC0415
+        from posttrade.ledger.fail_statements import StatingFollower, submit_once  # noqa: PLC0415
 
-        ledger, connect = ledger_writer(config, takeover), partial(_client, config, process)
-        store = store_writer(config, takeover)
+        connect = partial(cluster_client, config, process, from_event_seq=0)
+        submit = holder.submit if holder else partial(submit_once, connect)
+        ledger = ledger_writer(config, takeover, fence)
+        store = store_writer(config, takeover, fence)
         extent = _reader(config, process, store).extent
         opening = LateOpening(partial(_restate, config, process, "nothing was stored"))
         source = partial(_of_store, config, process, opening)
@@ -70,26 +80,27 @@ def _server(config: Config, process: Process) -> PostTradeServer:
         parts.append(of_store := ConsumerRunner(store, business))
         of_ledger = ConsumerRunner(ledger, source(ledger))
         ask = _reader(config, process, ledger).ask
-        parts.append(StatingFollower(of_ledger, ledger, connect, ask))
+        parts.append(StatingFollower(of_ledger, ledger, submit, ask))
         runners.append(of_ledger)
-        holds = [report_of(each) for each in (of_store, of_ledger) if config.holding_readers]
+        holds = hold_reports(config, of_store, of_ledger)
         if config.store.postgres:
             reports += holds
         elif holds:  # the other site has a store of its own, for which its nodes hold the events
             parts.append(HoldReporter(archive_location.archive_client(config, process), holds))
-        parts.append(_caretaker(config, process, of_store, parts))
+        parts.append(_caretaker(config, process, of_store, parts, fence))
         for_web += ReportRoutes(
             store_location(config), lambda: takeover.behind(of_store.problem)
         ).routes()
     if config.kafka.brokers:
         from exchange.wiring.kafka_bridge import kafka_bridge  # noqa: PLC0415
 
-        parts.append(follower(config, process, kafka_bridge(config, process, takeover)))
+        parts.append(follower(config, process, kafka_bridge(config, process, takeover, fence)))
     surveillance = _surveillance(config, process) if config.surveillance.enabled else None
     if config.notifications.is_enabled:
         from exchange.wiring.notification_parts import notification_parts  # noqa: PLC0415
 
-        parts += notification_parts(config, process, for_web, takeover, surveillance)
+        share = holder.share if holder else None
+        parts += notification_parts(config, process, for_web, takeover, surveillance, share)
     if surveillance is not None:
         from posttrade.surveillance.routes import alert_routes  # noqa: PLC0415
 
@@ -116,9 +127,15 @@ def _server(config: Config, process: Process) -> PostTradeServer:
     runners += (each for each in parts if isinstance(each, ConsumerRunner))
     restate = partial(_restate, config, process, "nothing was skipped")
     for_web += gap_routes(runners, partial(_next_kept, config, process), restate)
-    bind, names = config.bind("posttrade"), settings.http_names(config)
+    bind, names = config.bind_of(process, "posttrade"), settings.http_names(config)
     port = gateway_port(config, process, for_web)
     return PostTradeServer(bind, names, parts, for_operators, port, counters, takeover)
+
+
+def hold_reports(config: Config, *runners: ConsumerRunner) -> list[Report]:
+    """A spare with a store of its own holds events under names of its own."""
+    suffix = "-spare" if config.of_spare and not config.store.postgres else ""
+    return [report_of(each, each.name + suffix) for each in runners if config.holding_readers]
 
 
 def takeover_of(config: Config, process: Process) -> Takeover:
@@ -134,14 +151,18 @@ def takeover_of(config: Config, process: Process) -> Takeover:
 
 
 def _caretaker(
-    config: Config, process: Process, of_store: ConsumerRunner, parts: list[Part]
+    config: Config,
+    process: Process,
+    of_store: ConsumerRunner,
+    parts: list[Part],
+    fence: Fence | None,
 ) -> Part:
     def archived_seq() -> int:
         ends = (each.facts()["event_seq"] for each in parts if each.name == "archive")
         return next(ends, NEVER_SEQ)
 
     nodes, kept_days = _reader(config, process, store_writer(config)), config.store.kept_days
-    return Caretaker(store_location(config), of_store, nodes, kept_days, archived_seq)
+    return Caretaker(store_location(config, fence), of_store, nodes, kept_days, archived_seq)
 
 
 async def _next_kept(config: Config, process: Process, after: int) -> tuple[int, int]:
@@ -212,7 +233,8 @@ def gateway_port(config: Config, process: Process, routes: list[PortRoute]) -> G
     else:
         key = read_or_make_key(config.data_dir / settings.WEB_LOGINS_KEY)
         admission = Tokens(key).post_trade_key
-    return GatewayPort(config.bind("posttrade_web"), settings.http_names(config), admission, routes)
+    bind = config.bind_of(process, "posttrade_web")
+    return GatewayPort(bind, settings.http_names(config), admission, routes)
 
 
 async def _is_operator(config: Config, process: Process, certificate: Names) -> bool:
@@ -252,28 +274,29 @@ def _reader(config: Config, process: Process, consumer: Consumer) -> EventReader
     )
 
 
-def _client(config: Config, process: Process, **callbacks: Any) -> ClusterClient:
+def cluster_client(config: Config, process: Process, **options: Any) -> ClusterClient:
     return ClusterClient(
         process.client_id,
         settings.node_addresses(config),
-        from_event_seq=0,
         tls=settings.client_tls(config, process.name),
         cluster_id=configured_exchange(config),
-        **callbacks,
+        **options,
     )
 
 
-def store_writer(config: Config, takeover: Takeover | None = None) -> StoreWriter:
+def store_writer(
+    config: Config, takeover: Takeover | None = None, fence: Fence | None = None
+) -> StoreWriter:
     firms = {each.account: each.firm for each in config.accounts}
-    return StoreWriter(store_location(config), store_zone(config), firms, takeover)
+    return StoreWriter(store_location(config, fence), store_zone(config), firms, takeover)
 
 
-def ledger_writer(config: Config, takeover: Takeover) -> LedgerWriter:
+def ledger_writer(config: Config, takeover: Takeover, fence: Fence | None = None) -> LedgerWriter:
     from posttrade.clearing.state import Member  # noqa: PLC0415
     from posttrade.ledger.writer import LedgerWriter  # noqa: PLC0415
 
     members = [Member(each.account, each.firm, int(each.type)) for each in config.accounts]
-    return LedgerWriter(store_location(config), store_zone(config), members, takeover)
+    return LedgerWriter(store_location(config, fence), store_zone(config), members, takeover)
 
 
 def _of_store(

@@ -96,6 +96,8 @@ def run_process(config: Config, process: Process, supervised_by: int | None) -> 
 
 def factory_of(config: Config, process: Process) -> Factory:
     """Load the service that the process table names. Raises ConfigError."""
+    if process.kind is POST_TRADE:
+        config = dataclasses.replace(config, of_spare=process.is_spare)
     waits = bool(config.sites.of_nodes and process.client_id)
     only_site = config.sites.here if waits and process.kind is not OPERATIONS else ""
 

@@ -198,6 +198,17 @@ def market_data(config: Config, process: Process) -> Factory:
     return partial(MarketDataServer, own, tls=tls, cluster_id=configured_exchange(config))
 
 
+def post_trade(config: Config, process: Process) -> Factory:
+    """The records of orders and trades."""
+    from exchange.wiring.posttrade_parts import server
+
+    if config.spare_of(process) is None:
+        return partial(server, config, process)
+    from exchange.wiring.posttrade_spare import PostTradeWithSpare
+
+    return partial(PostTradeWithSpare, config, process)
+
+
 def witness(config: Config, process: Process) -> Factory:
     """The witness of two sites."""
     from cluster.sites.witness_server import WitnessServer, WitnessSettings

@@ -323,20 +323,22 @@ class SiteCopies:
         self._notifications = None
         if config.notifications.is_enabled:
             self._notifications = _Notifications(config, process, self._notes)
-        self._is_serving = False
+        self._is_serving = self._has_looked = False
         self._turn = asyncio.Lock()
         self._problems: dict[str, str] = {}
         self._shared_s = float("-inf")
         self.must_restart = asyncio.Event()
         """The service must stop, so that a late copy can be merged."""
 
-    @property
-    def lacks(self) -> str:
-        """Why these files are not known to be complete; "" if they are."""
-        if self._notifications is None or self._notifications.is_complete:
+    def lacks(self, *, has_served_last: bool = False) -> str:
+        """Why these files are not known to be complete; "" if they are. A process that has served
+        last reports a file that it cannot use only when it serves."""
+        if not self._has_looked:
+            return "it is starting"
+        own, problem = self._notifications, self._problems.get(NOTIFICATIONS)
+        if own is None or (has_served_last if problem else own.is_complete):
             return ""
-        cause = self._problems.get(NOTIFICATIONS) or "they follow while the other process runs"
-        return f"it lacks {NOTIFICATIONS} ({cause})"
+        return f"it lacks {NOTIFICATIONS} ({problem or 'they follow while the other process runs'})"
 
     async def run(self) -> None:
         """Work until canceled."""
@@ -405,6 +407,7 @@ class SiteCopies:
             if self._file is not None:
                 await self._guarded(DIGESTS, self._file.write())
             self._notes.send()
+            self._has_looked = True
 
     async def _guarded(self, subject: str, work: Awaitable[bool | None]) -> bool | None:
         try:

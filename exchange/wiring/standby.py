@@ -1,8 +1,8 @@
-"""The post-trade process at the waiting site keeps the records of its own data folder up to date.
+"""A post-trade process that waits, for its site or as a spare, keeps its own records up to date.
 
-It submits no command, and writes nothing outside that folder. The nodes of its site get its
+It submits no command, and writes nothing outside its data folder. The nodes of its site get its
 position, and hold the next events for it. A part never starts in the middle of the log, so a gap
-shows before a promotion, while a backup of the active site can still close it.
+shows before a takeover, while a backup of the serving process can still close it.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from exchange.wiring.history_parts import history_writer
 from posttrade.caretaker import Caretaker
 from posttrade.consumer import GATHER_S, Consumer, EventSource, Unavailable
 from posttrade.follower import ConsumerRunner
-from posttrade.holding import HoldReporter, report_of
+from posttrade.holding import HoldReporter
 from posttrade.ledger.fail_statements import StatingFollower
 from posttrade.reports.entries import NEVER_SEQ
 from posttrade.server import Part, Parts
@@ -39,17 +39,17 @@ from posttrade.store.source import StoreSource
 
 _ROUND_S: Final = 20.0
 _GAP: Final = (
-    "the nodes of both sites have deleted its next events, so these records would have a gap after "
-    "a promotion. Make a new backup at the active site. Then stop the post-trade process here, run "
-    "`exchange restore BACKUP --process posttrade`, and start it again. Trading continues meanwhile"
+    "all nodes have deleted its next events, so these records would have a gap after a takeover. "
+    "Make a new backup where the post-trade process serves. Then stop this one, run `exchange "
+    "restore BACKUP --process {}`, and start it again. Trading continues meanwhile"
 )
 
 
 class _WithoutGap:
     """An EventSource that gives an empty consumer event 1, or nothing."""
 
-    def __init__(self, source: EventSource) -> None:
-        self._source = source
+    def __init__(self, source: EventSource, process: Process) -> None:
+        self._source, self._gap = source, _GAP.format(process.name)
 
     async def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]:
         try:
@@ -58,7 +58,7 @@ class _WithoutGap:
                     yield batch
         except ClientRefused as refused:
             if refused.code is Refusal.NOT_KEPT:
-                raise Unavailable(_GAP) from refused
+                raise Unavailable(self._gap) from refused
             raise
 
 
@@ -69,17 +69,26 @@ class Standby:
         self._config, self._process = config, process
         self._own = replace(config, only_site=config.sites.here)
         self._archived_seq = 0 if config.archive.is_configured else NEVER_SEQ
+        self._runners: list[ConsumerRunner] = []
         parts = self._of_store() if config.store.enabled and not config.store.postgres else []
         if config.surveillance.enabled:
             alerts = posttrade_parts.alert_writer(config)
             source = StoreSource(self._events(alerts), self._reader(alerts), alerts)
-            parts.append(ConsumerRunner(alerts, source))
+            parts.append(self._runner(alerts, source))
         if config.history.enabled:
             history = history_writer(config)
-            parts.append(ConsumerRunner(history, self._events(history)))
+            parts.append(self._runner(history, self._events(history)))
         self._parts, self._registry = Parts(parts), CollectorRegistry()
         self._registry.register(self._parts)
         self._watching: asyncio.Task[None] | None = None
+
+    def lacks(self, event_seq: int) -> str:
+        """Why the records are not known to have all events up to this one; "" if they are."""
+        for each in self._runners:
+            if each.problem:
+                return f"its part {each.name} waits: {each.problem}"
+        behind = (e for e in self._runners if not e.is_following or e.number < event_seq)
+        return next((f"its part {each.name} is reading the log" for each in behind), "")
 
     def status(self) -> dict[str, Any]:
         return self._parts.status()
@@ -115,7 +124,7 @@ class Standby:
         store = posttrade_parts.store_writer(config, takeover)
         ledger = posttrade_parts.ledger_writer(config, takeover)
         of_store, of_ledger = (
-            ConsumerRunner(each, StoreSource(self._events(each), self._reader(each), each))
+            self._runner(each, StoreSource(self._events(each), self._reader(each), each))
             for each in (store, ledger)
         )
         nodes, days = self._reader(store), config.store.kept_days
@@ -126,14 +135,18 @@ class Standby:
         ]
         if config.holding_readers:
             own_nodes = archive_location.archive_client(self._own, process)
-            parts.append(HoldReporter(own_nodes, [report_of(of_store), report_of(of_ledger)]))
+            reports = posttrade_parts.hold_reports(config, of_store, of_ledger)
+            parts.append(HoldReporter(own_nodes, reports))
         return parts
+
+    def _runner(self, consumer: Consumer, source: EventSource) -> ConsumerRunner:
+        self._runners.append(runner := ConsumerRunner(consumer, source))
+        return runner
 
     def _events(self, consumer: Consumer) -> EventSource:
         wanted = consumer.categories, consumer.kinds
-        return _WithoutGap(
-            archive_location.event_source(self._config, self._reader(consumer), *wanted)
-        )
+        source = archive_location.event_source(self._config, self._reader(consumer), *wanted)
+        return _WithoutGap(source, self._process)
 
     def _reader(self, consumer: Consumer) -> SiteReader:
         return SiteReader(

@@ -89,9 +89,7 @@ class AtActiveSite:
                 await asyncio.to_thread(self._read_clients)
             if self._process.kind in (FIX, DROP_COPY):
                 await self._note_move(self._newest)
-            if self._copies is not None:
-                await self._copies.take_over()
-            service = self._make(self._config)
+            service = await self._make_service()
             await first_of(service.start(), self._has_moved.wait())  # a spare may wait for long
         except BaseException:
             await self.close()
@@ -104,7 +102,9 @@ class AtActiveSite:
             return
         running = asyncio.ensure_future(self.service.run())
         moving = asyncio.create_task(self._has_moved.wait())
-        restart = self._copies.must_restart if self._copies else asyncio.Event()
+        restart = asyncio.Event()  # a process with a spare restarts its service by itself
+        if self._copies and not self._config.spare_of(self._process):
+            restart = self._copies.must_restart
         merging = asyncio.create_task(restart.wait())
         try:
             await asyncio.wait({running, moving, merging}, return_when=asyncio.FIRST_COMPLETED)
@@ -135,6 +135,15 @@ class AtActiveSite:
         finally:
             if self._copies is not None:
                 await self._copies.close()
+
+    async def _make_service(self) -> Service:
+        if self._copies is not None and self._config.spare_of(self._process):
+            from exchange.wiring.posttrade_spare import PostTradeWithSpare
+
+            return PostTradeWithSpare(self._config, self._process, self._copies)
+        if self._copies is not None:
+            await self._copies.take_over()
+        return self._make(self._config)
 
     def _read_clients(self) -> None:
         """A gateway that waits cannot be reloaded, so it takes the clients of its file now."""

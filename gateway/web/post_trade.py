@@ -2,21 +2,30 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Any, Final
 
 import msgspec
 
+from cluster import system
 from cluster.server.http_library import aiohttp
 from cluster.server.limited_log import LimitedLog
+from cluster.settings import Address
 from gateway.http.errors import ApiError, Code
 from gateway.web.settings import PostTradeSettings
 
 _CONNECTIONS: Final = 50
 _CONNECT_S: Final = 5.0
 _SILENCE_S: Final = 30.0
+_TRUSTED_S: Final = 0.5
+"""The process of a pair that has answered so recently gets the next request without a search. A
+frozen one accepts connections, and would hold each request until its timeout."""
+_SEARCH_S: Final = 5.0
+"""A takeover fits into this time."""
+_PROBE_EVERY_S: Final = 0.2
 _CODES: Final = {
     400: Code.INVALID_FIELD,
     403: Code.NOT_ALLOWED,
@@ -44,12 +53,17 @@ class PostTrade:
         self._settings = settings
         self._key = key
         self._session: aiohttp.ClientSession | None = None
+        self._serving: Address | None = None
+        self._answered_s = 0.0
+        self._search: asyncio.Task[Address | None] | None = None
 
     @property
     def is_configured(self) -> bool:
         return self._settings is not None
 
     async def close(self) -> None:
+        if self._search is not None:
+            self._search.cancel()
         if self._session is not None:
             await self._session.close()
 
@@ -69,30 +83,87 @@ class PostTrade:
         settings = self._settings
         if settings is None:
             raise NotServed
-        if self._session is None:
-            self._session = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(limit=_CONNECTIONS, ssl=settings.tls or True),
-                timeout=aiohttp.ClientTimeout(connect=_CONNECT_S, sock_read=_SILENCE_S),
-                headers={} if settings.tls else {"Authorization": f"Bearer {self._key}"},
-                auto_decompress=False,
-            )
-        host, port = settings.address
-        host = "127.0.0.1" if host == "0.0.0.0" else host
+        address = settings.address
         try:
-            async with self._session.request(
-                method,
-                f"{'https' if settings.tls else 'http'}://{host}:{port}{path}",
-                params=query,
-                data=None if body is None else msgspec.json.encode(body),
-                allow_redirects=False,
-                server_hostname=settings.name_in_certificate if settings.tls else None,
-            ) as response:
+            address = await self._find(settings)
+            try:
+                response = await self._request(settings, address, method, path, query, body)
+            except aiohttp.ClientConnectorError:  # the request has not been sent
+                if settings.spare is None:
+                    raise
+                self._serving = None
+                address = await self._find(settings)
+                response = await self._request(settings, address, method, path, query, body)
+            async with response:
                 if response.status >= 300:
                     raise _refusal(response.status, await response.read())
                 yield response
         except (aiohttp.ClientError, TimeoutError) as error:
-            _of_requests.warning("the post-trade process at %s: %r", settings.address, error)
+            _of_requests.warning("the post-trade process at %s: %r", address, error)
             raise ApiError(Code.NO_POST_TRADE, headers={"Retry-After": "1"}) from error
+
+    async def _request(
+        self,
+        settings: PostTradeSettings,
+        address: Address,
+        method: str,
+        path: str,
+        query: Mapping[str, str] | None = None,
+        body: Any = None,
+    ) -> aiohttp.ClientResponse:
+        if self._session is None:
+            # The requests that a frozen process holds leave room for those to the other one.
+            connector = aiohttp.TCPConnector(
+                limit=0, limit_per_host=_CONNECTIONS, ssl=settings.tls or True
+            )
+            self._session = aiohttp.ClientSession(
+                connector=connector,
+                timeout=aiohttp.ClientTimeout(connect=_CONNECT_S, sock_read=_SILENCE_S),
+                headers={} if settings.tls else {"Authorization": f"Bearer {self._key}"},
+                auto_decompress=False,
+            )
+        host = "127.0.0.1" if address.host == "0.0.0.0" else address.host
+        response = await self._session.request(
+            method,
+            f"{'https' if settings.tls else 'http'}://{host}:{address.port}{path}",
+            params=query,
+            data=None if body is None else msgspec.json.encode(body),
+            allow_redirects=False,
+            server_hostname=settings.name_in_certificate if settings.tls else None,
+        )
+        self._serving, self._answered_s = address, system.monotonic()
+        return response
+
+    async def _find(self, settings: PostTradeSettings) -> Address:
+        """The address of the process that serves. Raises TimeoutError."""
+        if settings.spare is None:
+            return settings.address
+        if self._serving and system.monotonic() - self._answered_s < _TRUSTED_S:
+            return self._serving
+        if self._search is None or self._search.done():
+            self._search = asyncio.create_task(self._first_to_answer(settings, settings.spare))
+        if (found := await asyncio.shield(self._search)) is None:
+            raise TimeoutError(f"neither it nor the spare at {settings.spare} answers")
+        return found
+
+    async def _first_to_answer(self, settings: PostTradeSettings, spare: Address) -> Address | None:
+        """Any answer counts, because only the process that serves listens."""
+
+        async def probe(address: Address) -> Address:
+            while True:
+                with suppress(aiohttp.ClientError, TimeoutError):
+                    async with await self._request(settings, address, "GET", "/") as response:
+                        await response.read()
+                        return address
+                await asyncio.sleep(_PROBE_EVERY_S)
+
+        probes = [asyncio.create_task(probe(each)) for each in (settings.address, spare)]
+        try:
+            await asyncio.wait(probes, timeout=_SEARCH_S, return_when=asyncio.FIRST_COMPLETED)
+            return next((each.result() for each in probes if each.done()), None)
+        finally:
+            for each in probes:
+                each.cancel()
 
 
 def _refusal(status: int, body: bytes) -> ApiError:

@@ -68,6 +68,8 @@ class PostTradeSettings(NamedTuple):
     address: Address
     tls: ssl.SSLContext | None
     name_in_certificate: str
+    spare: Address | None = None
+    """Either of the two addresses may be that of the process that serves."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -70,12 +70,11 @@ async def run_store(
 
 async def _catch_up(exchange: LocalExchange, last_seq: int) -> Facts:
     """The time starts when the process answers. It has then imported its modules."""
-    address = exchange.config.process(POST_TRADE).http
     await exchange.spawn(POST_TRADE.name)
     first: tuple[float, float, int] | None = None
     most_bytes = 0
     while True:
-        part: Any = (await post_trade_status(address, last_seq))["parts"].get("store")
+        part: Any = (await post_trade_status(exchange.config, last_seq))["parts"].get("store")
         if part and (pid := exchange.pid(POST_TRADE.name)):
             if part["problem"]:
                 raise LocalExchangeError(part["problem"])

@@ -18,6 +18,7 @@ from posttrade.bus.nodes import History, Nodes
 from posttrade.bus.records import KINDS, Record, Recorder, skipped
 from posttrade.bus.settings import BusSettings
 from posttrade.consumer import Consumer, Unavailable
+from posttrade.fence import Fence
 from posttrade.takeover import LaterEvents, Takeover
 
 if TYPE_CHECKING:
@@ -29,7 +30,8 @@ logger = logging.getLogger(__name__)
 
 
 class Bridge(Consumer):
-    """A new bridge takes the topics over. The old one then waits, and never takes them back."""
+    """A new bridge takes the topics over. The old one then waits, and never takes them back. Of two
+    bridges with a `fence`, the one with the higher token is the new one."""
 
     name = "kafka"
     kinds = KINDS
@@ -43,10 +45,11 @@ class Bridge(Consumer):
         nodes: Nodes,
         timeout_s: float = 10.0,
         takeover: Takeover | None = None,
+        fence: Fence | None = None,
     ) -> None:
-        self._takeover = takeover
+        self._takeover, self._fence = takeover, fence
         self._settings, self._nodes, self._timeout_s = settings, nodes, timeout_s
-        self._id = system.token_hex(8)
+        self._id = fence.name if fence else system.token_hex(8)
         self._topics = f"Kafka ({settings.topic_prefix}.*)"
         self._has_written = False
         self._admitted_epoch: int | None = None
@@ -143,7 +146,10 @@ class Bridge(Consumer):
                 "(docs/reference/kafka.md, Lost position)"
             ) from None
         self._check_exchange(stored.exchange_id, history)
-        if self._has_written and stored.bridge != self._id:
+        is_displaced = self._has_written and stored.bridge != self._id
+        if (fence := self._fence) is not None and stored.bridge.startswith(fence.prefix):
+            is_displaced = stored.bridge > self._id
+        if is_displaced:
             raise Unavailable(
                 f"another bridge has taken over the topics {prefix}.*: remove [kafka] from this "
                 "process, or restart it to take them back"

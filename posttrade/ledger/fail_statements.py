@@ -123,22 +123,65 @@ def commands_for(state: State, event_seq: int) -> list[Command]:
     ]
 
 
+Submit: TypeAlias = Callable[[Iterable[Command]], Awaitable[None]]
+"""Returns when the commands are answered. Raises ClientRefused and TimeoutError."""
+
+
+class Submitter:
+    """Has the callbacks of a client without events."""
+
+    def __init__(self) -> None:
+        self._news = asyncio.Event()
+
+    def on_batch(self, batch: EventBatch) -> None:
+        self._news.set()
+
+    def on_state(self, state: ConnectionState) -> None:
+        self._news.set()
+
+    async def submit(self, client: ClusterClient, commands: Iterable[Command]) -> None:
+        """Each command gets a log entry of its own."""
+        await self._until_answered(client)  # an earlier call may have timed out
+        for command in commands:
+            client.submit(command)
+            await self._until_answered(client)
+
+    async def _until_answered(self, client: ClusterClient) -> None:
+        async with asyncio.timeout(_PATIENCE_S):
+            while client.state is not ConnectionState.REFUSED:
+                if not client.pending:
+                    return
+                await self._news.wait()
+                self._news.clear()
+        raise ClientRefused(client.refusal)
+
+
+async def submit_once(connect: Callable[..., ClusterClient], commands: Iterable[Command]) -> None:
+    """Connect to the leader only for these commands. `connect` takes `on_batch` and `on_state`."""
+    submitter = Submitter()
+    client = connect(on_batch=submitter.on_batch, on_state=submitter.on_state)
+    try:
+        async with asyncio.timeout(_PATIENCE_S):
+            await client.start()
+        await submitter.submit(client, commands)
+    finally:
+        await client.close()
+
+
 class StatingFollower:
-    """A Part of posttrade/server.py: the follower of the ledger, and the statement of its fails. It
-    connects to the leader only while it has a statement. After a restart it states the fails again,
-    which changes nothing if the nodes have them."""
+    """A Part of posttrade/server.py: the follower of the ledger, and the statement of its fails.
+    After a restart it states the fails again, which changes nothing if the nodes have them."""
 
     def __init__(
         self,
         follower: ConsumerRunner,
         ledger: LedgerWriter,
-        connect: Callable[..., ClusterClient] | None,
+        submit: Submit | None,
         ask: Ask,
     ) -> None:
-        """`connect` takes `on_batch` and `on_state`, and returns a client without events. At the
-        waiting site it is None, and nothing is stated."""
+        """A process that waits has no `submit`, and states nothing."""
         self.name, self.close, self._ask = follower.name, follower.close, ask
-        self._follower, self._ledger, self._connect = follower, ledger, connect
+        self._follower, self._ledger, self._send = follower, ledger, submit
         self._stated: tuple[int, list[Row]] | None = 0, []
         self._confirmed: tuple[int, object] | None = None
         self._takes_receivables = False
@@ -204,7 +247,7 @@ class StatingFollower:
         """Return False while the nodes run under rules 5, and so cannot take the statement."""
         rows = None if found.gap else found.receivables
         statement = 0 if rows is None else found.cause, rows
-        if statement == self._confirmed or self._connect is None:
+        if statement == self._confirmed or self._send is None:
             return True
         if not self._takes_receivables:
             # The program of an earlier release lacks the query, and with roles it denies it.
@@ -225,27 +268,5 @@ class StatingFollower:
             await self._submit(statements(found.event_seq, both, end=f"{both[-1][0]}!"))
 
     async def _submit(self, commands: Iterable[Command]) -> None:
-        """Each command gets a log entry of its own."""
-        if self._connect is None:
-            return
-        news, answered = asyncio.Event(), 0
-
-        def on_batch(batch: EventBatch) -> None:
-            nonlocal answered
-            answered = batch.answered
-            news.set()
-
-        client = self._connect(on_batch=on_batch, on_state=lambda _: news.set())
-        try:
-            async with asyncio.timeout(_PATIENCE_S):
-                await client.start()
-            for command in commands:
-                number = client.submit(command)
-                async with asyncio.timeout(_PATIENCE_S):
-                    while answered < number:
-                        if client.state is ConnectionState.REFUSED:
-                            raise ClientRefused(client.refusal)
-                        await news.wait()
-                        news.clear()
-        finally:
-            await client.close()
+        if self._send is not None:
+            await self._send(commands)

@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 import json
 import sqlite3
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
 from cluster.errors import ClientRefused
@@ -47,8 +47,10 @@ class Requests:
         settings: NotificationSettings,
         standing: Standing,
         on_queued: Callable[[], object],
+        share: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        self._database, self._settings = database, settings
+        """`share` makes a change reach a spare before it is answered."""
+        self._database, self._settings, self._share = database, settings, share
         self._standing, self._on_queued = standing, on_queued
 
     def routes(self) -> list[PortRoute]:
@@ -126,4 +128,6 @@ class Requests:
             raise answer
         if action not in _READING:
             self._on_queued()
+            if self._share is not None:
+                await self._share()
         return answer

@@ -36,9 +36,11 @@ class Remote(NamedTuple):
     tls: ssl.SSLContext | None = None
     name_in_certificate: str = ""
     key: str = ""
+    other: Address | None = None
+    """That of the other process of a pair. Only the one that serves listens."""
 
     def __str__(self) -> str:
-        return f"the post-trade process at {self.address}"
+        return f"the post-trade process at {self.address}{f' or {self.other}' * bool(self.other)}"
 
 
 def ask(
@@ -50,15 +52,26 @@ def ask(
             yield from items
 
 
+def _connect(
+    address: Address, other: Address | None
+) -> tuple[http.client.HTTPConnection, socket.socket]:
+    place = "127.0.0.1" if address.host == "0.0.0.0" else address.host, address.port
+    try:
+        return http.client.HTTPConnection(*place), socket.create_connection(place, _CONNECT_S)
+    except OSError:
+        if other is None:
+            raise
+        return _connect(other, None)
+
+
 def _pieces(
     remote: Remote, question: str, values: Mapping[str, Any], silence_s: float, path: str
 ) -> Generator[list[Any], None, None]:
-    host, port = remote.address
-    host = "127.0.0.1" if host == "0.0.0.0" else host
     headers = {} if remote.tls else {"Authorization": f"Bearer {remote.key}"}
     try:
-        with closing(http.client.HTTPConnection(host, port)) as connection:
-            link = connection.sock = socket.create_connection((host, port), _CONNECT_S)
+        connection, link = _connect(remote.address, remote.other)
+        with closing(connection):
+            connection.sock = link
             if remote.tls is not None:
                 name = remote.name_in_certificate
                 link = connection.sock = remote.tls.wrap_socket(link, server_hostname=name)

@@ -9,10 +9,13 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from posttrade.consumer import Unavailable
+from posttrade.fence import Fence
 from posttrade.store.schema import STORE, VERSION, Dialect, Table
 
 Row: TypeAlias = tuple[Any, ...]
 Parameters: TypeAlias = Sequence[int | str]
+FENCES: Final = "writer_fences"
+"""The table with the highest token that has written, for each history."""
 WAS_EMPTY: Final = "was_empty"
 """In `carry` until the first write: a restore has loaded the store into an empty database."""
 LOADING: Final = 0
@@ -34,6 +37,8 @@ class Location(NamedTuple):
     password_file: Path | None = None
     exchange_id: str = ""
     """A store of another exchange is refused. "": any store is accepted."""
+    fence: Fence | None = None
+    """In PostgreSQL, a writer with a fence ends all writing of those with lower tokens."""
 
     def __str__(self) -> str:
         return f"the store {self.postgres or self.path}"

@@ -22,7 +22,8 @@ from psycopg.conninfo import conninfo_to_dict
 import native
 from cluster import versions
 from posttrade.consumer import Unavailable
-from posttrade.store.database import TOO_MANY_DAYS, Database, Location, Parameters, Row
+from posttrade.fence import Fence
+from posttrade.store.database import FENCES, TOO_MANY_DAYS, Database, Location, Parameters, Row
 from posttrade.store.months import day_index, is_old, month_bounds
 from posttrade.store.packed_rows import PackedRows
 from posttrade.store.schema import TABLES, Dialect, Table
@@ -40,6 +41,10 @@ _DEFAULTS: Final = {
 }
 """Unless the URL has others. A server that has vanished is noticed within 30 s."""
 _WRITERS_LOCK: Final = 0x53544F52
+_END_PREDECESSORS: Final = """
+    SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
+    WHERE datname = current_database() AND usename = session_user
+    AND starts_with(application_name, ?) AND application_name::text COLLATE "C" < ?"""
 
 
 class _Numeric(Loader):
@@ -55,7 +60,7 @@ class Postgres(Database):
 
     def __init__(self, location: Location, *, writes: bool) -> None:
         self.location, self._writes = location, writes
-        self._cursors = count()
+        self._cursors, self._has_begun = count(), False
         with self._failures():
             options: dict[str, Any] = _DEFAULTS | conninfo_to_dict(location.postgres)
             options |= {"client_encoding": "utf8"} | _password(location)
@@ -88,17 +93,43 @@ class Postgres(Database):
 
     def begin(self) -> None:
         """Compiling a statement for each partition takes far longer than running it."""
-        if self._writes:
-            # The server ends the transaction of a writer that hangs, which frees the lock.
-            self.execute(
-                "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL jit = off; "
-                "SET LOCAL idle_in_transaction_session_timeout = '60s'; "
-                f"SELECT pg_advisory_xact_lock({_WRITERS_LOCK}, hashtext(current_schema()))"
-            )
-        else:
+        if not self._writes:
             self.execute(
                 "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; "
                 "SET LOCAL cursor_tuple_fraction = 1; SET LOCAL jit = off"
+            )
+        elif (fence := self.location.fence) is None:
+            self._lock()
+        else:
+            self._begin_behind(fence)
+
+    def _lock(self, settings: str = "") -> None:
+        """The server ends the transaction of a writer that hangs, which frees the lock."""
+        self.execute(
+            f"BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL jit = off; {settings}"
+            "SET LOCAL idle_in_transaction_session_timeout = '60s'; "
+            f"SELECT pg_advisory_xact_lock({_WRITERS_LOCK}, hashtext(current_schema()))"
+        )
+
+    def _begin_behind(self, fence: Fence) -> None:
+        """The token is compared under the lock, so no transaction follows one of a successor. A
+        predecessor that is frozen within a statement would keep the lock for ever."""
+        is_first, self._has_begun = not self._has_begun, True
+        if is_first:
+            self.execute(_END_PREDECESSORS, (fence.prefix, fence.name))
+        self._lock(f"SET LOCAL application_name = '{fence.name}'; ")
+        if is_first and not self.has_table(FENCES):
+            self.execute(f"CREATE TABLE {FENCES} (history text PRIMARY KEY, token bigint NOT NULL)")
+        query = f"SELECT token FROM {FENCES} WHERE history = ?"
+        (token,) = self.one(query, (fence.history,)) or (-1,)
+        if token < fence.token:
+            change = "ON CONFLICT (history) DO UPDATE SET token = excluded.token"
+            self.execute(f"INSERT INTO {FENCES} VALUES (?, ?) {change}", fence)
+        elif token > fence.token:
+            self.execute("ROLLBACK")
+            raise Unavailable(
+                f"another post-trade process has taken over {self.location}. If the cause is "
+                "`exchange reset`, `exchange records store rebuild --force` sets all its rows aside"
             )
 
     def commit(self) -> None:

@@ -30,7 +30,7 @@ def folders_of(config: Config, process: Process) -> list[Path]:
     names = [process.name]
     if process.kind is NODE:
         names.append(f"audit-{process.number}")
-    elif process.kind is POST_TRADE:
+    elif process.kind is POST_TRADE and not process.is_spare:
         names += _OF_POST_TRADE
     return [config.data_dir / name for name in names]
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from contextlib import aclosing
+from types import SimpleNamespace
 
 import pytest
 from port_lab import port_lab
@@ -87,9 +88,11 @@ async def test_a_part_that_writes_across_the_gap_counts_the_events_of_that_write
 
 
 def test_the_status_of_a_part_that_waits_before_the_gap(monkeypatch):
-    async def get_json(*_):
-        return {"parts": {"kafka": {"problem": "away", "event_seq": 400, "behind": 0}}}
+    async def first_answer(*_):
+        return SimpleNamespace(http="x"), {
+            "parts": {"kafka": {"problem": "away", "event_seq": 400, "behind": 0}}
+        }
 
-    monkeypatch.setattr(posttrade_status, "get_json", get_json)
+    monkeypatch.setattr(posttrade_status, "first_answer", first_answer)
     status = asyncio.run(posttrade_status.post_trade_status("x", RESUMED + 4, [[412, RESUMED]]))
     assert status["parts"]["kafka"]["behind"] == 17

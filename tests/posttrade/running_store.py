@@ -36,7 +36,7 @@ class Lab:
 
     async def wait_until(self, is_reached, what):
         async def has_reached():
-            parts = (await post_trade_status(self.config.addresses.posttrade, 0))["parts"]
+            parts = (await post_trade_status(self.config, 0))["parts"]
             return parts and is_reached(parts["store"])
 
         await wait_for(has_reached, what, 30)

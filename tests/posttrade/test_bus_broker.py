@@ -17,6 +17,7 @@ from posttrade.bus.bridge import Bridge
 from posttrade.bus.nodes import History
 from posttrade.bus.settings import BusSettings
 from posttrade.consumer import Unavailable
+from posttrade.fence import Fence
 
 PARTITIONS = 2
 
@@ -48,9 +49,9 @@ class Lab:
         self.batches, self.accounts = ListedNodes().batches, ListedNodes().accounts
         self.admin = AdminClient({"bootstrap.servers": server.address, "log_level": 0})
 
-    def bridge(self, nodes=None, timeout_s=20, **changes):
+    def bridge(self, nodes=None, timeout_s=20, fence=None, **changes):
         settings = BusSettings((self.server.address,), self.prefix, PARTITIONS)._replace(**changes)
-        bridge = Bridge(settings, nodes or ListedNodes(), scaled(timeout_s))
+        bridge = Bridge(settings, nodes or ListedNodes(), scaled(timeout_s), fence=fence)
         self.stack.callback(bridge.close)
         return bridge
 
@@ -142,6 +143,20 @@ def test_a_second_bridge_fences_the_first_which_does_not_fight_back(bus):
     for start, end in ((50, 80), (80, None)):
         assert "another bridge has taken over" in refusal(first)
         second.write(bus.batches[start:end])
+    bus.check()
+
+
+def test_a_bridge_with_a_lower_token_never_keeps_the_topics(bus):
+    old, new = (bus.bridge(fence=Fence("history", token)) for token in (9, 10))
+    old.open()
+    old.write(bus.batches[:50])
+    assert new.open() == bus.batches[49].position
+    new.write(bus.batches[50:80])
+    with pytest.raises(Unavailable):
+        old.write(bus.batches[50:60])
+    for woken in (old, bus.bridge(fence=Fence("history", 8))):  # the second has never written
+        assert "another bridge has taken over" in refusal(woken)
+    new.write(bus.batches[80:])
     bus.check()
 
 

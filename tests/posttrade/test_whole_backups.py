@@ -86,7 +86,7 @@ class Venue:
         return sorted((account, lacking) for account, _, lacking, *_ in facts["close_outs"])
 
     async def parts(self):
-        return (await post_trade_status(self.config.addresses.posttrade, 0))["parts"]
+        return (await post_trade_status(self.config, 0))["parts"]
 
     async def views(self):
         """What users see of the ledger, the store and the history."""

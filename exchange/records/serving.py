@@ -1,0 +1,62 @@
+"""Which of the post-trade process and its spare serves, and whose files a command opens."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+from cluster import system
+from exchange.config.file import Config
+from exchange.config.process_table import POST_TRADE, Process
+from exchange.data_files import POST_TRADE_FOLDERS, SERVED_MARK
+from exchange.http_client import CONNECT_ERRORS, get_json
+
+_TIMEOUT_S: Final = 1.0
+
+
+async def first_answer(config: Config, path: str = "/status") -> tuple[Process, Any] | None:
+    """The first process that answers with JSON, and that. Only the serving one has /status."""
+
+    async def ask(process: Process) -> tuple[Process, Any]:
+        return process, await get_json(process.http, path, _TIMEOUT_S)
+
+    tasks = [asyncio.create_task(ask(each)) for each in config.processes(POST_TRADE)]
+    try:
+        for each in asyncio.as_completed(tasks):
+            with suppress(*CONNECT_ERRORS, ValueError):
+                return await each
+        return None
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+def of_serving(config: Config) -> Config:
+    """The configuration whose `records_dir` is that of the process that serves, which may run on
+    another machine. If neither answers, it is that of the one that has last served here. This
+    blocks."""
+    if config.addresses.posttrade_spare is None:
+        return config
+    if (found := system.run(first_answer(config))) is not None:
+        return replace(config, of_spare=found[0].is_spare)
+    both = (replace(config, of_spare=each) for each in (False, True))
+    return max(both, key=lambda each: _recency(each.records_dir))
+
+
+def serving_process(config: Config) -> Process:
+    """The process of `of_serving`. Raises ConfigError if the file has no post-trade process."""
+    return config.process(POST_TRADE, is_spare=of_serving(config).of_spare)
+
+
+def has_records(folder: Path) -> bool:
+    return any((folder / name).is_dir() for name in POST_TRADE_FOLDERS)
+
+
+def _recency(folder: Path) -> tuple[int, bool]:
+    with suppress(OSError, ValueError):
+        return int((folder / SERVED_MARK).read_bytes()), True
+    return 0, has_records(folder)
