@@ -394,7 +394,7 @@ KINDS: Final = (
 
 def without_spare(name: PurePath) -> PurePath:
     """The name below DATA that a file of the post-trade spare would have at the first process."""
-    is_of_spare = name.parts[:2] in ((SPARE_RECORDS, folder) for folder in POST_TRADE_FOLDERS)
+    is_of_spare = name.parts[:2] in [(SPARE_RECORDS, folder) for folder in POST_TRADE_FOLDERS]
     return name.relative_to(SPARE_RECORDS) if is_of_spare else name
 
 

@@ -16,6 +16,7 @@ from support.notified_user import Story, webhooks
 from support.store_check import assert_equals_events
 from support.web_lab import WebLab
 
+from cluster.build import run_module
 from cluster.reader import EventReader
 from cluster.server.http_library import aiohttp
 from exchange.config.keys import toml_text
@@ -27,6 +28,7 @@ from exchange.records.posttrade_status import post_trade_status
 from exchange.records.store_location import store_location
 from harness.bench.reader import fill
 from harness.local import WITH_SPARES, WITH_WEB, new_local_exchange, wait_for
+from harness.old_events import small_event_files
 from posttrade.consumer import Unavailable
 from posttrade.fence import Fence
 from posttrade.store.connect import connect
@@ -202,22 +204,20 @@ async def test_an_erasure_on_the_machine_of_either_process_reaches_the_other(tmp
 @pytest.mark.long
 async def test_a_spare_with_a_gap_says_why_it_waits_until_a_backup_closes_the_gap(tmp_path):
     exchange = new_embedded_exchange(tmp_path, PAIR)
-    small = replace(exchange.config.cluster, day_files_bytes=4_096)
-    for name in NODES:
-        exchange.spawn(name, replace(exchange.config, cluster=small))
+    with small_event_files(2_048):
+        await asyncio.gather(*map(exchange.restart, NODES))
 
     def oldest_event():
         return min(node.events.first_event_seq for node in exchange.nodes())
 
     async with started(exchange, FIRST, SPARE):
         await exchange.terminate(SPARE)
-        for node in exchange.nodes():
-            node.events.day_files.segment_bytes = 4_096
         for _ in range(6):
             await fill(exchange.config, SESSIONS, 100, 10)
             await asyncio.sleep(2)
         await asyncio.sleep(25)
         assert oldest_event() == 1  # for the slower copy
+        assert len([*(tmp_path / "data/node-1/events").iterdir()]) > 5
         await exchange.start_only(SPARE)
         await exchange.until(lambda: oldest_event() > 1, "the nodes delete events")
         await exchange.verb("backup", tmp_path / "backup")
@@ -331,7 +331,7 @@ async def test_real_processes_take_turns_in_one_database(tmp_path, in_postgres):
 
     async def typed(*words):
         child = await asyncio.create_subprocess_exec(
-            *exchange.command_line(FIRST)[:3], *words, "--config", exchange.config.source
+            *run_module("exchange"), *words, "--config", exchange.config.source
         )
         assert await child.wait() == 0, words
 

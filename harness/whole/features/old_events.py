@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 from typing import Final
 
+from exchange.config.process_table import POST_TRADE
 from harness.old_events import delete_events
 from harness.whole.checks import check, views_of
 from harness.whole.features.fix import DropCopy
@@ -27,8 +28,9 @@ async def delete_old_events(world: World) -> None:
     world.note("the nodes lose their events")
     # Real events are days old when they go. By then surveillance has a later checkpoint, which it
     # also writes when it stops, and the disks have all files.
-    await world.exchange.terminate("posttrade")
-    await world.restart("posttrade")
+    for process in world.config.processes(POST_TRADE):
+        await world.exchange.terminate(process.name)
+        await world.restart(process.name)
     world.first_kept = await delete_events(world.exchange)
     world.first_whole_day = world.truth.day + 1
     for pair in world.pairs:  # by then the nodes have a later state of the FIX sessions, too

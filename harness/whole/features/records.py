@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import json
 from collections import Counter
+from dataclasses import replace
 from typing import Any
 
+from exchange.config.process_table import POST_TRADE
+from exchange.records.serving import of_serving
 from exchange.records.store_location import store_location
 from harness.whole.client import Rows
 from harness.whole.registry import after_rounds, tally, view
@@ -18,17 +21,23 @@ from posttrade.store.connect import NoStore, read_store
 
 
 def _query(world: World, sql: str) -> list[Any]:
-    with read_store(store_location(world.config)) as store:
+    with read_store(store_location(of_serving(world.config))) as store:
         return list(store.rows(sql))
 
 
 @view
 async def the_store(world: World) -> Rows:
-    """It may be behind, or not exist yet."""
-    try:
-        return rows_and_expected(store_location(world.config), world.events)
-    except NoStore as error:
-        raise ConnectionError(str(error)) from error
+    """That of each post-trade process. It may be behind, or not exist yet."""
+    seen, expected = list[Any](), list[Any]()
+    for process in world.config.processes(POST_TRADE):
+        location = store_location(replace(world.config, of_spare=process.is_spare))
+        try:
+            found, wanted = rows_and_expected(location, world.events)
+        except NoStore as error:
+            raise ConnectionError(str(error)) from error
+        seen += found
+        expected += wanted
+    return seen, expected
 
 
 @view

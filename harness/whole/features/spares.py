@@ -6,12 +6,14 @@ import asyncio
 import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from pathlib import Path
 from random import Random
 from typing import Final
 
 from harness.local import wait_for
 from harness.whole.registry import spare_fault
 from harness.whole.world import BETWEEN_S, PATIENCE_S, World
+from replicated_exchange.embedded.folders import folders_of
 from replicated_exchange.embedded.host import Host
 
 _CUT_S: Final = 3.0
@@ -39,8 +41,9 @@ async def _replaced(world: World, chance: Random) -> AsyncIterator[str]:
 async def lose_a_process_and_its_disk(world: World, chance: Random) -> None:
     async with _replaced(world, chance) as name:
         await world.kill(name)
-        if world.first_kept <= 1 and name.startswith("gateway"):
-            shutil.rmtree(world.config.data_dir / name)
+        folders = folders_of(world.config, world.exchange.running[name].process)
+        for folder in filter(Path.exists, folders if world.first_kept <= 1 else ()):
+            shutil.rmtree(folder)
 
 
 @spare_fault
