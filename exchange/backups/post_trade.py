@@ -18,7 +18,7 @@ from exchange.config.file import Config
 from exchange.config.process_table import POST_TRADE
 from exchange.data_files import POST_TRADE_FOLDERS, SPARE_RECORDS, STORE_FILE, Format
 from exchange.exchange_ids import configured_exchange
-from exchange.records.serving import has_records, of_serving
+from exchange.serving_records import has_records, of_serving
 from posttrade import store_copy
 from posttrade.consumer import Unavailable
 from posttrade.file_checks import Span, alerts_span, history_span, store_span

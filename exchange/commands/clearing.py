@@ -351,8 +351,8 @@ def rebuild(config: Config, force: bool, yes: bool) -> None:
     store is. Exit 1 if neither the archive nor the nodes have the ledger's first event.
     """
     from exchange.commands.store import announce_loss
-    from exchange.records.serving import of_serving
     from exchange.records.store_location import store_location
+    from exchange.serving_records import of_serving
     from posttrade.consumer import Unavailable
     from posttrade.store.connect import read_store
     from posttrade.store_aside import set_ledger_aside

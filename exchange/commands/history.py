@@ -35,7 +35,7 @@ from exchange.config.keys import ConfigError
 from exchange.config.settings import line_settings
 from exchange.output import Table, report, say, warn
 from exchange.records.posttrade_status import why_it_waits
-from exchange.records.serving import serving_process
+from exchange.serving_records import serving_process
 from marketdata import replay as replays
 from marketdata.settings import LineSettings
 from oms.settlement_dates import date_text

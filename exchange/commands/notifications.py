@@ -35,7 +35,7 @@ def notifications() -> None:
 
 @contextmanager
 def _file(config: Config, *, erases: bool = False) -> Iterator[sqlite3.Connection]:
-    from exchange.records.serving import of_serving
+    from exchange.serving_records import of_serving
     from posttrade.consumer import Unavailable
     from posttrade.gateway_port import Refusal
     from posttrade.notifications.database import Database

@@ -179,8 +179,8 @@ def _is_wanted(order_id: int, match_number: int, side: str, event: Event) -> boo
 def _event_on_exchange(config: Config, order_id: int, match_number: int, side: str) -> int:
     """Look in the store, which reaches further back, and then in the nodes' events."""
     from exchange.records.own_records import confirm_store
-    from exchange.records.serving import of_serving
     from exchange.records.store_location import store_location
+    from exchange.serving_records import of_serving
     from posttrade.consumer import Unavailable
     from posttrade.store.connect import read_store
 

@@ -31,8 +31,8 @@ def store() -> None:
 
 
 def _location(config: Config) -> Location:
-    from exchange.records.serving import of_serving
     from exchange.records.store_location import store_location
+    from exchange.serving_records import of_serving
 
     if not config.store.enabled:
         raise ConfigError("store.enabled", "is false, so this exchange has no store", "true")

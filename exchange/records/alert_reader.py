@@ -9,9 +9,9 @@ from typing import Any, Final
 
 from cluster.access import OPERATOR
 from exchange.config.file import Config
-from exchange.records.serving import of_serving
 from exchange.records.store_location import alerts_path
 from exchange.records.store_reader import operators_port
+from exchange.serving_records import of_serving
 from posttrade.consumer import Unavailable
 from posttrade.reports import remote
 

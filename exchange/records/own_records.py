@@ -16,8 +16,8 @@ from exchange.config import settings
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.exchange_ids import configured_exchange
-from exchange.records.serving import of_serving
 from exchange.records.store_location import store_location
+from exchange.serving_records import of_serving
 from posttrade.consumer import Unavailable
 from posttrade.dates import ZoneChanges, changes_at
 from posttrade.same_history import check_store, if_nodes_answer

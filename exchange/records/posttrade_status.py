@@ -11,7 +11,7 @@ from exchange.config.process_table import POST_TRADE
 from exchange.config.sites import waiting_text
 from exchange.http_client import readiness
 from exchange.output import counted
-from exchange.records.serving import first_answer
+from exchange.serving_records import first_answer
 
 STANDBY_PATH = "/standby"
 """In place of /status, while the process waits."""

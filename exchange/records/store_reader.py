@@ -17,8 +17,8 @@ from exchange.config import settings
 from exchange.config.file import Config
 from exchange.config.process_table import POST_TRADE
 from exchange.records.own_records import confirm_store
-from exchange.records.serving import of_serving
 from exchange.records.store_location import store_location
+from exchange.serving_records import of_serving
 from gateway.http.tokens import Tokens, read_or_make_key
 from gateway.records.store_search import AskStore
 from posttrade.consumer import Unavailable

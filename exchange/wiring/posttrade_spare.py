@@ -188,14 +188,18 @@ class PostTradeWithSpare:
         return standby.lacks(event_seq) or self._of_archive or self._copies.lacks()
 
     async def _watch_archive(self) -> None:
-        """In a folder that the two machines do not share, the archive would continue with a gap."""
-        folder = self._config.archive.folder
-        while folder is not None:
+        """In a folder that the two machines do not share, the archive would continue with a gap.
+        Each site may have its own, so with sites the nodes' report counts only while the other
+        process of this site serves."""
+        has_sites, problem = bool(self._config.sites.of_nodes), ""
+        while self._config.archive.folder is not None:
             try:
-                await archive_location.check_is_shared(self._own, self._process)
-                self._of_archive = ""
+                if problem or not has_sites or self._claim.client.may_follow:
+                    await archive_location.check_is_shared(self._own, self._process)
+                problem = ""
             except (Unavailable, OSError) as error:
-                self._of_archive = str(error)
+                problem = str(error)
+            self._of_archive = problem
             await asyncio.sleep(_ARCHIVE_S)
         await asyncio.Event().wait()
 

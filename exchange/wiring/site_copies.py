@@ -233,7 +233,7 @@ class _Notifications:
             return own, has_rows
 
         begun_s = system.monotonic()
-        self._own, has_rows = await asyncio.to_thread(make)
+        self._own, has_rows = await self._database.in_thread(make)
         self.copy_s = min(system.monotonic() - begun_s, _SHARE * _POSITION_S)
         return self._own, has_rows
 

@@ -199,7 +199,11 @@ class Database:
             with self.transaction(is_durable=is_durable) as db:
                 return work(db)
 
-        return await asyncio.get_running_loop().run_in_executor(self._thread, in_transaction)
+        return await self.in_thread(in_transaction)
+
+    async def in_thread(self, work: Callable[[], _Result]) -> _Result:
+        """Run `work` after all earlier work has ended, also that of a caller who was canceled."""
+        return await asyncio.get_running_loop().run_in_executor(self._thread, work)
 
     def wipe_log(self) -> bool:
         """Remove the copies of deleted rows from the write-ahead log. False: a reader has prevented

@@ -26,6 +26,7 @@ from exchange.data_files import unknown_files
 from exchange.http_client import readiness
 from exchange.records.posttrade_status import post_trade_status
 from exchange.records.store_location import store_location
+from exchange.records.store_reader import StoreReader
 from harness.bench.reader import fill
 from harness.local import WITH_SPARES, WITH_WEB, new_local_exchange, wait_for
 from harness.old_events import small_event_files
@@ -286,6 +287,20 @@ async def test_a_backup_has_the_records_of_the_serving_spare_and_restores_both(t
         assert {"store", f"{SPARE}/store", f"{SPARE}/history"} <= {*made}
         await exchange.start_only(*NODES, FIRST, SPARE)
         assert await exchange.whole_pair(FIRST) == (FIRST, SPARE)
+
+
+@pytest.mark.embedded(start="now")
+@pytest.mark.long
+async def test_with_certificates_another_machine_gets_its_reports_from_either(tmp_path):
+    exchange = new_embedded_exchange(tmp_path, PAIR, tls=True)
+    elsewhere = StoreReader(replace(exchange.config, data_dir=tmp_path / "another machine"))
+    async with started(exchange, *NODES, FIRST, SPARE):
+        for lost, other in ((FIRST, SPARE), (SPARE, FIRST)):
+            exchange.pause(lost)
+            await until_it_says(exchange, other, "serves")
+            assert (await elsewhere.ask("clearing_fails", {}))[0]["event_seq"] > 0
+            exchange.resume(lost)
+            assert await exchange.whole_pair(FIRST) == (other, lost)
 
 
 # --- PostgreSQL ---

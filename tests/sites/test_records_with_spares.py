@@ -16,6 +16,8 @@ async def test_destinations_follow_takeovers_and_a_change_of_site(tmp_path, embe
         changes = {
             "addresses.posttrade_spare": '"THIS-SITE:8097"',
             "addresses.posttrade_spare_web": '"THIS-SITE:8098"',
+            "archive.folder": '"archive"',  # each site has its own
+            "audit.checkpoint_s": "0",
             "addresses.web": '["THIS-SITE:8080"]',
             "addresses.web_http": '["THIS-SITE:8091"]',
             "notifications.webhook_hosts": f'["{url}"]',
@@ -33,6 +35,7 @@ async def test_destinations_follow_takeovers_and_a_change_of_site(tmp_path, embe
                     done = await west.verb("promote", "--planned")
                     assert "Nothing was lost" in done.stdout, done
                 serving, waiting = await site.whole_pair("posttrade")
+                assert (await site.verb("records", "archive", "flush")).returncode == 0
                 await ann.add_hook(site, f"/{site.name}")
                 await site.kill(serving)
                 await ann.trade(site, price)

@@ -8,8 +8,8 @@ from dataclasses import replace
 from typing import Any
 
 from exchange.config.process_table import POST_TRADE
-from exchange.records.serving import of_serving
 from exchange.records.store_location import store_location
+from exchange.serving_records import of_serving
 from harness.whole.client import Rows
 from harness.whole.registry import after_rounds, tally, view
 from harness.whole.store_rows import rows_and_expected
