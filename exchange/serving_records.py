@@ -14,6 +14,8 @@ from exchange.config.process_table import POST_TRADE, Process
 from exchange.data_files import POST_TRADE_FOLDERS, SERVED_MARK
 from exchange.http_client import CONNECT_ERRORS, get_json
 
+STANDBY_PATH: Final = "/standby"
+"""In place of /status, while the process waits."""
 _TIMEOUT_S: Final = 1.0
 
 
@@ -37,14 +39,22 @@ async def first_answer(config: Config, path: str = "/status") -> tuple[Process, 
 
 def of_serving(config: Config) -> Config:
     """The configuration whose `records_dir` is that of the process that serves, which may run on
-    another machine. If neither answers, it is that of the one that has last served here. This
-    blocks."""
+    another machine. If neither serves, it is that of one that follows the log at a waiting site, or
+    else of the one that has last served here. This blocks."""
     if config.addresses.posttrade_spare is None:
         return config
     if (found := system.run(first_answer(config))) is not None:
         return replace(config, of_spare=found[0].is_spare)
-    both = (replace(config, of_spare=each) for each in (False, True))
-    return max(both, key=lambda each: _recency(each.records_dir))
+    both = config.processes(POST_TRADE)
+    following = [each for each in both if config.sites.here and system.run(_follows(each))]
+    copies = [replace(config, of_spare=each.is_spare) for each in following or both]
+    return max(copies, key=lambda each: _recency(each.records_dir))
+
+
+async def _follows(process: Process) -> bool:
+    with suppress(*CONNECT_ERRORS, ValueError):
+        return bool(await get_json(process.http, STANDBY_PATH, _TIMEOUT_S))
+    return False
 
 
 def serving_process(config: Config) -> Process:

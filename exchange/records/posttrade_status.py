@@ -11,10 +11,8 @@ from exchange.config.process_table import POST_TRADE
 from exchange.config.sites import waiting_text
 from exchange.http_client import readiness
 from exchange.output import counted
-from exchange.serving_records import first_answer
+from exchange.serving_records import STANDBY_PATH, first_answer
 
-STANDBY_PATH = "/standby"
-"""In place of /status, while the process waits."""
 _TIMEOUT_S = 1.0
 
 

@@ -32,7 +32,7 @@ from exchange.config.process_table import Process
 from exchange.data_files import SERVED_MARK
 from exchange.exchange_ids import configured_exchange
 from exchange.records import archive_location
-from exchange.records.posttrade_status import STANDBY_PATH
+from exchange.serving_records import STANDBY_PATH
 from exchange.wiring import posttrade_parts
 from exchange.wiring.races import first_of
 from exchange.wiring.site_copies import SiteCopies

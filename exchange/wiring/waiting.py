@@ -30,7 +30,7 @@ from exchange.config.keys import ConfigError
 from exchange.config.process_table import DROP_COPY, FIX, MARKET_DATA, POST_TRADE, Process
 from exchange.config.shared_keys import with_present_clients
 from exchange.config.sites import waiting_text
-from exchange.records.posttrade_status import STANDBY_PATH
+from exchange.serving_records import STANDBY_PATH
 from exchange.wiring.races import first_of
 from exchange.wiring.waiting_pages import waiting_pages
 

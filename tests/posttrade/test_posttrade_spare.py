@@ -7,6 +7,7 @@ import signal
 import sqlite3
 from contextlib import asynccontextmanager, closing
 from dataclasses import replace
+from functools import partial
 
 import pytest
 from clearing_lab import rows_in
@@ -30,6 +31,8 @@ from exchange.records.store_reader import StoreReader
 from harness.bench.reader import fill
 from harness.local import WITH_SPARES, WITH_WEB, new_local_exchange, wait_for
 from harness.old_events import small_event_files
+from posttrade.archive import archiver
+from posttrade.archive.storage import Conflict
 from posttrade.consumer import Unavailable
 from posttrade.fence import Fence
 from posttrade.store.connect import connect
@@ -301,6 +304,38 @@ async def test_with_certificates_another_machine_gets_its_reports_from_either(tm
             assert (await elsewhere.ask("clearing_fails", {}))[0]["event_seq"] > 0
             exchange.resume(lost)
             assert await exchange.whole_pair(FIRST) == (other, lost)
+
+
+@pytest.mark.embedded
+@pytest.mark.long
+@pytest.mark.parametrize("is_old_first", [True, False])
+async def test_an_upload_of_the_old_process_leaves_one_chain(tmp_path, monkeypatch, is_old_first):
+    """The old process has sealed a part, and uploads it while or after the new one does."""
+    late, upload = [], archiver.upload
+
+    def overtaken(folder, draft, storage):
+        if not late:
+            late.append(partial(upload, shutil.copytree(folder, tmp_path / "old"), draft, storage))
+        if SPARE not in folder.parts:
+            raise Unavailable("it is frozen")
+        if is_old_first:
+            late[0]()
+        return upload(folder, draft, storage)
+
+    monkeypatch.setattr(archiver, "upload", overtaken)
+    exchange = new_embedded_exchange(tmp_path, PAIR | ARCHIVE)
+    async with started(exchange, *NODES, FIRST, SPARE):
+        await exchange.command("records", "archive", "flush", "--timeout", "2")
+        assert late
+        await exchange.kill(FIRST)
+        await fill(exchange.config, SESSIONS, 20, 10)
+        await until_it_says(exchange, SPARE, "serves")
+        end = (await exchange.verb("records", "archive", "flush"))["event_seq"]
+        if not is_old_first:
+            with pytest.raises(Conflict):
+                late[0]()
+        found = await exchange.verb("records", "archive", "verify")
+        assert (found["problems"], found["parts"], found["events"]) == ([], 1 + is_old_first, end)
 
 
 # --- PostgreSQL ---

@@ -1,5 +1,7 @@
 """Two sites whose post-trade processes have spares: four copies of the records."""
 
+import asyncio
+
 import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
 from support.notified_user import Story, webhooks
@@ -43,5 +45,10 @@ async def test_destinations_follow_takeovers_and_a_change_of_site(tmp_path, embe
                 site.spawn(serving)
                 assert await site.whole_pair("posttrade") == (waiting, serving)
             await ann.gets("/east", 100, 101)
-            report = await west.verb("report", "trades", "--csv")
-            assert len(report.stdout.splitlines()) == 3, report
+            # The waiting site reads the copy that is kept up to date.
+            await east.kill("posttrade-spare")
+            await ann.trade(west, 102)
+            await asyncio.sleep(3)
+            for site in (east, west):
+                report = await site.verb("report", "trades", "--csv")
+                assert len(report.stdout.splitlines()) == 4, report
