@@ -12,6 +12,7 @@ import logging
 from collections.abc import Callable
 from contextlib import aclosing, suppress
 from functools import partial
+from pathlib import Path
 from typing import Any, Final
 
 from cluster.client import ClusterClient
@@ -51,6 +52,19 @@ def uses_the_log(config: Config, process: Process) -> bool:
     return has_checkpoint or config.spare_of(process) is not None
 
 
+def watch_file(path: Path | None) -> Callable[[], bool]:
+    """Return a function that says whether a file may have changed since this process has read it.
+    A large file takes seconds to read, which a takeover does not have."""
+
+    def changed_ns() -> int | None:
+        with suppress(OSError):
+            return path and path.stat().st_ctime_ns
+        return None
+
+    at_start = changed_ns()
+    return lambda: changed_ns() != at_start
+
+
 def _gateway_class(process: Process) -> type[RecordingGateway]:
     return RecordingGateway if process.kind is FIX else RecordingDropCopyGateway
 
@@ -86,11 +100,12 @@ class GatewayWithSpare:
         make_client: Callable[..., ClusterClient],
         reread: Callable[[], FixGatewaySettings],
         single: Callable[[], Any],
+        has_file_changed: Callable[[], bool],
     ) -> None:
         self._config, self._process = config, process
         self._settings = own = settings.session_gateway_settings(config, process)
         self._make_client = partial(make_client, own.gateway_id, own.nodes)
-        self._reread, self._single = reread, single
+        self._reread, self._single, self._has_file_changed = reread, single, has_file_changed
         options = _reader_options(config, process)
         self._reader = partial(EventReader, own.gateway_id, own.nodes, **options)
         self.gateway: FixGateway | None = None
@@ -171,7 +186,7 @@ class GatewayWithSpare:
 
     async def _read_clients(self) -> None:
         """A process that waits cannot be reloaded, so it takes the clients of its file now."""
-        if self._config.source is None:
+        if not self._has_file_changed():
             return
         try:
             now = await asyncio.to_thread(self._reread)

@@ -98,7 +98,7 @@ def drop_copy_gateway(config: Config, process: Process) -> Factory:
 
 
 def _with_stores(config: Config, process: Process, gateway: Callable[..., Service]) -> Factory:
-    from exchange.wiring.fix_spare import GatewayWithSpare, uses_the_log
+    from exchange.wiring.fix_spare import GatewayWithSpare, uses_the_log, watch_file
     from exchange.wiring.notes import notes_of
 
     read = partial(settings.session_gateway_settings, process=process)
@@ -106,7 +106,9 @@ def _with_stores(config: Config, process: Process, gateway: Callable[..., Servic
     single = _reloadable(config, process, with_notes, read)
     client = partial(_cluster_client(config, process), fills_gaps=True)
     reread = partial(reread_settings, config, process, read)
-    paired = partial(GatewayWithSpare, config, process, client, reread, single)
+    paired = partial(
+        GatewayWithSpare, config, process, client, reread, single, watch_file(config.source)
+    )
     return lambda: paired() if uses_the_log(config, process) else single()
 
 

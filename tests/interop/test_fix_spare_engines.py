@@ -9,11 +9,12 @@ import shutil
 import signal
 import time
 from collections import Counter, defaultdict
+from functools import partial
 from itertools import count, cycle, islice, product
 from random import Random
 
 import pytest
-from fix_quickfix import LONGEST_S, VERSIONS, QuickFix
+from fix_quickfix import LONGEST_S, VERSIONS, FixVersion, QuickFix
 from support.tcp_links import Link
 
 from bench.peers.jvm import java_line
@@ -32,6 +33,8 @@ pytestmark = pytest.mark.interop
 TAKEOVERS = 50
 ORDERS_PER_S = 200
 """Of each engine. A tenth of them is rejected by the gateway itself."""
+WINDOW = 100
+"""Orders without an answer. QuickFIX sends no heartbeats while it resends, which is slow."""
 FAULTS = [*product(("killed, folder deleted", "frozen", "cut off"), (False, True))]
 """Each alone, and together with the leader."""
 
@@ -69,6 +72,9 @@ async def trade(engine, sent):
     for number in count():
         if number % 10 == 0:
             await asyncio.sleep(10 / ORDERS_PER_S)
+        if number >= WINDOW:
+            is_answered = partial(engine.blotter.answered.get, sent[-WINDOW])
+            await wait_for(is_answered, f"{sent[-WINDOW]} is answered", LONGEST_S)
         name, price = f"{engine.comp_id}-{number}", "100.00001" if chance.random() < 0.1 else "100"
         sent.append(name)
         engine.send("D", new_order_single(name, "AAPL", chance.choice("12"), 10, price))
@@ -126,8 +132,11 @@ async def test_both_engines_continue_through_every_kind_of_takeover(tmp_path):
     first, spare = (each.addresses["fix"] for each in local.config.processes(FIX))
     both = "HeartBtInt=2", f"SocketConnectHost1={spare.host}", f"SocketConnectPort1={spare.port}"
     engines = [
-        kind(VERSIONS["FIX.4.4"], name, first, tmp_path / name, *both, "LogonTimeout=2")
-        for kind, name in ((QuickFix, "CLIENT1"), (QuickFixJ, "CLIENT2"))
+        kind(version, name, first, tmp_path / name, *both, "LogonTimeout=2")
+        for kind, name, version in (
+            (QuickFix, "CLIENT1", VERSIONS["FIX.4.4"]),
+            (QuickFixJ, "CLIENT2", FixVersion("FIX.4.4", ())),  # it has its own dictionary
+        )
     ]
     sent, closed_s = {each: [] for each in engines}, defaultdict(list)
     async with contextlib.AsyncExitStack() as stack:
@@ -147,6 +156,7 @@ async def test_both_engines_continue_through_every_kind_of_takeover(tmp_path):
             closed_s[fault].append(await take_over(local, *fault))
             for engine, before in zip(engines, logons, strict=True):
                 await engine.logs_on(before + 1)
+                await engine.answer("8", _11=sent[engine][-1])
         for task in trading:
             task.cancel()
 
