@@ -232,6 +232,7 @@ async def test_a_process_without_a_configured_spare_is_no_warning(tmp_path):
         assert "WARNING" not in shown
 
 
+@pytest.mark.long
 @pytest.mark.embedded
 async def test_the_operations_page_shows_who_serves(tmp_path):
     async def look():
@@ -291,7 +292,7 @@ async def test_a_spare_starts_from_the_backup_of_the_other_folder(tmp_path):
 @pytest.mark.embedded
 @pytest.mark.parametrize("lost", [None, FIRST, SPARE])
 async def test_a_restored_exchange_has_its_spares(tmp_path, lost):
-    backup, exchange = tmp_path / "backup", new_embedded_exchange(tmp_path / "x", WITH_FIX_SPARES)
+    backup, exchange = tmp_path / "backup", new_embedded_exchange(tmp_path / "x", WITH_SPARES)
     async with started(exchange):
         lab = SpareLab(exchange)
         member = await lab.member()
