@@ -356,7 +356,8 @@ async def check_reports(clients: Clients, before_copies: int) -> None:
     early.reports = clients.ledgers[0].reports[:before_copies]
     copied = sides(clients.ledgers) - sides([early])
     await clients.until(lambda: sides([clients.copies]) - sides([early]) == copied, "the drop copy")
-    assert max(Counter(each.exec_id for each in clients.copies.reports).values()) == 1
+    exec_ids = [each.exec_id for each in clients.copies.reports if each.msg_type == "8"]
+    assert len(exec_ids) == len(set(exec_ids))
     print(f"{len(on_feed)} trades, {sum(len(each.requests) for each in clients.ledgers)} requests")
 
 
