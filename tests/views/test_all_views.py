@@ -57,3 +57,10 @@ def test_each_group_of_seeds_divides_the_actions_and_tries_each_option(first):
     draws = [Draw(seed) for seed in range(first, first + GROUP)]
     assert sorted(each for one in draws for each in one.share("faults", range(8))) == [*range(8)]
     assert {one.pick("schedule", True, False) for one in draws} == {True, False}
+
+
+@pytest.mark.long
+def test_every_view_is_right_after_a_site_has_promoted_itself():
+    outcome = run_seed(2, spares=True, sites=True)
+    assert not outcome.failure, describe(outcome, spares=True, sites=True)
+    assert outcome.counts["automatic promotions"] == 1
