@@ -709,7 +709,7 @@ class ClientConnection(TcpConnection):
             return
         if not self._is_admitted(request):
             return
-        if self._port.slots.introduce(self, f"{request.name} (reader)"):
+        if self._port.slots.introduce(self, f"{request.name} (reader)", is_reader=True):
             wanted = self._filter(request.name, request.owners)
             group = self._is_web_session if wanted.has_web_sessions else None
             hidden_kinds = wanted.hidden_kinds

@@ -17,6 +17,8 @@ failure, none is displaced before its HELLO is read."""
 TOOLS_MAX: Final = 32
 CLIENTS_MAX: Final = 512
 SAME_NAME_MAX: Final = 4
+SAME_READER_MAX: Final = 32
+"""Each part of a post-trade process has a reader, and its spare uses the same name."""
 
 
 class _Connection(Protocol):
@@ -69,19 +71,20 @@ class ClientSlots(Generic[C]):
                 "too many unidentified connections, and this was the oldest: try again"
             )
 
-    def introduce(self, connection: C, client_id: str) -> bool:
+    def introduce(self, connection: C, client_id: str, *, is_reader: bool = False) -> bool:
         """Move a connection to the slots of its client name; may be repeated. Returns False if no
         slot is free."""
         self.leave(connection)
         same_name = self._by_name.get(client_id, {})
         is_full = len(self._clients) >= CLIENTS_MAX
+        most = SAME_READER_MAX if is_reader else SAME_NAME_MAX
         if client_id.startswith(TOOL_PREFIX):
             displaced = self._tools.enter(connection, _origin_of(connection))
             if displaced is not None:
                 displaced.refuse_temporarily(
                     "too many tools are connected, and this was the oldest: try again"
                 )
-        elif len(same_name) >= SAME_NAME_MAX or (same_name and is_full):
+        elif len(same_name) >= most or (same_name and is_full):
             next(iter(same_name)).refuse_temporarily(
                 f"client {client_id!r} has newer connections to this node: check whether another "
                 "process uses its name"
