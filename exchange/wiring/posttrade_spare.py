@@ -74,8 +74,10 @@ class PostTradeWithSpare:
         return self._server.parts if self._server else ()
 
     async def start(self) -> None:
-        """Return when this process serves."""
+        """Return when this process serves. A wrong setting or a missing file shows now, and the
+        takeover does not wait for imports."""
         try:
+            await posttrade_parts.server(self._own, self._process).close()
             while self._server is None:
                 await self._wait()
                 try:

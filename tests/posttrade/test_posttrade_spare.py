@@ -114,6 +114,15 @@ async def test_the_spare_continues_in_its_own_store_and_commands_find_it(tmp_pat
         assert trades
 
 
+@pytest.mark.embedded
+async def test_a_spare_that_could_not_serve_ends_at_its_start(tmp_path):
+    hooks = {"notifications.webhook_hosts": '["http://127.0.0.1:9"]'}
+    exchange = new_embedded_exchange(tmp_path, PAIR | hooks)
+    lacking = replace(exchange.config.notifications, mail_password_file=tmp_path / "not copied")
+    exchange.spawn(SPARE, replace(exchange.config, notifications=lacking))
+    assert "mail_password_file" in str(await exchange.failure_of(SPARE))
+
+
 @asynccontextmanager
 async def exchange_of_ann(folder):
     async with webhooks() as (url, taken, failing), aiohttp.ClientSession() as http:
