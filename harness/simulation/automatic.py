@@ -46,7 +46,7 @@ class AutomaticChecks(SiteChecks):
 
     def applied(self, member: Member, batch: AppliedBatch) -> None:
         super().applied(member, batch)
-        if member.core is not None and member.core.raft.observer is None:
+        if member.core is not None and member.node_id in member.core.members.current.voter_ids:
             first = batch.first_event_seq
             self._of_voters.update(range(first, first + len(batch.events)))
 
