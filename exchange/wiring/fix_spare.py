@@ -58,7 +58,7 @@ def watch_file(path: Path | None) -> Callable[[], bool]:
 
     def changed_ns() -> int | None:
         with suppress(OSError):
-            return path and path.stat().st_ctime_ns
+            return None if path is None else path.stat().st_ctime_ns
         return None
 
     at_start = changed_ns()
