@@ -347,6 +347,10 @@ simulate: $(VENV)/.runtime  ## the cluster under simulated faults (SEEDS=2000, S
 simulate-whole: $(VENV)/.runtime  ## all services under simulated faults: 100 seeds (SEED=1)
 	$(BIN)/exchange dev simulate --whole --seed $(SEED) --seeds 100 $(ARGS)
 
+.PHONY: simulate-takeovers
+simulate-takeovers: $(VENV)/.runtime  ## the same with spares, and a site that promotes itself
+	$(BIN)/exchange dev simulate --whole --spares --sites --seed $(SEED) --seeds 100 $(ARGS)
+
 .PHONY: simulate-slips
 simulate-slips: $(VENV)/.runtime  ## operators who empty disks, or promote and restore wrongly: 100 seeds (SEED=1)
 	$(BIN)/exchange dev simulate --whole --slips --seed $(SEED) --seeds 100 $(ARGS)
