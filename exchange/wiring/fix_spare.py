@@ -33,9 +33,11 @@ from gateway.fix.server import FixGateway
 from gateway.fix.session_layer.settings import FixGatewaySettings
 from gateway.fix.spare import checkpoint
 from gateway.fix.spare.follower import DoesNotFit, Follower, Inheritance
+from gateway.fix.spare.records import LaterRelease
 from gateway.fix.spare.server import RecordingDropCopyGateway, RecordingGateway
 
 _AGAIN_S: Final = 0.25
+_WATCH_S: Final = 0.02
 _NO_START: Final = "the log has no state of the sessions yet; start the first process"
 _DOUBTED: Final = b"""\
 # HELP exchange_spare_doubted_sessions Sessions whose client must reset if this spare takes over
@@ -44,6 +46,10 @@ exchange_spare_doubted_sessions %d
 """
 
 logger = logging.getLogger(__name__)
+
+
+class _OtherServes(Exception):
+    """The other process serves, so a folder that the log does not know is out of date."""
 
 
 def uses_the_log(config: Config, process: Process) -> bool:
@@ -84,7 +90,7 @@ async def follow_at_waiting_site(config: Config, process: Process) -> None:
     how = _gateway_class(process).reporting(own.sender_comp_id)
     async with aclosing(Follower(own, how, reader)) as follower:
         while True:
-            with suppress(DoesNotFit, ClientRefused, ValueError):  # a takeover reports them
+            with suppress(DoesNotFit, ClientRefused, LaterRelease):  # a takeover reports them
                 await follower.follow()
             await asyncio.sleep(_AGAIN_S)
 
@@ -108,6 +114,8 @@ class GatewayWithSpare:
         self._reread, self._single, self._has_file_changed = reread, single, has_file_changed
         options = _reader_options(config, process)
         self._reader = partial(EventReader, own.gateway_id, own.nodes, **options)
+        self._trusts_folder = not process.is_spare
+        """Whether the process may serve from its own folder while the log has no record."""
         self.gateway: FixGateway | None = None
 
     @property
@@ -124,7 +132,10 @@ class GatewayWithSpare:
             except BaseException as error:
                 await self.close()
                 await claim.client.close()
-                if not (isinstance(error, DoesNotFit) or _has_lost_name(error)):
+                if not (
+                    isinstance(error, DoesNotFit | LaterRelease | _OtherServes)
+                    or _has_lost_name(error)
+                ):
                     raise
 
     async def run(self) -> None:
@@ -154,7 +165,7 @@ class GatewayWithSpare:
         async with aclosing(follower), pages:
             logger.info("%s waits for the name %s", self._process.name, self._process.client_id)
             await self._catch_up(claim, follower)
-            await first_of(claim.granted(), follower.follow())
+            await first_of(claim.granted(), follower.follow(), self._watch(claim, follower))
             logger.info("%s takes over", self._process.name)
             claim.problem = "it is taking over"
             await self._read_clients()
@@ -169,11 +180,11 @@ class GatewayWithSpare:
             problem = _NO_START
             try:
                 await follower.follow((await self._reader().extent()).end.number)
-                if follower.has_start or not (self._process.is_spare or follower.has_seen_records):
+                if follower.has_start or (self._trusts_folder and not follower.has_seen_records):
                     return
             except DoesNotFit:
                 continue
-            except ValueError as error:
+            except LaterRelease as error:
                 problem = str(error)
             except ClientRefused as refused:
                 if refused.code is not Refusal.DENIED:  # the role may be granted later
@@ -183,6 +194,15 @@ class GatewayWithSpare:
                 logger.warning("%s cannot take over, because %s", self._process.name, problem)
             claim.problem = problem
             await asyncio.sleep(_AGAIN_S)
+
+    async def _watch(self, claim: NameClaim, follower: Follower) -> None:
+        """Raise _OtherServes if the claim rests on the folder alone, and the name has a holder."""
+        while not follower.has_start:
+            if claim.client.may_follow:
+                self._trusts_folder = False
+                raise _OtherServes
+            await asyncio.sleep(_WATCH_S)
+        await asyncio.Event().wait()
 
     async def _read_clients(self) -> None:
         """A process that waits cannot be reloaded, so it takes the clients of its file now."""

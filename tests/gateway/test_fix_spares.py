@@ -16,7 +16,7 @@ from exchange.http_client import get_text, readiness, reload_gateway
 from gateway.fix.application.reports import REPORTED_KINDS
 from gateway.fix.drop_copy import COPIED_KINDS
 from gateway.fix.restores import MUST_RESET
-from gateway.fix.spare import checkpoint
+from gateway.fix.spare import checkpoint, records
 from gateway.fix.spare.session_copy import SessionCopy
 from harness.local import WITH_FIX_SPARES
 from harness.old_events import delete_events
@@ -254,6 +254,29 @@ async def test_a_new_spare_starts_when_the_oldest_events_are_deleted(tmp_path):
         await lab.lose_machine()
         await lab.answered(member, member.order("1"))
         assert len(set(member.exec_ids)) == len(member.exec_ids) == 3
+
+
+async def test_the_first_process_trusts_no_empty_folder_while_its_spare_serves(tmp_path):
+    async with spare_lab(tmp_path, {}, *GATEWAYS) as lab:
+        await lab.lose_machine()
+        await asyncio.sleep(2)
+        await delete_events(lab.exchange)
+        lab.exchange.spawn(FIRST)
+        await asyncio.sleep(5)
+        assert "no state of the sessions yet" in await why_not_ready(lab, FIRST)
+        await lab.exchange.kill(SPARE)
+        await asyncio.sleep(5)
+        assert lab.serving() is None
+
+
+async def test_a_spare_that_cannot_read_a_record_withdraws_its_claim(tmp_path, monkeypatch):
+    async with spare_lab(tmp_path, {}, *GATEWAYS) as lab:
+        with monkeypatch.context() as patch:
+            patch.setattr(records, "_encode", lambda record: b"\xc1")
+            await lab.member()
+        await asyncio.sleep(2)
+        assert "a record of a later release" in await why_not_ready(lab, SPARE)
+        assert (await lab.exchange.leading_node()).status()["clients_with_spare"] == []
 
 
 async def test_a_session_that_a_reload_adds_reaches_the_spare(tmp_path):

@@ -120,7 +120,7 @@ class Follower:
 
     async def follow(self, until: int | None = None) -> None:
         """Apply the records up to this event; None: for ever. The call may be canceled. Raises
-        DoesNotFit, ClientRefused, OSError, and ValueError for a record of a later release."""
+        DoesNotFit, LaterRelease, ClientRefused and OSError."""
         try:
             await self._read_records(until)
             if until is not None and self._awaited_id is not None:

@@ -19,6 +19,10 @@ _PART_BYTES: Final = 900
 """A full frame of such commands stays below the limit of the nodes."""
 
 
+class LaterRelease(Exception):
+    """This program cannot read a record."""
+
+
 class Counts(NamedTuple):
     """The position of a store. The reports of all events up to `last_event_seq` are numbered."""
 
@@ -111,11 +115,11 @@ def commands_of(owner: str, record: Record) -> Iterator[SessionRecord]:
 
 
 def record_of(data: bytes) -> Record:
-    """The record in the joined parts. Raises ValueError."""
+    """The record in the joined parts. Raises LaterRelease."""
     try:
         if data[:1] == bytes([FORMAT_VERSION]):
             record: Record = _decode(data[1:])
             return record
     except msgspec.MsgspecError:
         pass
-    raise ValueError("the log has a record of a later release; upgrade this process")
+    raise LaterRelease("the log has a record of a later release; upgrade this process")
