@@ -59,6 +59,7 @@ _LARGE_PIECE_EVENTS: Final = 200
 _LONGER_GATHERING: Final = 5
 _JUMP_EVENTS: Final = 100_000
 """When a node's last event advances this far between two pieces, it may have skipped numbers."""
+_IS_BEHIND: Final = "it has no leader, or is far behind it"
 _FAILURES: Final = (OSError, TimeoutError, CodecError)
 
 _Record: TypeAlias = tuple[int, int, int, int, int, Sequence[tuple[int, Event]]]
@@ -234,7 +235,7 @@ class EventReader:
             while True:
                 standing, last, records = await connection.receive_piece(self._keeps_packed)
                 if standing == Standing.BEHIND and not records:
-                    search.problems[node_id] = "it has no leader, or is far behind it"
+                    search.problems[node_id] = _IS_BEHIND
                     return
                 stays = standing == Standing.FOLLOWS or time() < leave_s
                 gathers = self._gather_s and records and records[-1][4] == last
@@ -266,6 +267,9 @@ class EventReader:
 
         while True:
             facts = await self._survey(search, has_follower)
+            for node, one in facts.items():  # trying each of these would cost a survey of all
+                if one.standing is Standing.BEHIND and after and one.last == after.number:
+                    search.problems[node] = _IS_BEHIND
             if left := [node for node in facts if not search.has_failed(node)]:
                 best = min(left, key=lambda node: (facts[node].standing, -facts[node].last))
                 return best, facts[best]

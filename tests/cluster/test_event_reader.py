@@ -152,6 +152,17 @@ async def test_a_leader_that_has_a_successor_does_not_name_the_end():
         assert (await lab.reader().extent()).end.number == 2
 
 
+async def test_without_a_leader_a_reader_at_the_end_only_asks_where_the_nodes_are(monkeypatch):
+    async with port_lab() as lab:
+        lab.commit(ACCEPTED)
+        for node in lab.nodes.values():
+            node.is_ready, node.behind_leader = False, None
+        reader = lab.reader(patience_s=0.2)
+        monkeypatch.setattr(reader, "_pieces", None)
+        with pytest.raises(NoQuorum, match="node 3: it has no leader"):
+            await read(reader, Position(number=1), Position(number=2))
+
+
 @pytest.mark.parametrize("fault", ["dies", "is silent", "is cut off", "lags", "leads"])
 async def test_a_reader_continues_at_the_other_follower(fault, monkeypatch):
     monkeypatch.setattr(reader_module, "_STAY_S", 0.1)
