@@ -47,7 +47,8 @@ class ClientSlots(Generic[C]):
 
     An origin is a certificate or, without TLS, an address. With TLS a name must match the
     certificate, and `admin-...` requires an operator's (cluster/server/tls.py). Without TLS any
-    name is accepted. The readers of a client count under a name of their own.
+    name is accepted. The readers of a client count under a name of their own, which has 32
+    slots, and so do the processes that claim its name, with 4.
     """
 
     __slots__ = native.slots_of("ClientSlots")

@@ -17,6 +17,7 @@ import native
 from cluster import reader as reader_module
 from cluster.access import Grant, Role
 from cluster.clients.readers import PIECE_EVENTS, PIECE_RECORDS
+from cluster.clients.slots import SAME_READER_MAX
 from cluster.codec import FrameKind, Refusal
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.reader import Extent, Position
@@ -405,9 +406,9 @@ def test_a_wrong_request_ends_only_its_connection(frames):
 def test_readers_do_not_displace_the_gateway_of_their_name():
     lab = Lab(events=3)
     (gateway,) = lab.connect("fix-1")
-    readers = [Client(lab.port) for _ in range(20)]
+    readers = [Client(lab.port) for _ in range(SAME_READER_MAX + 16)]
     for client in readers:
         client.say(request("fix-1"))
     lab.runtime.advance(1)
     assert not gateway.is_gone
-    assert sum(not client.is_gone for client in readers) == 4
+    assert sum(not client.is_gone for client in readers) == SAME_READER_MAX

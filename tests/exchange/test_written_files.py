@@ -13,11 +13,13 @@ from cluster.server.http_library import aiohttp
 from exchange.backups.manifest import read_manifest
 from exchange.config.process_table import PROCESSES, WITNESS
 from exchange.data_files import KINDS, Backup, kind_of, unknown_files
-from harness.local import WITH_ROUTER
+from harness.local import WITH_FIX_SPARES, WITH_ROUTER
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.clients.ouch_client import OuchClient
 
-FEATURES = WITH_ROUTER | {
+FEATURES = {
+    **WITH_ROUTER,
+    **WITH_FIX_SPARES,
     "archive.folder": '"archive"',
     "audit.checkpoint_s": "1",
     "kyc.mirrors": '["mirror"]',

@@ -35,7 +35,7 @@ def test_each_mistake_fits_the_code_and_has_a_seed():
 
 def test_a_failure_shows_the_last_actions_and_the_command_that_repeats_it(monkeypatch, capsys):
     outcome = Outcome(7, "candles: row 3", ["kill node-1"], {}, {}, 0)
-    monkeypatch.setattr(campaign, "run_seed", lambda seed, rounds: outcome)
+    monkeypatch.setattr(campaign, "run_seed", lambda seed, **options: outcome)
     campaign.run_campaign(range(7, 8), 4, 1, say, slips=False)
     assert capsys.readouterr().err.splitlines() == [
         "seed 7 has failed after these actions:",
