@@ -144,7 +144,7 @@ class Edges:
             known |= {"new_shares": 2 * (action not in (2, 5)), "cash": 10**6 * (action > 1)}
         if kind == Kind.APPROVE_CHANGE:
             known["number"] = max(state.proposals.waiting, default=1)
-        session = state.sessions.get(values.get("session"))
+        session = state.sessions.get(values.get("session", ""))
         if session is not None and session.open_orders:
             order = random.choice(list(session.open_orders.values()))
             known |= {"order_id": order.order_id, "orig_cl_ord_id": order.cl_ord_id}

@@ -374,6 +374,9 @@ DESCRIPTIONS = {
     EventKind.SESSION_CLOSED: lambda owner, gateway, canceled: (
         f"{owner} closed on {gateway}, {canceled} orders canceled"
     ),
+    EventKind.SESSION_RECORDED: lambda owner, _, is_last, data: (
+        f"{owner} records {len(data)} bytes"
+    ),
     EventKind.SESSION_WAITS: lambda owner: f"{owner} waits",
     EventKind.SESSION_CONTINUES: lambda owner: f"{owner} continues",
     EventKind.SESSION_REFUSED: lambda owner, gateway, reason: (
