@@ -59,8 +59,10 @@ OF_THE_MACHINE = {
 """These hold for minutes before they fire, and may be pending on a busy machine."""
 OF_ELECTIONS = {"ExchangeFailoverSlow", "ExchangeLeaderChangesOften"}
 NEEDS_KAFKA = {"exchange_posttrade_dead_letters"}
-NEEDS_OBSERVERS = re.compile(r"exchange_(node_(observer|site|witness|lease)_\w+|process_waits)")
-"""tests/cluster/test_topology.py and tests/sites/test_site_diagnosis.py check these names."""
+NEEDS_OBSERVERS = re.compile(
+    r"exchange_(node_(observer|site|witness|lease|promotion)_\w+|process_waits)"
+)
+"""tests/cluster/test_topology.py and the tests in tests/sites check these names."""
 NEEDS_VENUES = re.compile(r"exchange_node_\w*(children|venue)\w*")
 """tests/exchange/test_routing_settings.py checks these names."""
 
