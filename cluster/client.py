@@ -320,6 +320,8 @@ class ClusterClient:
         self._on_batch = on_batch
         self._on_state = on_state
         self._owners = None if owners is None else tuple(owners)
+        self._owners_at: dict[int, tuple[str, ...] | None] = {}
+        """By node, those of the latest HELLO."""
         self._max_pending = max_pending
         self._cluster_id = cluster_id
         self._on_cluster_id = on_cluster_id
@@ -705,6 +707,7 @@ class ClusterClient:
         self._hello(link)
 
     def _hello(self, link: NodeLink) -> None:
+        self._owners_at[link.node_id] = self._owners
         # A client omits what it does not need: the leader may run an earlier release, which refuses
         # unknown fields.
         count = 2 if self.claim else bool(self._cluster_id or self._on_cluster_id)
@@ -781,6 +784,9 @@ class ClusterClient:
     ) -> None:
         is_stale = term < self._leader_term or node_id != link.node_id
         if is_stale or self._state is ConnectionState.REFUSED:
+            return
+        if self._owners_at.get(node_id, self._owners) is not self._owners:
+            self._hello(link)  # `follow` was called while the HELLO was under way
             return
         if cluster_id and cluster_id != self._welcomed_by:
             self._cluster_id = self._welcomed_by = cluster_id

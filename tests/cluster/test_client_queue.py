@@ -108,12 +108,14 @@ class Link:
     transport = None
 
     def __init__(self):
-        self.submitted = []
+        self.submitted, self.owners = [], []
 
     def write(self, *values):
         for kind, *value in values:
             if kind == FrameKind.SUBMIT:
                 self.submitted.append((value[0], unpack_commands(value[1])))
+            elif kind == FrameKind.HELLO:
+                self.owners.append(value[4])
 
 
 def new_client(**options):
@@ -158,6 +160,22 @@ def test_a_new_leader_gets_what_its_log_has_not_and_then_what_is_new():
     assert old.submitted == [(1, (command(1),)), (2, (command(2),))]
     assert new.submitted == [(2, (command(2),)), (3, (command(3),))]
     assert client.pending == 3, "what is in the log has no answer yet"
+
+
+@pytest.mark.parametrize("is_first_hello", [True, False])
+def test_sessions_that_change_while_a_hello_is_under_way_reach_the_leader(is_first_hello):
+    client, turns = new_client(owners=["A"])
+    client.connected(link := Link())
+    if not is_first_hello:
+        client.received(link, (FrameKind.WELCOME, 1, 1, 0, 0))
+        client.follow(["A", "B"])
+    client.follow(["C"])
+    client.submit(command(1))
+    client.received(link, (FrameKind.WELCOME, 1, 1, 0, 0))
+    turns.pop()()
+    assert (link.owners[-1], link.submitted) == (("C",), [])
+    client.received(link, (FrameKind.WELCOME, 1, 1, 0, 0))
+    assert link.submitted == [(1, (command(1),))]
 
 
 def test_a_full_queue_takes_all_of_some_commands_or_none():
