@@ -70,8 +70,10 @@ class Poller(_Selector):
         if (ready := self._poll(0)) or timeout == 0:
             return ready
         wait_s = math.inf if timeout is None else timeout
-        if self._due_s:
-            wait_s = max(0.0, min(wait_s, min(self._due_s.values()) - self._now_s()))
+        now_s = self._now_s()
+        for due_s in self._due_s.values():
+            if due_s > now_s:  # bytes that are overdue wait for a paused host
+                wait_s = min(wait_s, due_s - now_s)
         if clock is None or wait_s == math.inf or self.awaits_outside():
             begun_s = real_monotonic()
             ready = self._wait(wait_s)

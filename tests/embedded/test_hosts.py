@@ -7,6 +7,7 @@ import pytest
 from support.embedded import embedded_exchange
 
 from cluster import system
+from replicated_exchange.embedded.clock import TURN_NS
 from replicated_exchange.embedded.fibers import block
 from replicated_exchange.embedded.folders import folders_of, put_back, read_image
 
@@ -48,6 +49,20 @@ async def test_a_paused_host_gets_its_bytes_and_timers_afterwards(embedded_loop)
     embedded_loop.resume(server)
     await asyncio.sleep(0.001)
     assert (len(arrived), sleeper.done()) == (1, True)
+
+
+async def test_time_is_skipped_while_delayed_bytes_wait_for_a_paused_host(embedded_loop):
+    server, _, (_, writer), arrived = await linked(embedded_loop)
+    embedded_loop.delay_delivery(lambda *_: 0.2)
+    writer.write(b"overdue")
+    await asyncio.sleep(0.1)
+    embedded_loop.pause(server)
+    begun_ns = embedded_loop.clock.thread_time_ns()
+    await asyncio.sleep(1)
+    assert (embedded_loop.clock.thread_time_ns() - begun_ns) // TURN_NS < 100
+    embedded_loop.resume(server)
+    await asyncio.sleep(0.001)
+    assert len(arrived) == 1
 
 
 async def test_the_end_of_a_host_closes_its_connections_and_drops_its_timers(embedded_loop):
