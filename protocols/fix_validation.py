@@ -25,6 +25,7 @@ MULTIPLE_VALUES: Final = "MULTIPLEVALUESTRING"
 
 _FLOAT: Final = re.compile(r"-?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)").fullmatch
 _DECIMAL_TYPES: Final = ("FLOAT", "QTY", "PRICE", "PRICEOFFSET", "AMT", "PERCENTAGE")
+_WHOLE: Final = "a whole number of at most 10 digits"
 _POSITIVE: Final = re.compile("[0-9]{1,10}").fullmatch
 _WORD: Final = re.compile(r"[!-~](?:[ -~]*[!-~])?").fullmatch
 _MINUTE: Final = "(?:[01][0-9]|2[0-3]):[0-5][0-9]"
@@ -43,8 +44,8 @@ TYPE_CHECKS: Final[dict[str, tuple[Check, str]]] = {
     "STRING": (str.isprintable, "printable characters"),
     "CHAR": (re.compile("[!-~]").fullmatch, "one character"),
     "BOOLEAN": (frozenset("YN").__contains__, "Y or N"),
-    "INT": (re.compile("-?[0-9]{1,10}").fullmatch, "a whole number"),
-    **dict.fromkeys(("LENGTH", "SEQNUM", "NUMINGROUP"), (_POSITIVE, "a whole number")),
+    "INT": (re.compile("-?[0-9]{1,10}").fullmatch, _WHOLE),
+    **dict.fromkeys(("LENGTH", "SEQNUM", "NUMINGROUP"), (_POSITIVE, _WHOLE)),
     "DAYOFMONTH": (re.compile("0?[1-9]|[12][0-9]|3[01]").fullmatch, "a day of a month"),
     **dict.fromkeys(_DECIMAL_TYPES, (_FLOAT, "a decimal number")),
     "CURRENCY": (re.compile("[A-Z]{3}").fullmatch, "three capital letters"),

@@ -772,6 +772,9 @@ class ClientConnection(TcpConnection):
             self._refuse(Refusal.OTHER_HISTORY, gap.describe("event", position))
             return
         host.client_joined(self.hello.client_id)
+        if self.hello.claim and not record.last_number:
+            # The process that has taken the name may not know all sessions of the one before.
+            host.submit_own(*host.service.lost_client_commands(self.hello.client_id))
         welcome = (FrameKind.WELCOME, host.node_id, host.term, record.last_number, last_event_seq)
         if self.hello.claim:
             self.write((*welcome, host.cluster_id, host.raft.applied_index))

@@ -39,6 +39,10 @@ from gateway.fix.spare.server import RecordingDropCopyGateway, RecordingGateway
 _AGAIN_S: Final = 0.25
 _WATCH_S: Final = 0.02
 _NO_START: Final = "the log has no state of the sessions yet; start the first process"
+_NOT_IN_FILE: Final = (
+    "%s cannot log on, because this machine's exchange.toml lacks it. If that is a mistake, copy "
+    "the file from the other machine, and run `exchange sessions --reload`"
+)
 _DOUBTED: Final = b"""\
 # HELP exchange_spare_doubted_sessions Sessions whose client must reset if this spare takes over
 # TYPE exchange_spare_doubted_sessions gauge
@@ -169,6 +173,8 @@ class GatewayWithSpare:
             logger.info("%s takes over", self._process.name)
             claim.problem = "it is taking over"
             await self._read_clients()
+            for name in sorted(follower.copies.keys() - self._settings.sessions.keys()):
+                logger.warning(_NOT_IN_FILE, name)
             opened_at, _ = claim.client.opened_at
             return await follower.take_over(opened_at, is_doubted=claim.follows_single)
 
@@ -227,8 +233,8 @@ class GatewayWithSpare:
                 self.gateway = kind(own, claim.client, inherited, self._reread, notes)
                 await self.gateway.start()
         finally:
-            for store in inherited.stores.values():  # those that the gateway has not taken
-                store.close()
+            while inherited.stores:  # those that the gateway has not taken; a reload opens them
+                inherited.stores.popitem()[1].close()
         if not own.has_spare:
             checkpoint.remove(own.data_dir)
             self.gateway = self._single()

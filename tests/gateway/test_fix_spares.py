@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+from contextlib import closing
 
 import pytest
 from crc32c import crc32c
@@ -16,12 +17,13 @@ from exchange.http_client import get_text, readiness, reload_gateway
 from gateway.fix.application.reports import REPORTED_KINDS
 from gateway.fix.drop_copy import COPIED_KINDS
 from gateway.fix.restores import MUST_RESET
+from gateway.fix.session_layer.store import SessionStore
 from gateway.fix.spare import checkpoint, records
 from gateway.fix.spare.session_copy import SessionCopy
 from harness.local import WITH_FIX_SPARES
 from harness.old_events import delete_events
 from oms.version import RULES_VERSION
-from replicated_exchange.clients.fix_client import FixClientError
+from replicated_exchange.clients.fix_client import FixClientError, new_order_single
 
 pytestmark = pytest.mark.embedded
 FIRST, SPARE = GATEWAYS
@@ -67,6 +69,27 @@ async def test_a_client_continues_with_its_numbers_and_gets_the_fill_that_it_mis
         assert (await lab.exchange.leading_node()).status()["clients_with_spare"] == []
 
 
+async def test_the_spare_has_the_answers_that_depend_on_their_requests(tmp_path):
+    async with spare_lab(tmp_path, {}, *GATEWAYS) as lab:
+        member = await lab.member()
+        name = member.order("1")
+        await lab.answered(member, name)
+        member.client.send("D", [(97, "Y"), *new_order_single(name, "AAPL", "1", 10, "100")])
+        member.client.send("H", [(11, name), (790, "asked"), (55, "AAPL"), (54, "1")])
+        await lab.until(lambda: len(member.answers(name)) == 3)
+        await lab.check_stores()
+
+        with closing(SessionStore(lab.folder(SPARE) / "CLIENT1.store", is_read_only=True)) as store:
+            frames = [each.frame for each in store.read_sent(1, store.next_out - 1)]
+        _, of_copy, of_query = (each for each in frames if name.encode() in each)
+        assert b"\x01150=I\x01" in of_copy
+        assert b"\x01790=asked\x01" in of_query
+
+        await lab.lose_machine()
+        await lab.answered(member, member.order("1"))
+        assert [each.get(150) for each in member.messages] == ["0", "I", "I", "0"]
+
+
 async def test_orders_with_cancel_on_disconnect_are_canceled_at_a_takeover(tmp_path):
     more = '[[fix_sessions]]\ncomp_id = "COD"\naccount = "ACC1"\ncancel_on_disconnect = true\n'
     async with spare_lab(tmp_path, {}, *GATEWAYS, more=more) as lab:
@@ -76,6 +99,28 @@ async def test_orders_with_cancel_on_disconnect_are_canceled_at_a_takeover(tmp_p
         await lab.lose_machine()
         await lab.until(lambda: len(member.answers(name)) == 2)
         assert member.answers(name)[1].get(39) == "4"
+
+
+async def test_a_session_that_the_spares_file_lacks_is_closed_and_can_be_added_again(tmp_path):
+    more = '[[fix_sessions]]\ncomp_id = "COD"\naccount = "ACC1"\ncancel_on_disconnect = true\n'
+    async with spare_lab(tmp_path, {}, *GATEWAYS, more=more) as lab:
+        member, other = await lab.member("COD"), await lab.member("CLIENT2")
+        name = member.order("1")
+        await lab.answered(member, name)
+        edit_file(lab, lambda text: text.replace(more, ""))
+        await lab.replace_machine()
+        await other.client.wait_logged_on()
+        await lab.answered(other, other.order("2"))
+
+        edit_file(lab, lambda text: text + more)
+        await reload_gateway(lab.folder(SPARE))
+        await lab.check_member(member)
+        assert [each.get(39) for each in member.answers(name)] == ["0", "4"]
+        await lab.check_member(other)
+        await lab.exchange.whole_pair(FIRST)
+        await lab.lose_machine()
+        await lab.answered(member, member.order("1", 10, "90"))
+        await lab.check_member(member)
 
 
 async def test_a_silent_gateway_is_replaced_within_three_seconds_also_with_the_leader(tmp_path):

@@ -21,6 +21,11 @@ from oms.events import Event, EventKind, InstrumentsListed, OrderListed, Positio
 from oms.handlers.queries import ORDERS_PER_PAGE
 from protocols.fix import FixMessage
 
+NOTED_KINDS: Final = frozenset(
+    (EventKind.ORDER_REJECTED, EventKind.CANCEL_REJECTED, EventKind.ORDER_STATUS_REPORTED)
+)
+"""The events about orders whose reports depend on the notes of the session, if it has any."""
+
 
 class Notes:
     """The notes of one session. A name is the answer's letter followed by the request's ID: `9` +

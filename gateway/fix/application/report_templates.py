@@ -14,7 +14,7 @@ from typing import Any, Final, TypeAlias
 
 import native
 from gateway.fix.application.dialects import Dialect
-from gateway.fix.application.open_requests import Notes
+from gateway.fix.application.open_requests import NOTED_KINDS, Notes
 from gateway.fix.application.texts import Message, examined_facts
 from gateway.templates import (
     Form,
@@ -50,8 +50,6 @@ _FIELDS: Final[dict[int, tuple[str, ...]]] = {
     EventKind.CANCEL_REJECTED: events.CancelRejected._fields,
 }
 """The events that the core reports."""
-_NEED_NOTES: Final = (EventKind.ORDER_REJECTED, EventKind.CANCEL_REJECTED)
-"""Their reports depend on the notes of the session, if it has any."""
 _NESTED: Final = {
     "terms": Terms._fields,
     "prevented": ("prevented_qty", "prevented_price", "prevented_liquidity", "prevented_by"),
@@ -86,7 +84,7 @@ def _learn(
 ) -> Lesson:
     try:
         event = unpack(packed)
-        if event[0] not in _FIELDS or (has_notes and event[0] in _NEED_NOTES):
+        if event[0] not in _FIELDS or (has_notes and event[0] in NOTED_KINDS):
             return None
         values = list(_named_values(event))
         return _examined(values, variables) or template_of(

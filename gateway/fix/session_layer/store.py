@@ -260,11 +260,12 @@ class SessionStore:
     def close(self) -> None:
         """Flush and close the file."""
         self.flush()
-        os.close(self._file)
+        self.abandon()
 
     def abandon(self) -> None:
         """Close the file without flushing: no write may follow a failed one."""
-        os.close(self._file)
+        file, self._file = self._file, -1  # a client's socket may get its number
+        os.close(file)
 
     def append_sent(
         self, seq: int, frame: bytes, *, event_seq: int, answered_seq: int, is_admin: bool

@@ -14,8 +14,9 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from cluster import system
 from cluster.client import EventBatch
+from gateway.fix.application.open_requests import NOTED_KINDS
 from gateway.fix.application.texts import news
-from gateway.fix.client_session import ClientSession
+from gateway.fix.client_session import ClientSession, Times
 from gateway.fix.drop_copy import DropCopy
 from gateway.fix.order_entry import OrderEntry
 from gateway.fix.session_layer.session import SessionState
@@ -35,8 +36,8 @@ from gateway.fix.spare.records import (
     Sent,
     commands_of,
 )
-from gateway.order_entry import PastEvent
 from gateway.outage import TICKS_PER_S
+from oms.events import Event
 from oms.events.sessions import records_of
 from protocols.fix import format_utc_timestamp
 
@@ -55,16 +56,16 @@ _Recorder: TypeAlias = Callable[..., None]
 
 
 class RecordedStore(KeptStore):
-    """Reports each change to `recorder`, except a report in the order of the events."""
+    """Reports each change to `recorder`, except a report that follows from its event alone."""
 
     recorder: _Recorder | None = None
-    is_late = False
-    """The reports that are added now are not in that order."""
+    records_reports = False
+    """A spare would not make the reports that are added now, or not in this place or form."""
 
     def append_sent(
         self, seq: int, frame: bytes, *, event_seq: int, answered_seq: int, is_admin: bool
     ) -> None:
-        if self.recorder and (self.is_late or not event_seq):
+        if self.recorder and (self.records_reports or not event_seq):
             self.recorder(Sent, Counts.of(self), frame, event_seq, is_admin)
         super().append_sent(
             seq, frame, event_seq=event_seq, answered_seq=answered_seq, is_admin=is_admin
@@ -142,6 +143,14 @@ class RecordingOrderEntry(OrderEntry):
         return count >= self.settings.max_pending_per_session or super()._is_full(session)
 
     # ---- the changes of one store ----
+
+    def _on_event(
+        self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
+    ) -> None:
+        store = self._stores[session.settings.comp_id]
+        store.records_reports = is_past or (event[0] in NOTED_KINDS and bool(session.notes))
+        super()._on_event(session, seq, event, times, is_past)
+        store.records_reports = False
 
     def _record_change(
         self, session: ClientSession, kind: Callable[..., Record], counts: Counts, *fields: Any
@@ -226,13 +235,6 @@ class RecordingOrderEntry(OrderEntry):
         super()._set_clients(settings)
         if self.is_recording:
             self.begin(is_continued=True)
-
-    def _report_past(self, past: list[PastEvent], now_ns: int) -> None:
-        for store in self._stores.values():
-            store.is_late = True
-        super()._report_past(past, now_ns)
-        for store in self._stores.values():
-            store.is_late = False
 
 
 class RecordingDropCopy(RecordingOrderEntry, DropCopy):
