@@ -170,6 +170,16 @@ def test_each_wrong_password_takes_longer_than_the_one_before(gate: Gate, name: 
     assert delays == [0, 0, 0, 1, 2, 4, 8, 16, 16, 16]
 
 
+def test_a_client_that_tries_again_while_it_waits_costs_one_check(gate: Gate) -> None:
+    ahead = [gate.log_in("NOBODY", "guess", f"10.9.9.{host}:1") for host in (1, 2)]
+    first, again = (gate.log_in("MEMBER", PASSWORDS["MEMBER"]) for _ in range(2))
+    for place in (0, 1):  # the first guess ends, and then the check that took its thread
+        work, done = gate.running.pop(place)
+        done(work())
+    assert (ahead, first, again) == ([[WRONG], []], [RIGHT], [RIGHT])
+    assert len(gate.running) == 1
+
+
 def test_a_day_of_guessing_from_one_address_is_a_few_thousand_passwords(gate: Gate) -> None:
     began_ns, guesses = gate.now_ns, 0
     while gate.now_ns < began_ns + 3_600 * NS_PER_SECOND:

@@ -74,6 +74,11 @@ class _Check:
     def who(self) -> tuple[str, str]:
         return self.name, self.address
 
+    def repeats(self, other: _Check) -> bool:
+        """Whether this needs no check if the other was right: a client has tried again."""
+        is_same = (self.who, self.stored, self.second_check) == (other.who, other.stored, None)
+        return is_same and hmac.compare_digest(self.password.encode(), other.password.encode())
+
 
 @dataclass(eq=False)
 class PasswordChecks:
@@ -221,11 +226,11 @@ class PasswordChecks:
             self._of_names.forget(check.who)
             self._of_addresses.was_right(check.address)
             self._remember(check.who, check.stored, check.password)
-        for client, other in self._checks.items():
-            if other is check:
+        for client, other in [*self._checks.items()]:
+            is_decided = other is check or (is_right and other.repeats(check))
+            if is_decided and client in self._checks:
                 del self._checks[client]
-                check.tell(RIGHT if is_right else WRONG)
-                break
+                other.tell(RIGHT if is_right else WRONG)
         self.on_time()
 
     def _digest(self, stored: PasswordHash | str | None, password: str) -> bytes:
