@@ -64,16 +64,22 @@ def topology(
         "observers": observers,
         "sites": [_site(name, nodes, best, observers) for name, nodes in sites.items()],
         "witness": best.get("witness"),
-        **_automatic_promotion(statuses, best.get("epoch")),
+        **_automatic_promotion(statuses, best),
     }
 
 
-def _automatic_promotion(statuses: Collection[Mapping[str, Any]], epoch: int | None) -> Facts:
+def _automatic_promotion(statuses: Collection[Mapping[str, Any]], best: Mapping[str, Any]) -> Facts:
     """Only the nodes of the waiting site know it, and one that is ready suffices."""
+    epoch = best.get("epoch")
     waiting = (one for one in statuses if _OBSTACLE in one and one.get("epoch") == epoch)
-    if (best := min(waiting, key=lambda one: bool(one[_OBSTACLE]), default=None)) is None:
+    found = [(one["site"], one[_OBSTACLE]) for one in waiting]
+    if not found and best.get("site_settings", {}).get("automatic_promotion"):
+        others = best["sites"].keys() - {best["active_site"], best.get("reading_site")}
+        found = [(site, "none of its nodes reports that it is ready") for site in others]
+    if not found:
         return {}
-    return {"automatic_promotion": {"site": best["site"], "obstacle": best[_OBSTACLE]}}
+    site, obstacle = min(found, key=lambda one: bool(one[1]))
+    return {"automatic_promotion": {"site": site, "obstacle": obstacle}}
 
 
 def _authority(status: Mapping[str, Any]) -> tuple[int, bool, bool, int]:
@@ -181,7 +187,8 @@ def problems(facts: Facts) -> Iterator[tuple[str, str]]:
     waiting = [site for site in facts["sites"] if not site["is_active"]]
     for site in waiting:
         if state := _trouble(site):
-            text = f"{_disk_text(site).capitalize()}. A promotion would lose what the site lacks"
+            loss = "later ones" if site["lag_entries"] == 0 else "what the site lacks"
+            text = f"{_disk_text(site).capitalize()}. A promotion would lose {loss}"
             yield f"Site {site['name']} is {state}", text
     reported = {node for site in waiting if _trouble(site) for node in site["nodes"]}
     for each in facts["observers"]:
@@ -189,7 +196,10 @@ def problems(facts: Facts) -> Iterator[tuple[str, str]]:
             text = f"{_disk_text(each).capitalize()}. Its readers get no newer events"
             yield f"Observer {each['node_id']} is {state}", text
     if facts["witness"] and not facts["witness"]["reachable"]:
-        text = "Trading depends on the link to the other site, and no site can be promoted"
+        text = (
+            "The active site does not reach it, so trading depends on the link to the other site. "
+            "A site that does not reach it cannot be promoted"
+        )
         yield "The witness does not answer", text
     if (automatic := facts.get("automatic_promotion")) and (text := automatic["obstacle"]):
         yield f"Site {automatic['site']} does not promote itself", text[0].upper() + text[1:]

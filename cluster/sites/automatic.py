@@ -102,7 +102,7 @@ class AutomaticPromotion:
         self.obstacle: str | None = None
         """Why this site does not promote itself; "" if it is ready, None if it does not wait."""
         self._steps: Generator[promotion.Step, promotion.Answers, None] | None = None
-        self._fence_epoch, self._not_before_s = 0, 0.0
+        self._sealed_epoch, self._not_before_s = 0, 0.0
         self._logged = ""
 
     def tick(self) -> None:
@@ -118,8 +118,10 @@ class AutomaticPromotion:
         if not is_unfinished and (site != self._site.waiting_site or best.active_site == site):
             self.obstacle = None
             return
-        if is_started and fence_epoch != self._fence_epoch:
-            self._fence_epoch, self._not_before_s = fence_epoch, self._time() + RETRY_S
+        # A node may be sealed before it hears from the witness that an attempt has started.
+        sealed = (one.fence_epoch for one in (own, *heard.values()) if one.fence_site == site)
+        if (epoch := max(sealed, default=0)) > self._sealed_epoch:
+            self._sealed_epoch, self._not_before_s = epoch, self._time() + RETRY_S
         self.obstacle = readiness_problem(site, nodes, witness)
         if core.behind_leader is not None and not is_started:
             self._logged = ""

@@ -189,6 +189,7 @@ class SiteMember:
             self._safety_changed()
         if now.site_epoch != before.site_epoch:
             self._lease = Lease()  # the next report to the witness releases them
+            self._core.raft.feed.reports.clear()  # their senders may have voted since
         if now.promotions != before.promotions:
             self._announce()  # before any entry of the new history leaves this node
         self._note_lease()
@@ -257,6 +258,8 @@ class SiteMember:
 
     def swap_problem(self, name: str) -> str | None:
         """Return why a site cannot become the waiting one now."""
+        if name == self.active_site:
+            return f"site {name} is the active one. `exchange site promote --planned` hands over"
         if name != self.reading_site or name not in self.sites:
             found = f"site {self.reading_site}" if self.reading_site in self.sites else "none"
             return f"only a third site can become the waiting one, and this exchange has {found}"
@@ -797,7 +800,7 @@ class SiteMember:
     def warnings(self) -> list[str]:
         found, witness = self.safety.warnings(), self._answers.get(WITNESS)
         if isinstance(witness, Exception):
-            found.append(f"{witness}; no site can be promoted after a disaster without it")
+            found.append(f"{witness}; a site that does not reach it cannot be promoted")
         if self.is_sealed:
             fence = self.grantor.fence
             found.append(
@@ -817,7 +820,8 @@ class SiteMember:
             if self.disks.is_stalled:
                 found.append(
                     "the other site does not store the log (sites.wait_for_disk). To trade without "
-                    "it: exchange site set --wait-for-disk while-connected --force"
+                    "it: exchange site set --wait-for-disk while-connected"
+                    f"{' --automatic-promotion off' * self.safety.wanted.is_automatic} --force"
                 )
             elif not self.disks.is_awaited:
                 found.append("orders do not wait for the other site, because it is behind")

@@ -137,6 +137,8 @@ class SafetyKeeper:
             raise ValueError(core.waits_for)
         if swaps := self._swaps(question):
             self._check_swap(question)
+        elif core.members.current.safety == (new,):
+            return  # the command repeats its question until it sees the change
         obstacles = list(self._obstacles(new, swaps=swaps))
         is_unheard = self._site.pledges.is_binding and WITNESS not in self._site.heard
         if obstacles and is_unheard and not question.is_other_site_off:

@@ -380,7 +380,8 @@ def _print_json(events: Iterable[LostEvent], certain: int) -> None:
 
 
 def _print_text(by: Promotion, events: list[LostEvent], certain: int, *, is_whole: bool) -> None:
-    click.echo(f"site {by.site} was promoted in epoch {by.epoch}, after event {by.kept_event_seq}")
+    kept = f"has the events of this site up to event {by.kept_event_seq}"
+    click.echo(f"site {by.site} was promoted in epoch {by.epoch}, and {kept}")
     commands, zone = _commands(events), shown_zone() or UTC
     for each in events:
         if each.event[0] in _SHOWN:

@@ -65,6 +65,13 @@ def test_a_problem_of_a_whole_site_is_reported_once() -> None:
     assert titles(leader(*[report(0.0)] * 3, witness=silent)) == ["The witness does not answer"]
 
 
+def test_a_silent_site_is_not_ready_to_promote_itself() -> None:
+    away = [report(0.0, connected=False)] * 3
+    status = leader(*away, site_settings={"automatic_promotion": True})
+    assert "automatic promotion: site west is not ready" in lines(topology([status], NODES))
+    assert titles(status) == ["Site west is not connected", "Site west does not promote itself"]
+
+
 def test_a_later_epoch_counts_more_than_the_leader_of_a_replaced_site() -> None:
     promoted = {"node_id": 5, "role": "follower", "epoch": 1_001, "voters": [4, 5, 6]}
     assert topology([leader(*[report(0.0)] * 3), promoted], NODES)["voters"] == [4, 5, 6]

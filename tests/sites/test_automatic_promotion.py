@@ -5,10 +5,15 @@ harness/simulation/automatic.py has the races and the interrupted promotions.
 
 import asyncio
 import shutil
+from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 from site_nodes import AUTOMATIC, ISOLATED, LEASE_S, site_nodes
 
+from cluster.sites.automatic import AutomaticPromotion
+from cluster.sites.fence import WITNESS
+from cluster.sites.messages import Activity, Facts, Pledge
 from exchange.config.file import load
 from exchange.config.keys import ConfigError
 from exchange.http_client import get_text
@@ -82,6 +87,8 @@ async def test_a_site_waits_while_the_other_lives_and_after_the_waiting_has_ende
         await asyncio.sleep(LONG_ENOUGH_S)
         await west.until_it_says("does not promote itself. The witness still hears site east")
         assert await is_blocked(west)
+        await east.until_it_says("--automatic-promotion off --force")
+        await east.run("site", "set", "--wait-for-disk", "always")  # it is in force already
         await east.run(*END_THE_WAITING, "--force")
         await east.run("market", "halt", "AAPL")
         await asyncio.sleep(1)
@@ -153,3 +160,16 @@ async def test_a_witness_with_an_old_folder_does_not_agree(tmp_path):
         await asyncio.sleep(LONG_ENOUGH_S)
         await west.until_it_says("the witness has heard no leader since it was down")
         assert not await west.takes_orders()
+
+
+@pytest.mark.parametrize(("own_fence", "seals"), [(0, [1_000]), (1_000, [])])
+async def test_a_node_that_another_has_sealed_starts_no_second_promotion(own_fence, seals):
+    """Its last answer of the witness is older than the other node's attempt."""
+    node = Facts(site="west", site_nodes=(4, 5, 6), active_site="east", has_followed=True)
+    witness = Facts(activity=Activity(pledge=Pledge(site="west")))
+    own = replace(node, fence_epoch=own_fence, fence_site="west" if own_fence else "")
+    site = Mock(site="west", waiting_site="west", heard={WITNESS: witness, 5: node, 6: node})
+    site.answer.return_value = own
+    core, asker = Mock(node_id=4, behind_leader=None, **{"raft.is_closed": False}), Mock()
+    AutomaticPromotion(core, site, Mock(), asker, lambda: 100.0).tick()
+    assert [call.args[1].epoch for call in asker.ask_later.call_args_list] == seals

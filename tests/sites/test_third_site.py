@@ -63,7 +63,7 @@ async def test_no_order_waits_for_it_and_it_grants_no_lease(tmp_path):
         await asyncio.sleep(2 * LEASE_S)
         await east.run("market", "halt", "AAPL")
         assert "node 7 " in await east.run(*SWAP, code=1)
-        assert "only a third site" in await east.run(*SWAP[:3], "east", code=1)
+        assert "site east is the active one" in await east.run(*SWAP[:3], "east", code=1)
         net.cut()
         await east.run("site", "set", "--wait-for-disk", "never")
         net.cut(("east", "west"), ("east", "witness"))
