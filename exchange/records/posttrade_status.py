@@ -66,7 +66,7 @@ def _lag(part: dict[str, Any]) -> str:
     """The position of a part that waits may be of another history or before the jump of a restore,
     so its distance to the nodes says nothing."""
     if part["problem"] and "event_seq" in part:
-        return f"waits after event {part['event_seq']}"
+        return f"waits after event {part['event_seq']}" if part["event_seq"] else "waits"
     drafted = f" ({part['drafted']:,} not yet archived)" if part.get("drafted") else ""
     return f"{counted(part['behind'], 'event')} behind{drafted}"
 

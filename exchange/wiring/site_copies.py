@@ -70,6 +70,10 @@ _BEHIND: Final = (
     "the other site or the spare lacks more %s than one copy holds. The rest follows while its "
     "post-trade process runs, and a disaster would lose it until then"
 )
+_UNCOMPARED: Final = (
+    "all nodes have restarted, and the other post-trade process has not reported since. If it has "
+    "served meanwhile, its changes to the %s are missing until it runs: start it"
+)
 
 logger = logging.getLogger(__name__)
 
@@ -180,6 +184,9 @@ class _Notifications:
         return label.site_epoch < facts.site_epoch if label.is_serving else not self._has_all
 
     async def start_serving(self) -> None:
+        has_spare = len(self._config.processes(POST_TRADE)) > 1
+        if has_spare and not self._others and self._own and has_served(self._own.newest):
+            logger.warning(_UNCOMPARED, NOTIFICATIONS)
         known = max((label.stamp for label in self._others.values()), default=0)
         await self._change(partial(other_site.start_turn, known=known), is_durable=True)
         self._lines, self._has_all, self._leads_s = b"", True, system.monotonic()

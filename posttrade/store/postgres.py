@@ -128,8 +128,9 @@ class Postgres(Database):
         elif token > fence.token:
             self.execute("ROLLBACK")
             raise Unavailable(
-                f"another post-trade process has taken over {self.location}. If the cause is "
-                "`exchange reset`, `exchange records store rebuild --force` sets all its rows aside"
+                f"another post-trade process has taken over {self.location}. After a takeover by "
+                "the spare that is right. Only if the cause is `exchange reset`, run `exchange "
+                "records store rebuild --force`, which sets all its rows aside"
             )
 
     def commit(self) -> None:

@@ -39,6 +39,7 @@ from posttrade.store.connect import connect
 from posttrade.store.upkeep import prepare
 from posttrade.store_aside import set_store_aside
 from replicated_exchange.embedded.folders import folders_of
+from replicated_exchange.embedded.logs import log_path
 
 FIRST, SPARE = "posttrade", "posttrade-spare"
 PAIR = {key: text for key, text in WITH_SPARES.items() if "posttrade" in key} | {
@@ -180,6 +181,26 @@ async def test_each_process_is_lost_in_turn_and_nothing_is_missing_or_doubled(tm
         await exchange.verb("records", "archive", "flush")
         assert not (await exchange.verb("records", "archive", "verify"))["problems"]
         assert not [*unknown_files(exchange.config.data_dir)]
+
+
+@pytest.mark.embedded(start="now")
+@pytest.mark.long
+async def test_after_a_power_failure_an_older_file_is_reported_and_completed(tmp_path):
+    async with exchange_of_ann(tmp_path) as (exchange, ann, _):
+        await exchange.whole_pair(FIRST)
+        await exchange.kill(FIRST)
+        await until_it_says(exchange, SPARE, "serves")
+        await ann.add_hook(exchange, "/later")
+        for name in (SPARE, *NODES):
+            await exchange.kill(name)
+        log = log_path(exchange.config, FIRST)
+        assert "its changes to the webhooks" not in log.read_text()
+
+        await exchange.start_only(*NODES, FIRST)
+        assert "its changes to the webhooks" in log.read_text()
+        await ann.trade(exchange, 100, "AAPL")
+        exchange.spawn(SPARE)
+        await ann.gets("/later", 100)
 
 
 @pytest.mark.embedded(start="now")
