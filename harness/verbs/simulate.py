@@ -77,10 +77,11 @@ def register(cli: click.Group) -> None:
             raise click.UsageError(
                 "--rounds needs --whole, and cannot be combined with --mutations"
             )
-        if (slips or spares) and not whole:
-            raise click.UsageError(f"{'--slips' if slips else '--spares'} needs --whole")
-        if sites and (slips or not whole):
-            raise click.UsageError("--sites needs --whole, and cannot be combined with --slips")
+        if slips and not whole:
+            raise click.UsageError("--slips needs --whole")
+        if (spares or sites) and (slips or not whole):
+            option = "--sites" if sites else "--spares"
+            raise click.UsageError(f"{option} needs --whole, and cannot be combined with --slips")
         if whole and seconds:
             raise click.UsageError("--whole has no time limit: limit it with --seeds instead")
         if whole:

@@ -37,8 +37,8 @@ def run_campaign(
     seed."""
     counts: Counter[str] = Counter()
     runs, violations = [], []
-    play = with_slips.run_seed if slips else partial(run_seed, sites=sites)
-    for outcome in _each(partial(play, rounds=rounds, spares=spares), seeds, jobs):
+    play = with_slips.run_seed if slips else partial(run_seed, spares=spares, sites=sites)
+    for outcome in _each(partial(play, rounds=rounds), seeds, jobs):
         counts.update(outcome.counts)
         runs.append({"seed": outcome.seed, "cpu_s": round(outcome.cpu_s, 1), **outcome.digests})
         if outcome.failure:

@@ -76,10 +76,10 @@ def _is_old(seed: int) -> bool:
     return not _has_one_site(seed) and (seed - 1) // GROUP % 4 == 3
 
 
-def run_seed(seed: int, rounds: int = ROUNDS, *, spares: bool = False) -> Outcome:
+def run_seed(seed: int, rounds: int = ROUNDS) -> Outcome:
     """Play a seed on a loop of its own. Each round is one story."""
     play = partial(_outcome, stories=stories_of(seed, rounds))
-    return on_own_loop(seed, play, spares=spares)
+    return on_own_loop(seed, play)
 
 
 def _configs(draw: Draw, folder: Path, stories: Sequence[Story]) -> dict[str, Config]:
