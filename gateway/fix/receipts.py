@@ -19,9 +19,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from crc32c import crc32c
-
-from cluster.server.small_files import is_missing_or_empty, write_file
+from cluster.server.small_files import checked, is_missing_or_empty, with_checksum, write_file
 from protocols.fix_dictionary import VERSIONS
 
 FILE_NAME: Final = "receipts"
@@ -94,18 +92,14 @@ class Receipt:
 
 def encoded(receipts: Mapping[str, Receipt]) -> bytes:
     rows = {name: (r.event_seq, r.is_owed, r.version, r.lost) for name, r in receipts.items()}
-    content = json.dumps(rows, separators=(",", ":")).encode()
-    return b"%s %d\n%s" % (_MAGIC, crc32c(content), content)
+    return with_checksum(_MAGIC, json.dumps(rows, separators=(",", ":")).encode())
 
 
 def decoded(data: bytes) -> dict[str, Receipt]:
     """Raises ValueError."""
-    head, _, content = data.partition(b"\n")
-    if head != b"%s %d" % (_MAGIC, crc32c(content)):
-        raise ValueError("it is damaged, or a later release has written it")
     return {
         name: Receipt(seq, is_owed, version * (version in VERSIONS), [(a, b) for a, b in lost])
-        for name, (seq, is_owed, version, lost) in json.loads(content).items()
+        for name, (seq, is_owed, version, lost) in json.loads(checked(_MAGIC, data)).items()
     }
 
 

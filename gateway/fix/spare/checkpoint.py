@@ -17,9 +17,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
-from crc32c import crc32c
 
-from cluster.server.small_files import write_file
+from cluster.server.small_files import checked, with_checksum, write_file
 from gateway.fix.session_layer import closed_files
 from gateway.fix.session_layer.store import (
     PROGRESS_FILE,
@@ -56,16 +55,12 @@ class Checkpoint(msgspec.Struct, array_like=True, frozen=True):
 
 
 def encoded(checkpoint: Checkpoint) -> bytes:
-    content = msgspec.msgpack.encode(checkpoint)
-    return b"%s %d\n%s" % (_MAGIC, crc32c(content), content)
+    return with_checksum(_MAGIC, msgspec.msgpack.encode(checkpoint))
 
 
 def decoded(data: bytes) -> Checkpoint:
     """Raises ValueError."""
-    head, _, content = data.partition(b"\n")
-    if head != b"%s %d" % (_MAGIC, crc32c(content)):
-        raise ValueError("it is damaged, or a later release has written it")
-    return msgspec.msgpack.decode(content, type=Checkpoint)
+    return msgspec.msgpack.decode(checked(_MAGIC, data), type=Checkpoint)
 
 
 def _kept_path(store: Path, place: Place) -> Path:
