@@ -67,8 +67,8 @@ def status(config: Config) -> int:
         for sentence in filter(None, map(node.get, ("disk_warning", "snapshot_problem"))):
             lines.append(f"WARNING: node {node['node_id']}: {sentence}")
     for node in answering[:1]:  # all have the same warnings; the leader knows most about the others
-        waits = filter(None, (each.get("waits_for") for each in answering))
-        sentences = dict.fromkeys([*waits, *node.get("warnings", ())])
+        waits = [each["waits_for"] for each in answering if each.get("waits_for")]
+        sentences = dict.fromkeys([*waits[:1], *node.get("warnings", ())])
         lines += [f"WARNING: {sentence}" for sentence in sentences]
         if sentence := zone_warning(config, node.get("time_zone")):
             lines.append(f"WARNING: {sentence}")
