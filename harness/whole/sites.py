@@ -6,12 +6,17 @@ running when one is lost. So every view shows whether the promotion has lost or 
 
 from __future__ import annotations
 
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import Any, Final
+from unittest.mock import patch
 
+from cluster import system
 from cluster.settings import Address, WaitForDisk
+from cluster.sites.member import SiteMember
 from exchange.config.file import Config
 from exchange.config.sites import Sites
+from harness.whole.draw import Draw
 from replicated_exchange.embedded.ports import free_port
 
 LEASE_S: Final = 2
@@ -23,6 +28,18 @@ SETTINGS: Final[dict[str, Any]] = {
     for key, port in (("node_raft", 7000), ("node_client", 7100), ("node_http", 7200))
 } | {"cluster.observers": [4, 5, 6]}
 """Of the file, which the commands and the other services read."""
+_SLEEPING_SEEDS: Final = 0.2
+
+
+def sleeps(draw: Draw) -> bool:
+    """Whether leases end with each jump in time, as if all machines slept. That tests that no site
+    is promoted for it. In the other seeds the leader and all sessions last through the nights."""
+    return draw.chance("sleep").random() < _SLEEPING_SEEDS
+
+
+def lasting_leases() -> AbstractContextManager[object]:
+    """The nodes that start meanwhile measure their leases without the jumps."""
+    return patch.object(SiteMember.__init__, "__defaults__", (system.monotonic_ns,))
 
 
 def with_sites(config: Config) -> Config:

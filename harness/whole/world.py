@@ -32,7 +32,7 @@ from harness.local import WatchedExchange, wait_for
 from harness.whole.disks import Disks
 from harness.whole.draw import Draw
 from harness.whole.network import Network
-from harness.whole.sites import with_sites
+from harness.whole.sites import lasting_leases, sleeps, with_sites
 from harness.whole.truth import Truth
 from oms.commands import AddUser, CommandKind
 from oms.events import EventKind
@@ -159,6 +159,8 @@ class World:
 
     def _on_host(self, host: Host) -> None:
         self.disks.watch(host)
+        if self.draw.has_sites and host.name == WITNESS.name and not sleeps(self.draw):
+            host.steady_ns = host.monotonic_ns
         chance = self.draw.chance(f"threads of {host.name}")
         host.job_delay_s = lambda: chance.expovariate(500) if chance.random() < 0.2 else 0.0
 
@@ -170,6 +172,8 @@ class World:
             stack.push_async_callback(self.witness.stop)
             await stack.enter_async_context(self.http)
             if self.draw.has_sites:
+                if not sleeps(self.draw):
+                    stack.enter_context(lasting_leases())
                 check_data_dir(self.config)
                 self.exchange.spawn(WITNESS.name)
             await self.exchange.start()

@@ -68,6 +68,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         self._connects: Counter[int] = Counter()
         self._task_numbers = itertools.count()
         self._owners: WeakKeyDictionary[asyncio.Transport, Host] = WeakKeyDictionary()
+        self._maybe_open: WeakKeyDictionary[asyncio.Transport, Host] = WeakKeyDictionary()
         self._by_ends: WeakValueDictionary[Any, asyncio.Transport] = WeakValueDictionary()
         self._outside_count = 0
         self._children: list[asyncio.SubprocessTransport] = []
@@ -196,9 +197,11 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         await asyncio.sleep(0)  # a transport closes its socket in the next turn
 
     def _close_links_of(self, is_meant: Callable[[Host], bool]) -> None:
-        for transport, host in list(self._owners.items()):
+        for transport, host in list(self._maybe_open.items()):
             if is_meant(host):
                 self._abort(transport, host)
+            if cast(Any, transport)._sock is None:
+                del self._maybe_open[transport]
 
     def _abort(self, transport: asyncio.Transport, host: Host) -> None:
         if cast(Any, transport)._sock is not None:
@@ -289,7 +292,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
 
     def _own(self, sock: Any, made: T) -> T:
         transport, host = self._inner._transports[sock.fileno()], host_of() or self.clients
-        self._owners[transport] = host
+        self._owners[transport] = self._maybe_open[transport] = host
         if self.clock is not None and type(sock) is socket.socket:
             sock.__class__ = WholeReads
         if all(ends := _ends(transport)):
