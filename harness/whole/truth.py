@@ -212,6 +212,11 @@ class Truth:
                 found[key] = Print(time_ns, event.last_price, before + event.last_qty, key)
         return list(found.values())
 
+    def date_of(self, time_ns: int) -> int:
+        """The exchange's date at this time, in days since 1970."""
+        dates = (date for since_ns, date in reversed(self._dates) if since_ns <= time_ns)
+        return (as_date(next(dates)) - as_date(FIRST_DATE)).days
+
     def candles(self, symbol: str, interval_s: int, first_day: int = 1) -> list[Any]:
         """(start in s, open, high, low, close, volume, trades); a day starts at 00:00 UTC."""
         rows = []
@@ -220,8 +225,7 @@ class Truth:
         def period_of(one: Print) -> int:
             if interval_s < _DAY_S:
                 return one.time_ns // SECOND_NS // interval_s
-            dates = (date for since_ns, date in reversed(self._dates) if since_ns <= one.time_ns)
-            return (as_date(next(dates)) - as_date(FIRST_DATE)).days
+            return self.date_of(one.time_ns)
 
         for period, group in groupby(prints, period_of):
             prints = list(group)

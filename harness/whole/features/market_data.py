@@ -20,7 +20,7 @@ from marketdata.glimpse_client import fetch_snapshot
 from protocols import itch50
 
 INTERVALS = {"1m": 60, "1h": 3_600, "1d": 86_400}
-_MINUTE_NS, _DAY_NS = 60 * 10**9, 86_400 * 10**9
+_MINUTE_NS = 60 * 10**9
 
 
 @view
@@ -81,10 +81,9 @@ def _kept_prints(at: MarketData, symbol: str) -> list[Print]:
     """Those of the last three dates with trades, and of the instrument's last minute before."""
     truth = at.world.truth
     prints = {each: truth.prints(each, at.first_day) for each in truth.prices}
-    dates = sorted({one.time_ns // _DAY_NS for each in prints.values() for one in each})
-    first_ns = min(dates[-3:], default=0) * _DAY_NS
-    older = (one.time_ns // _MINUTE_NS for one in prints[symbol] if one.time_ns < first_ns)
-    first_ns = max(older, default=0) * _MINUTE_NS
+    dates = sorted({truth.date_of(one.time_ns) for each in prints.values() for one in each})
+    older = (one.time_ns for one in prints[symbol] if truth.date_of(one.time_ns) not in dates[-3:])
+    first_ns = max(older, default=0) // _MINUTE_NS * _MINUTE_NS
     return [one for one in prints[symbol] if one.time_ns >= first_ns]
 
 
