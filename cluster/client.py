@@ -311,9 +311,6 @@ class ClusterClient:
         self._incarnation = system.chance().getrandbits(62) if incarnation is None else incarnation
         self._incarnation |= CLAIMED if claim else 0
         self.claim = claim
-        self.may_follow: bool | None = None
-        """While the client claims its name: True if another process holds it, False if the claim
-        is not accepted, and None while no leader has said either."""
         self.opened_at = 0, 0
         """The last event and the last log entry at the first welcome of a client that claims its
         name. The pair is greater than that of every earlier holder."""
@@ -338,7 +335,8 @@ class ClusterClient:
         self.trace = ClientTrace(client_id, self._incarnation, trace_one_in)
         self._flush_scheduled = False
         self._leader: NodeLink | None = None
-        self._claimed_at: NodeLink | None = None
+        self._verdicts: dict[NodeLink, bool] = {}
+        """Of the claim. A replaced leader may give one after the new leader, and withdraw it."""
         self._leader_term = 0
         self._leader_lost = asyncio.Event()
         self._hurry_until_s = float("-inf")
@@ -524,6 +522,12 @@ class ClusterClient:
     def leader_id(self) -> int | None:
         """The last known leader."""
         return None if self._leader is None else self._leader.node_id
+
+    @property
+    def may_follow(self) -> bool | None:
+        """While the client claims its name: True if another process holds it, False if the claim
+        is not accepted, and None while no leader has said either."""
+        return all(self._verdicts.values()) if self._verdicts else None
 
     @property
     def is_level(self) -> bool:
@@ -733,13 +737,9 @@ class ClusterClient:
                 future.set_exception(
                     TimeoutError(f"the connection to node {link.node_id} was lost")
                 )
-        self._forget_claim(link)
+        self._verdicts.pop(link, None)
         if self._leader is link:
             self._lose_leader()
-
-    def _forget_claim(self, link: NodeLink) -> None:
-        if self._claimed_at is link:
-            self.may_follow = self._claimed_at = None
 
     def received(self, link: NodeLink, value: tuple[Any, ...]) -> None:
         """Handle a frame from a node."""
@@ -760,12 +760,12 @@ class ClusterClient:
         elif kind == FrameKind.MEMBERS:
             note_members(self._nodes, link.node_id, *value[1:])
         elif kind == FrameKind.STANDS_BY:
-            self.may_follow, self._claimed_at = value[1], link
+            self._verdicts[link] = value[1]
             if value[1] and self.claim is Claim.DEFERS:
                 self.claim = Claim.IF_FREE  # the next leader must not wait for another claimant
 
     def _not_leader(self, link: NodeLink, leader_id: int | None) -> None:
-        self._forget_claim(link)
+        self._verdicts.pop(link, None)
         self._refusing.discard(link.node_id)
         if self._leader is link:
             self._lose_leader()

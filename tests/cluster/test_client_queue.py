@@ -7,7 +7,7 @@ import random
 import pytest
 
 from cluster.client import ClientQueue, ClusterClient, QueueFull
-from cluster.codec import FrameKind, unpack_commands
+from cluster.codec import Claim, FrameKind, unpack_commands
 from oms.commands import CloseSession, CommandKind
 
 
@@ -176,6 +176,19 @@ def test_sessions_that_change_while_a_hello_is_under_way_reach_the_leader(is_fir
     assert (link.owners[-1], link.submitted) == (("C",), [])
     client.received(link, (FrameKind.WELCOME, 1, 1, 0, 0))
     assert link.submitted == [(1, (command(1),))]
+
+
+def test_a_claim_stands_although_a_replaced_leader_answers_it_last():
+    client, _ = new_client(claim=Claim.IF_FREE)
+    old, new = Link(), Link()
+    new.node_id = 2
+    for link in (new, old):
+        client.connected(link)
+        client.received(link, (FrameKind.STANDS_BY, True))
+    client.received(old, (FrameKind.NOT_LEADER, 2))
+    assert client.may_follow is True
+    client.disconnected(new)
+    assert client.may_follow is None
 
 
 def test_a_full_queue_takes_all_of_some_commands_or_none():
