@@ -10,8 +10,6 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from crc32c import crc32c
-
 from cluster import system
 
 PRIVATE: Final = 0o600
@@ -60,19 +58,6 @@ def write_file(
             system.sync(folder)
         finally:
             os.close(folder)
-
-
-def with_checksum(magic: bytes, content: bytes) -> bytes:
-    """Put the line "MAGIC CRC32C" before the content. `magic` names the format and its version."""
-    return b"%s %d\n%s" % (magic, crc32c(content), content)
-
-
-def checked(magic: bytes, data: bytes) -> bytes:
-    """Undo `with_checksum`. Raises ValueError."""
-    content = data.partition(b"\n")[2]
-    if data != with_checksum(magic, content):
-        raise ValueError("it is damaged, or a later release has written it")
-    return content
 
 
 def is_missing_or_empty(path: Path) -> bool:

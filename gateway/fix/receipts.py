@@ -19,7 +19,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from cluster.server.small_files import checked, is_missing_or_empty, with_checksum, write_file
+from cluster.server.small_files import is_missing_or_empty, write_file
+from gateway.fix.checksum_line import checked, with_checksum
 from protocols.fix_dictionary import VERSIONS
 
 FILE_NAME: Final = "receipts"

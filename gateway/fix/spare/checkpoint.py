@@ -18,7 +18,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from cluster.server.small_files import checked, with_checksum, write_file
+from cluster.server.small_files import write_file
+from gateway.fix.checksum_line import checked, with_checksum
 from gateway.fix.session_layer import closed_files
 from gateway.fix.session_layer.store import (
     PROGRESS_FILE,
