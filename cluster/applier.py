@@ -90,7 +90,7 @@ class Applier:
             self._on_grants()
         # A leader knew of it before it told the others, and proposed what comes next.
         self.recent_commits.append((batch.time_ns, committed_s or begun_s))
-        if batch.first_event_seq != events.next_event_seq and replica.gaps:
+        if batch.first_event_seq != events.next_event_seq and replica.gaps.rows():
             events.skip_to(replica.gaps.number_after(events.next_event_seq - 1))
         events.append(batch)
         for sink in self.sinks.values():

@@ -62,6 +62,10 @@ STOP: Final = -6
 """Kind of the cluster command with the fields of MEMBERS that ends an epoch. It is alone in its
 log entry (cluster/storage/epoch_entries.py)."""
 
+START_SHARD: Final = -7
+"""Kind of the cluster command (START_SHARD, shard), the first one in the log of a shard above 0:
+all numbers start at the base of that shard (cluster/gaps.py). Only a leader makes it."""
+
 REASON_LENGTH: Final = 1_024
 """Maximum length of a reason, in characters."""
 
@@ -467,7 +471,7 @@ class Query(NamedTuple):
 
 
 SHARD: Final = 0
-"""The shard that a cluster holds. An exchange has one."""
+"""The shard of an undivided exchange."""
 
 
 class Position(NamedTuple):
@@ -475,7 +479,8 @@ class Position(NamedTuple):
 
     `epoch` is the term of that event's log entry. A node refuses a position in the part that a
     restore or a rescue has lost (cluster/gaps.py), and one whose event has another epoch there.
-    With epoch 0 it checks only the first.
+    With epoch 0 it checks only the first. `shard` is the partition whose log has the event. The
+    number names it too, so `Position(number=n)` is valid in every partition.
     """
 
     shard: int = SHARD

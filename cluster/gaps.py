@@ -4,6 +4,9 @@ A backup cannot know how far a counter had advanced afterwards, nor whether it w
 So each counter continues at a value that depends only on the time: a rate that no exchange
 sustains, times the time since a fixed origin. Every earlier history is below that value, whichever
 backup it came from.
+
+The events of shard n count from n * SHARD_NUMBERS. The numbers before that base are skipped in the
+same way, so a reader may start at event 1 of any shard. They are no loss.
 """
 
 from __future__ import annotations
@@ -19,12 +22,19 @@ ORIGIN_NS: Final = 1_735_689_600 * 1_000_000_000
 PER_MS: Final = 1_000
 """The rate of events and of feed messages. Their numbers stay below 2**53 for 285 years."""
 GAPS_MAX: Final = 1_000
+SHARD_NUMBERS: Final = 10**15
+"""The numbers of one shard. The jumps stay within them until 2056."""
+_LATEST_MS_OF_SHARD: Final = (SHARD_NUMBERS - 10**13) // PER_MS
+"""A clock that is decades ahead must leave numbers for new events."""
 
 
-def clock_ms(now_ns: int, last_number: int) -> int:
+def clock_ms(now_ns: int, last_number: int, base: int = 0) -> int:
     """Return the milliseconds since the origin. With a clock that is too early, return the first
-    value whose numbers are beyond `last_number`."""
-    return max((now_ns - ORIGIN_NS) // 1_000_000, last_number // PER_MS + 2)
+    value whose numbers, counted from a shard's `base`, are beyond `last_number`."""
+    since_ms = (now_ns - ORIGIN_NS) // 1_000_000
+    if base:
+        since_ms = min(since_ms, _LATEST_MS_OF_SHARD)
+    return max(since_ms, (last_number - base) // PER_MS + 2)
 
 
 class Gap(NamedTuple):
@@ -44,12 +54,24 @@ class Gap(NamedTuple):
 
 class Gaps:
     """The latest gaps of one sequence, oldest first. A *position* is the last number that a client
-    has. `resumed - 1` was never used, and is the same position as `kept`."""
+    has. `resumed - 1` was never used, and is the same position as `kept`.
 
-    __slots__ = ("_gaps",)
+    Iteration, `len` and `around` concern only losses. `rows` and the methods that count also know
+    the gap before the `base` of a shard, in which each position is the same as 0."""
+
+    __slots__ = ("_gaps", "base")
 
     def __init__(self, gaps: Iterable[Sequence[int]] = ()) -> None:
         self._gaps = [Gap(*gap) for gap in gaps]
+        self.base = 0
+        """The number before the first one."""
+        kept, resumed = self._gaps[0] if self._gaps else (0, 0)
+        if kept == 0 and resumed % SHARD_NUMBERS == 1:
+            self.base = self._gaps.pop(0).resumed - 1
+
+    @property
+    def shard(self) -> int:
+        return self.base // SHARD_NUMBERS
 
     def __iter__(self) -> Iterator[Gap]:
         return iter(self._gaps)
@@ -65,7 +87,8 @@ class Gaps:
 
     def rows(self) -> tuple[tuple[int, int], ...]:
         """The argument of __init__, as plain values."""
-        return tuple((kept, resumed) for kept, resumed in self._gaps)
+        start = ((0, self.base + 1),) if self.base else ()
+        return (*start, *((kept, resumed) for kept, resumed in self._gaps))
 
     def around(self, position: int) -> Gap | None:
         """The gap in whose lost part a position lies."""
@@ -81,15 +104,17 @@ class Gaps:
         for kept, resumed in reversed(self._gaps):
             if kept < position < resumed:
                 position = kept
-        return position
+        return 0 if 0 < position <= self.base else position
 
     def count(self, after: int, until: int) -> int:
         """How many numbers follow the position `after`, up to `until`, without skipped ones."""
+        after = max(after, self.base) if self.base else after
         skipped = (min(resumed - 1, until) - max(kept, after) for kept, resumed in self._gaps)
         return max(until - after - sum(each for each in skipped if each > 0), 0)
 
     def number_after(self, position: int) -> int:
         """The next number that is in no gap."""
+        position = max(position, self.base) if self.base else position
         for kept, resumed in self._gaps:
             if kept <= position < resumed:
                 position = resumed - 1

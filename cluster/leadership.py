@@ -17,7 +17,7 @@ import native
 from cluster import system
 from cluster.applier import RECENT_COMMITS, Applier
 from cluster.clock import LeaderClock
-from cluster.codec import GRANT, IDENTIFY, RENUMBER, STOP, ClientFrame, pack_commands
+from cluster.codec import GRANT, IDENTIFY, RENUMBER, START_SHARD, STOP, ClientFrame, pack_commands
 from cluster.consensus.member import Consensus
 from cluster.hash_points import MarkGate, StateHashes
 from cluster.identity import new_cluster_id
@@ -132,7 +132,7 @@ class Leadership:
 
     @property
     def is_renumbering(self) -> bool:
-        """Whether this leader has submitted RENUMBER and has not applied it yet."""
+        """Whether this leader has submitted RENUMBER or START_SHARD and has not applied it yet."""
         return self._renumbers_at == self.replica.next_event_seq
 
     def submit(self, client_frame: ClientFrame) -> None:
@@ -315,6 +315,9 @@ class Leadership:
         self.raft.clock.now_ns()  # a new log continues from this time, even if the clocks split now
         self._in_flight = False
         service = self.service
+        if self.settings.shard and self.replica.is_blank():
+            self._renumbers_at = self.replica.next_event_seq
+            self.submit_own((START_SHARD, self.settings.shard))
         if (loss := unrecorded_loss(self.raft.journal, self.raft.term)) is not None:
             logger.warning("first leader after a %s: all numbers jump ahead", loss.name.lower())
             self._renumbers_at = self.replica.next_event_seq

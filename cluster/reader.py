@@ -22,7 +22,6 @@ from cluster.codec import (
     MAX_FRAME_BYTES,
     OLDER_PROGRAM,
     PROTOCOL_VERSION,
-    SHARD,
     CodecError,
     FrameKind,
     FrameReader,
@@ -468,14 +467,15 @@ def _batches_of(
     records: Sequence[_Record], after: Position | None, end: int, gaps: Gaps
 ) -> list[ReadBatch]:
     """The batches of a piece from a node whose last event is `end`. Raises CodecError."""
-    batches, passed, has_gaps = [], 0 if after is None else after.number, bool(gaps)
+    batches, passed, has_gaps = [], 0 if after is None else after.number, bool(gaps.rows())
+    shard = gaps.shard
     new = tuple.__new__  # it makes a named tuple in a third of the time that its class takes
     try:
         for log_index, epoch, time_ns, first, last, events in records:
             if first <= passed:
                 raise ValueError(f"a record does not follow event {passed}")
             passed, behind = last, gaps.count(last, end) if has_gaps else end - last
-            position = new(Position, (SHARD, epoch, last))
+            position = new(Position, (shard, epoch, last))
             batches.append(new(ReadBatch, (log_index, time_ns, events, position, behind)))
     except (TypeError, ValueError) as error:
         raise CodecError(f"the node has sent an invalid piece: {error}") from error
@@ -491,7 +491,7 @@ def _up_to(batch: ReadBatch, last: int) -> ReadBatch:
 
 
 def _end_of(facts: LogFacts) -> Position:
-    return Position(SHARD, facts.epoch, facts.last)
+    return Position(Gaps(facts.gaps).shard, facts.epoch, facts.last)
 
 
 def _why(error: Exception) -> str:

@@ -25,6 +25,7 @@ from cluster.codec import (
     MEMBERS,
     OPERATE,
     RENUMBER,
+    START_SHARD,
     STOP,
     TOOL_PREFIX,
     ClientFrame,
@@ -34,7 +35,7 @@ from cluster.codec import (
     opening_number,
     unpack_commands,
 )
-from cluster.gaps import PER_MS, Gap, Gaps, clock_ms
+from cluster.gaps import PER_MS, SHARD_NUMBERS, Gap, Gaps, clock_ms
 from cluster.identity import Identity
 from cluster.interface import AppliedBatch
 from cluster.membership import Membership, membership_of, summary_of
@@ -143,7 +144,7 @@ class Replica:
         """The entry that is being applied or was applied last; 0: none since the snapshot."""
         self.next_event_seq = 1
         self.gaps = Gaps()
-        """The event numbers that restores and rescues have skipped."""
+        """The event numbers that restores and rescues have skipped, and the base of the shard."""
         self.last_time_ns = 0
         self.applied_commands = 0
         self.duplicate_commands = 0
@@ -224,9 +225,10 @@ class Replica:
         return state_hash, chain([self._own_part()], parts)
 
     def _own_part(self) -> Part:
-        optional: tuple[Any, ...] = (self.gaps.rows(),) if self.gaps else ()
+        gaps = self.gaps.rows()
+        optional: tuple[Any, ...] = (gaps,) if gaps else ()
         if self.membership is not None:
-            optional = (self.gaps.rows(), (self.membership.row(), self.membership_index))
+            optional = (gaps, (self.membership.row(), self.membership_index))
         return (
             SNAPSHOT_VERSION,
             tuple((client_id, *astuple(record)) for client_id, record in self.clients.items()),
@@ -359,6 +361,8 @@ class Replica:
             self._change_members(command, now_ns)
         elif command[0] == GRANT:
             self._grant_unnamed(command, now_ns)
+        elif command[0] == START_SHARD:
+            self._start_shard(command[1], next_event_seq)
         else:
             assert command[0] == IDENTIFY, f"unknown command kind {command[0]}"
             _, cluster_id, members = command
@@ -381,12 +385,23 @@ class Replica:
         self.membership = new
         self.on_membership(new)
 
+    def is_blank(self) -> bool:
+        """Whether the log may still become that of any shard."""
+        return self.next_event_seq == 1 and not self.identity.cluster_id
+
+    def _start_shard(self, shard: int, next_event_seq: int) -> None:
+        """Let the events, and the numbers of the service, count from the base of a shard."""
+        if self.is_blank() and next_event_seq == 1:
+            self.gaps.base = base = shard * SHARD_NUMBERS
+            self.next_event_seq = base + 1
+            self.service.count_from(base)
+
     def _renumber(self, loss: Loss, now_ns: int, next_event_seq: int) -> list[Event]:
         """Let the events of this entry, and all numbers of the service, start beyond a gap."""
         assert next_event_seq == self.next_event_seq, "RENUMBER is the first command of its entry"
-        kept = next_event_seq - 1
-        now_ms = clock_ms(now_ns, kept)
-        self.next_event_seq = now_ms * PER_MS + 1
+        kept, base = next_event_seq - 1, self.gaps.base
+        now_ms = clock_ms(now_ns, kept, base)
+        self.next_event_seq = base + now_ms * PER_MS + 1
         self.gaps.add(gap := Gap(kept, self.next_event_seq))
         return self.service.renumber(now_ms, gap, is_rescue=loss is not Loss.RESTORE)
 

@@ -244,6 +244,11 @@ class Service(ABC):
             return Operated([], [operation.command[1:]])
         return Operated(self.apply((operation.command,), now_ns, first_event_seq))
 
+    def count_from(self, base: int) -> None:
+        """Start as a shard above 0, before the first command. Each number that must be unique among
+        all shards follows `base`, also after `renumber`."""
+        return
+
     def renumber(self, clock_ms: int, gap: tuple[int, int], *, is_rescue: bool) -> list[Event]:
         """Continue after a restore or a rescue that leaves this gap in the numbers of events.
         Advance each number that clients see in proportion to `clock_ms` (cluster/gaps.py)."""

@@ -164,6 +164,8 @@ class NodeSettings(ReplicationSettings):
     """Host names under which HTTP is asked: see cluster/server/known_hosts.py."""
     cluster_id: str = ""
     """Id of the exchange; "": that of the data folder, or one that a new cluster gives itself."""
+    shard: int = 0
+    """The partition that the cluster holds. The first leader writes it into the log."""
     local_log: str = ""
     """What else on this machine knows a log of the exchange, as a clause; see Founding."""
     snapshot_chunk_bytes: int = 256 << 10

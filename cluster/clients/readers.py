@@ -18,9 +18,9 @@ import native
 from cluster.codec import (
     NOT_KEPT,
     NOT_YET,
-    SHARD,
     FrameKind,
     LogFacts,
+    Position,
     Read,
     Refusal,
     Standing,
@@ -30,6 +30,7 @@ from cluster.codec import (
     some_events,
 )
 from cluster.core import NodeCore
+from cluster.gaps import Gaps
 from cluster.runtime import Runtime
 from cluster.service import Service
 from cluster.status import CLOSE_ENTRIES
@@ -60,6 +61,13 @@ def wanted_kinds(service: Service, request: Read) -> frozenset[int]:
             )
     kinds = frozenset(kind for name in set(names) for kind in offered[name])
     return kinds if request.kinds is None else kinds.intersection(request.kinds)
+
+
+def _is_of_other_shard(position: Position, gaps: Gaps) -> bool:
+    """Shard 0 is also the default of a position, so only that of an event of shard 0 counts."""
+    if position.shard:
+        return position.shard != gaps.shard
+    return position.epoch > 0 and position.number < gaps.base
 
 
 class Reading:
@@ -252,8 +260,9 @@ class Readers:
     def _refusal(self, reading: Reading) -> tuple[Refusal, str] | None:
         first, last = self._events.first_event_seq, self._events.next_event_seq - 1
         wanted, after = reading.next_event_seq, reading.request.after
-        if after is not None and after.shard != SHARD:
-            text = f"the position is of shard {after.shard}, and these nodes hold shard {SHARD}"
+        if after is not None and _is_of_other_shard(after, self._host.gaps):
+            shard = self._host.gaps.shard
+            text = f"the position is of shard {after.shard}, and these nodes hold shard {shard}"
             return Refusal.OTHER_EXCHANGE, text
         if (gap := self._host.gaps.around(wanted - 1)) is not None:
             return Refusal.OTHER_HISTORY, (

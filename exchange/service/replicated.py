@@ -52,7 +52,7 @@ from oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
 from oms.trading.dates import due_run
 from oms.trading.marks import far_marks
 from oms.trading.records import opening_commands, opening_is_due
-from oms.trading.renumbering import renumber
+from oms.trading.renumbering import count_from, renumber
 from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION, SHARED_RULES_VERSION
 
 _MANY_ORDERS: Final = 2_000
@@ -205,6 +205,9 @@ class ExchangeService(Service):
         granted = [RoleGranted(*each)[2:] for each in events if each[0] == EventKind.ROLE_GRANTED]
         nodes = [each[2:] for each in events if each[0] == EventKind.NODES_CHANGE_STARTED]
         return Operated(events, granted, tuple(end_record(state, record, events)), nodes)
+
+    def count_from(self, base: int) -> None:
+        count_from(self.state, base)
 
     def renumber(self, clock_ms: int, gap: tuple[int, int], *, is_rescue: bool) -> list[Event]:
         return renumber(self.state, clock_ms, gap, is_rescue=is_rescue)

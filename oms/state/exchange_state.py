@@ -87,6 +87,8 @@ _MULTIPLIER: Final = 6_364_136_223_846_793_005
 _INCREMENT: Final = 1_442_695_040_888_963_407
 """Knuth's MMIX linear congruential generator, modulo 2**64. Only its high bits are of good
 quality."""
+PARTITION_NUMBERS: Final = 10**15
+"""The orders and trades of partition n count from n times this number, as its events do."""
 
 
 def _new_store() -> Store | None:
@@ -255,6 +257,11 @@ class ExchangeState:
             if some == 0:
                 self.retired_names.popleft()
             freed += some
+
+    @property
+    def number_base(self) -> int:
+        """The number before the first order and the first trade; 0 except in a partition."""
+        return self.last_order_reference_number // PARTITION_NUMBERS * PARTITION_NUMBERS
 
     def take_order_number(self) -> int:
         self.last_order_reference_number += 1

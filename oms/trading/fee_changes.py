@@ -51,7 +51,8 @@ def put_in_force(state: ExchangeState, schedule: Schedule, named: Collection[str
             account.tariff = standard
     for name in named:
         ledger.accounts[name].tariff = fees.tariff_of(name)
-    if not (events and fees.tariffs and state.last_order_reference_number):
+    has_had_orders = state.last_order_reference_number > state.number_base
+    if not (events and fees.tariffs and has_had_orders):
         return events
     return events + begin_job(state, JobKind.COVER_FEES, "", (0,))
 

@@ -69,7 +69,7 @@ def refusal_of_deliveries(state: ExchangeState, rows: Iterable[tuple[str, str, i
 def refusal_of_shorts(state: ExchangeState, rows: Iterable[tuple[Position, int]]) -> str:
     """Check the deliveries that add to a short position: the account must be able to withdraw their
     value and their margin. Before the first trade, no account has any money of another one."""
-    if not state.match_numbers.last:
+    if state.match_numbers.last == state.number_base:
         return ""
     changes = Counter[Position]()
     for position, quantity in rows:

@@ -1,7 +1,7 @@
 """After a restore or a rescue, every counter continues beyond all that clients may have seen.
 
 Each continues at its rate times the time since 2025. cluster/gaps.py gives the reason, and does the
-same for the numbers of events.
+same for the numbers of events. In a partition, orders and trades count from its base.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from oms.events import Event, EventKind
-from oms.state.exchange_state import ExchangeState
+from oms.state.exchange_state import PARTITION_NUMBERS, ExchangeState
 from oms.state.users import STEP_S, STEPS_OF_DRIFT
 from oms.trading.receivables import note_restore
 
@@ -25,15 +25,24 @@ _ORIGIN_S: Final = 1_735_689_600
 """The start of 2025."""
 
 
+def count_from(state: ExchangeState, base: int) -> None:
+    """Let the orders and the trades of a new partition follow `base`."""
+    assert base % PARTITION_NUMBERS == 0, f"no partition starts at {base}"
+    assert state.last_order_reference_number == 0, "the exchange has had orders"
+    state.last_order_reference_number = state.match_numbers.last = base
+    state.trades.last_numbers = base, base, base
+
+
 def renumber(
     state: ExchangeState, clock_ms: int, gap: tuple[int, int], *, is_rescue: bool
 ) -> list[Event]:
     """Advance all counters to `clock_ms`, and report the loss. `gap` has the numbers of the last
     event that was kept and of the first one returned. O(sessions + users)."""
     last_order_id, last_match_number = state.last_order_reference_number, state.match_numbers.last
-    order_id = min(clock_ms * ORDERS_PER_MS, HIGHEST_ORDER_JUMP)
+    base = state.number_base
+    order_id = base + min(clock_ms * ORDERS_PER_MS, HIGHEST_ORDER_JUMP)
     state.last_order_reference_number = max(last_order_id, order_id)
-    state.match_numbers.last = max(last_match_number, clock_ms * MATCHES_PER_MS)
+    state.match_numbers.last = max(last_match_number, base + clock_ms * MATCHES_PER_MS)
     bookings, watchlists = state.bookings, state.watchlists
     bookings.last_number = max(bookings.last_number, clock_ms * BOOKINGS_PER_MS)
     watchlists.last_number = max(watchlists.last_number, clock_ms * OTHERS_PER_MS)

@@ -1,6 +1,7 @@
 """A replica of the exchange, and the frames and orders of its log."""
 
 from cluster.codec import (
+    START_SHARD,
     ClientFrame,
     encode_batch,
     pack_commands,
@@ -33,9 +34,11 @@ def order(number: int) -> EnterOrder:
 class Log:
     """Applies frames one entry at a time."""
 
-    def __init__(self) -> None:
+    def __init__(self, shard: int = 0) -> None:
         self.replica = Replica(ExchangeService())
         self.index = 0
+        if shard:
+            self.apply(ClientFrame("", 0, 0, pack_commands([(START_SHARD, shard)])))
         trading = SetTradingState(CommandKind.SET_TRADING_STATE, "", 2, "")
         self.apply(ClientFrame("", 0, 0, pack_commands([REFERENCE_DATA, trading])))
 

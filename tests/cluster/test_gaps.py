@@ -3,8 +3,8 @@
 import pytest
 from replica_lab import Log, frame, order
 
-from cluster.codec import RENUMBER, ClientFrame, opening_frame, pack_commands
-from cluster.gaps import ORIGIN_NS, Gap, Gaps
+from cluster.codec import RENUMBER, START_SHARD, ClientFrame, opening_frame, pack_commands
+from cluster.gaps import ORIGIN_NS, SHARD_NUMBERS, Gap, Gaps
 from cluster.interface import AppliedBatch
 from cluster.new_history import (
     SECOND,
@@ -40,6 +40,19 @@ def test_a_position_is_lost_only_between_the_two_ends_of_a_gap():
     assert before == [10, 10, 10, 1001, 1001, 5001]
 
 
+def test_the_numbers_before_a_shard_are_skipped_and_are_no_loss():
+    base = 3 * SHARD_NUMBERS
+    rows = ((0, base + 1), (base + 10, base + 1001))
+    new, restored = Gaps(rows[:1]), Gaps(rows)
+    assert (new.shard, bool(new), new.around(5), new.rows()) == (3, False, None, rows[:1])
+    assert ([*restored], restored.rows(), Gaps(rows[1:]).shard) == ([rows[1]], rows, 0)
+    assert [restored.count(after, base + 1002) for after in (0, 5, base, base + 9)] == [12] * 3 + [
+        3
+    ]
+    assert [new.number_after(each) - base for each in (0, 5, base, base + 1)] == [1, 1, 1, 2]
+    assert [new.at_or_before(each) for each in (5, base, base + 1)] == [0, 0, base + 1]
+
+
 @pytest.mark.parametrize("old_term", [3, 900_000, term_of_restored_entry(NOW_S * SECOND) + 77])
 def test_only_the_first_leader_after_a_loss_renumbers(old_term, tmp_path):
     journal = Journal(tmp_path, segment_bytes=1 << 14)
@@ -70,8 +83,8 @@ def test_only_the_first_leader_after_a_loss_renumbers(old_term, tmp_path):
 class Life(Log):
     """An exchange, new or restored from the snapshot parts of a backup at a time."""
 
-    def __init__(self, backup=None, now_ns=NOW_NS):
-        super().__init__()
+    def __init__(self, backup=None, now_ns=NOW_NS, shard=0):
+        super().__init__(shard)
         self.now_ns, self.seen = now_ns, set()
         if backup is not None:
             self.replica = Replica.restore(ExchangeService, backup)
@@ -121,6 +134,19 @@ def test_numbers_rise_and_fit_their_fields_whatever_the_clock_says(now_ns):
     assert max(number for what, number in after.seen if what == "order") < 2**48 - 2**41
     restored = decode(after.first.events[0])
     assert restored[2:] == (False, before.replica.next_event_seq - 1, 6, 3)
+
+
+@pytest.mark.parametrize("now_ns", [5, NOW_NS, NOW_NS + 200 * YEAR_NS])
+def test_the_numbers_of_a_shard_stay_within_it_through_restores(now_ns):
+    first = Life(now_ns=1, shard=3)
+    first.apply(ClientFrame("", 0, 0, pack_commands([(START_SHARD, 4)])), time_ns=1)  # too late
+    second = Life(first.trade(3).backup(), now_ns).trade(3)
+    third = Life(second.backup(), now_ns).trade(3)
+    assert {("order", 3 * SHARD_NUMBERS + 1), ("match", 3 * SHARD_NUMBERS + 1)} <= first.seen
+    seen = [*first.seen, *second.seen, *third.seen]
+    assert len(seen) == len(set(seen))
+    assert {number // SHARD_NUMBERS for _, number in seen} == {3}
+    assert (third.replica.gaps.shard, len(third.replica.gaps)) == (3, 2)
 
 
 def test_a_read_passes_over_a_gap_also_after_a_restart(tmp_path):
