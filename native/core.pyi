@@ -178,6 +178,9 @@ class Store:
         """Free a session without names and orders. It gets its number again if it returns."""
 
     def add_book(self, listing: Any, /) -> int: ...
+    def count_from(self, base: int) -> None:
+        """Before the first order: records hold order numbers as 48-bit offsets from `base`."""
+
     def compact(self) -> None:
         """Make all orders compact that a record can hold and Python does not."""
 

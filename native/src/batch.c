@@ -13,12 +13,13 @@ static bool load(Run *run)
     PyObject *state = run->state, *ledger = FIELD(state, ExchangeState, ledger);
     run->now_ns = (int64_t)NUMBER(state, ExchangeState, last_time_ns);
     run->days_before = (uint64_t)NUMBER(state, ExchangeState, days_before);
-    run->last_reference = (uint64_t)NUMBER(state, ExchangeState, last_order_reference_number);
+    run->last_offset =
+        (uint64_t)NUMBER(state, ExchangeState, last_order_reference_number) - run->store->base;
     run->last_match =
         (uint64_t)NUMBER(FIELD(state, ExchangeState, match_numbers), MatchNumbers, last);
     run->some_wait = some_wait(state);
     run->touched = ledger == Py_None ? NULL : FIELD(ledger, Ledger, touched);
-    run->fits = fits && run->last_reference < HIGHEST_REFERENCE - UINT32_MAX;
+    run->fits = fits && run->last_offset < HIGHEST_OFFSET - UINT32_MAX;
     return true;
 }
 
@@ -46,7 +47,8 @@ static bool remember_traded(Run *run)
 static void save_counters(Run *run)
 {
     if (run->fits) {
-        SET_NUMBER(run->state, ExchangeState, last_order_reference_number, run->last_reference);
+        SET_NUMBER(run->state, ExchangeState, last_order_reference_number,
+                   run->store->base + run->last_offset);
         SET_NUMBER(FIELD(run->state, ExchangeState, match_numbers), MatchNumbers, last,
                    run->last_match);
     }

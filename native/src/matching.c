@@ -109,12 +109,13 @@ static void publish(Run *run, uint32_t slot, uint64_t replaced)
 {
     const Record *order = record_at(run->store, slot);
     uint64_t locate = run->market.stock_locate, shown_qty = shown_of(run->store, slot);
+    uint64_t reference = reference_of(run->store, order);
     if (replaced)
-        REPORT_PUBLIC(run->events, BOOK_REPLACED, locate, replaced, order->reference, shown_qty,
+        REPORT_PUBLIC(run->events, BOOK_REPLACED, locate, replaced, reference, shown_qty,
                       order->price);
     else
-        REPORT_PUBLIC(run->events, BOOK_ADDED, locate, order->reference,
-                      order->side == BUY ? BUY : SELL, shown_qty, order->price);
+        REPORT_PUBLIC(run->events, BOOK_ADDED, locate, reference, order->side == BUY ? BUY : SELL,
+                      shown_qty, order->price);
 }
 
 void rest(Run *run, uint32_t slot, uint64_t replaced)
@@ -127,7 +128,7 @@ void rest(Run *run, uint32_t slot, uint64_t replaced)
 /* An iceberg whose displayed part has traded displays the next one. */
 static void refresh(Run *run, uint32_t slot)
 {
-    record_at(run->store, slot)->reference = ++run->last_reference;
+    record_at(run->store, slot)->reference_offset = ++run->last_offset;
     enter_book(run, slot);
     report_restated(run->events, run->store, slot);
     publish(run, slot, 0);
@@ -291,11 +292,11 @@ static bool prevent(Run *run, const Party *incoming, const Party *resting, uint3
                            shown_qty ? LIQUIDITY_ADDED : LIQUIDITY_ADDED_HIDDEN, action};
     if (resting_qty && !lower(run, resting, resting_qty, prevented))
         return false;
+    uint64_t reference = reference_of(run->store, order);
     if (shown_qty && order->flags & BOOKED)
-        REPORT_PUBLIC(run->events, BOOK_REDUCED, run->market.stock_locate, order->reference,
-                      shown_qty);
+        REPORT_PUBLIC(run->events, BOOK_REDUCED, run->market.stock_locate, reference, shown_qty);
     else if (shown_qty)
-        REPORT_PUBLIC(run->events, BOOK_DELETED, run->market.stock_locate, order->reference);
+        REPORT_PUBLIC(run->events, BOOK_DELETED, run->market.stock_locate, reference);
     if (order->status == CANCELED)
         close_order(run, resting->slot);
     prevented.liquidity = LIQUIDITY_REMOVED;

@@ -97,7 +97,8 @@ PyObject *materialize(Store *store, uint32_t slot)
     const Book *book = store->books[record->book];
     PyObject *position = record->flags & COUNTED ? position_of_order(session, book) : NULL;
     if (record->flags & COUNTED && position == NULL)
-        return BROKEN("the position of order %llu is gone", (unsigned long long)record->order_id);
+        return BROKEN("the position of order %llu is gone",
+                      (unsigned long long)order_id_of(store, record));
     uint32_t leaves_qty = record->flags & OPEN ? leaves_of(record) : 0;
     PyTypeObject *class = record->flags & WITH_TERMS ? layout.SpecialOrder : layout.Order;
     PyObject *order = allocated(class->tp_alloc(class, 0));
@@ -112,8 +113,8 @@ PyObject *materialize(Store *store, uint32_t slot)
     SET_OBJECT(order, Order, _prev, Py_None);
     SET_OBJECT(order, Order, _next, Py_None);
     SET_OBJECT(order, Order, position, position ? position : Py_None);
-    SET_NUMBER(order, Order, order_id, record->order_id);
-    SET_NUMBER(order, Order, order_reference_number, record->reference);
+    SET_NUMBER(order, Order, order_id, order_id_of(store, record));
+    SET_NUMBER(order, Order, order_reference_number, reference_of(store, record));
     SET_NUMBER(order, Order, side, record->side);
     SET_NUMBER(order, Order, order_type, record->order_type);
     SET_NUMBER(order, Order, time_in_force, record->time_in_force);
@@ -183,9 +184,10 @@ static bool find_book(const Store *store, PyObject *symbol, Record *record)
 }
 
 /* Copy a field of an object; the order does not fit if the record cannot hold the value. */
-#define COPY(target, object, Class, name)                                                          \
+#define COPY(target, object, Class, name) COPY_OFFSET(target, 0, object, Class, name)
+#define COPY_OFFSET(target, base, object, Class, name)                                             \
     do {                                                                                           \
-        wide value = NUMBER(object, Class, name);                                                  \
+        wide value = NUMBER(object, Class, name) - (wide)(base);                                   \
         (target) = (int64_t)value;                                                                 \
         fits &= (target) == value;                                                                 \
     } while (0)
@@ -270,8 +272,8 @@ static bool read_fields(const Store *store, uint32_t slot, Fields *fields)
     PyObject *firm = FIELD(FIELD(session->object, Session, account), Account, firm);
     if (fields->has_terms && !copy_special_fields(order, firm, &fields->special))
         return false;
-    COPY(record->order_id, order, Order, order_id);
-    COPY(record->reference, order, Order, order_reference_number);
+    COPY_OFFSET(record->id_offset, store->base, order, Order, order_id);
+    COPY_OFFSET(record->reference_offset, store->base, order, Order, order_reference_number);
     COPY(record->price, order, Order, price);
     COPY(record->quantity, order, Order, quantity);
     COPY(record->cum_qty, order, Order, cum_qty);

@@ -87,7 +87,7 @@ void count_known_group(const Run *run, uint32_t slot, int change)
         return;
     }
     if (group != Py_None) {
-        PyObject *key = key_of(NUMBER_OF_ORDER(record, side, side) == BUY, group);
+        PyObject *key = key_of(NUMBER_OF_ORDER(record, record->side, side) == BUY, group);
         add_to_count(run->market.groups, key, change);
         Py_DECREF(key);
     }

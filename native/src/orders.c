@@ -112,7 +112,7 @@ static bool rest_open(Run *run, Party *party, uint64_t replaced)
             return false;
     }
     if (!(order->flags & OPEN))
-        add_open(run->store, order->session, party->slot, order->order_id);
+        add_open(run->store, order->session, party->slot, order_id_of(run->store, order));
     order->flags |= party->position ? COUNTED : 0;
     rest(run, party->slot, replaced);
     return true;
@@ -159,7 +159,7 @@ static uint32_t accept_order(Run *run, const Command *command)
     Store *store = run->store;
     uint32_t slot = new_slot(store);
     Record *order = record_at(store, slot);
-    order->order_id = order->reference = ++run->last_reference;
+    order->id_offset = order->reference_offset = ++run->last_offset;
     order->book = (uint16_t)command->book;
     order->side = (uint8_t)command->side;
     order->order_type = (uint8_t)command->order_type;
@@ -241,7 +241,7 @@ static uint64_t take_out(Run *run, uint32_t slot)
         count_group(run, slot, -1);
         remove_from_book(store, slot, leaves_of(order));
     }
-    return place == BOOKED ? order->reference : 0;
+    return place == BOOKED ? reference_of(store, order) : 0;
 }
 
 /* The names are those of OrderCanceled. */
@@ -291,8 +291,8 @@ static Outcome reduce(Run *run, const Command *command, uint32_t slot)
     }
     uint32_t unshown_qty = shown_before - shown_of(store, slot);
     if (unshown_qty && (order->flags & (BOOKED | BOOKED_HIDDEN)) == BOOKED)
-        REPORT_PUBLIC(run->events, BOOK_REDUCED, run->market.stock_locate, order->reference,
-                      unshown_qty);
+        REPORT_PUBLIC(run->events, BOOK_REDUCED, run->market.stock_locate,
+                      reference_of(store, order), unshown_qty);
     return settle(run);
 }
 
@@ -327,7 +327,7 @@ static Outcome move(Run *run, const Command *command, Party *party, const Terms 
         return RAISED;
     party->limit = (uint32_t)command->price;
     uint64_t displayed = take_out(run, party->slot);
-    order->reference = ++run->last_reference;
+    order->reference_offset = ++run->last_offset;
     order->quantity = (uint32_t)command->quantity;
     order->price = party->held_price = (uint32_t)command->price;
     if (terms) {
@@ -427,7 +427,7 @@ static Outcome change(Run *run, const Command *command)
     }
     const Record *order = record_at(store, slot);
     if (!read_market(store->books[order->book], &run->market) ||
-        !agrees_with_order_id(command, order->order_id) ||
+        !agrees_with_order_id(command, order_id_of(store, order)) ||
         (!command->is_numbered && (command->book != order->book || command->side != order->side)))
         return LEFT_TO_PYTHON;
     if (command->kind == CANCEL_ORDER) {

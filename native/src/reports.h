@@ -19,7 +19,7 @@ static inline uint8_t *begin_order_event(Events *events, const Store *store, int
     at = write_unsigned(at, (uint64_t)kind);
     at = write_str(at, session->name);
     at = write_str(at, name);
-    at = write_unsigned(at, order->order_id);
+    at = write_unsigned(at, order_id_of(store, order));
     at = write_str(at, session->account);
     at = write_str(at, symbol);
     at = write_unsigned(at, order->side);
@@ -31,7 +31,7 @@ static inline uint8_t *begin_order_event(Events *events, const Store *store, int
     at = write_unsigned(at, leaves_qty);
     at = write_unsigned(at, cum_value_at(store, slot));
     at = write_unsigned(at, order->status);
-    return write_unsigned(at, order->reference);
+    return write_unsigned(at, reference_of(store, order));
 }
 
 static inline Text name_of_order(const Store *store, const Record *order)
@@ -206,7 +206,7 @@ static inline void report_change_refused(Events *events, const Store *store, con
     at = write_str(at, session->name);
     at = write_str(at, command->name);
     at = write_str(at, command->original);
-    at = write_unsigned(at, order ? order->order_id : 0);
+    at = write_unsigned(at, order ? order_id_of(store, order) : 0);
     at = write_str(at, order ? session->account : NO_TEXT);
     at = write_str(at, symbol);
     at = write_unsigned(at, status);

@@ -61,7 +61,8 @@ typedef struct {
     bool sweeps_plain_orders, counts_for_free, sums_small_trades;
     bool fits;
     int64_t now_ns;
-    uint64_t days_before, last_reference, last_match;
+    uint64_t days_before, last_match;
+    uint64_t last_offset; /* of the last reference number from Store.base */
     PyObject *touched;  /* the ledger's, borrowed; NULL without a ledger */
     bool some_wait;     /* an instrument is busy, or a session waits */
     size_t met;         /* the orders that the last `look_ahead` has found */

@@ -198,7 +198,7 @@ PyObject *pegs_that_may_move(Store *store, const Book *book, uint64_t after, uin
          slot = links_at(store, slot, PEG_SET)->after) {
         const Record *record = record_at(store, slot);
         Peg peg;
-        if (NUMBER_OF_ORDER(record, reference, order_reference_number) <= after ||
+        if (NUMBER_OF_ORDER(record, reference_of(store, record), order_reference_number) <= after ||
             (knows_prices && read_peg(store, slot, &peg) &&
              peg.price == price_of_peg(&peg, &prices)))
             continue;

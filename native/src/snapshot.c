@@ -159,8 +159,8 @@ static void write_row(const Store *store, uint32_t slot, Buffer *buffer)
     wide place = NUMBER(store->sessions[order->session]->object, Session, place);
     at = write_bin(write_unsigned(at, (uint64_t)place), name);
     const int64_t fields[] = {
-        order->order_id,
-        (int64_t)order->reference - (int64_t)order->order_id,
+        (int64_t)order_id_of(store, order),
+        (int64_t)order->reference_offset - (int64_t)order->id_offset,
         order->book,
         order->side,
         order->order_type,
@@ -285,8 +285,9 @@ static bool read_row(const Store *store, Reader *reader, uint64_t last_reference
     order->session = (uint32_t)read_up_to(reader, UINT32_MAX);
     row->name = read_bin(reader);
     uint64_t order_id = read_up_to(reader, last_reference);
-    order->order_id = order_id;
-    order->reference = order_id + read_up_to(reader, last_reference - order_id);
+    uint64_t id_offset = order_id - store->base;
+    order->id_offset = id_offset;
+    order->reference_offset = id_offset + read_up_to(reader, last_reference - order_id);
     order->book = read_up_to(reader, UINT16_MAX);
     order->side = (uint8_t)read_up_to(reader, UINT8_MAX);
     order->order_type = read_up_to(reader, UINT8_MAX);
@@ -307,9 +308,9 @@ static bool read_row(const Store *store, Reader *reader, uint64_t last_reference
         return false;
     }
     int side = order->side;
-    return !reader->failed && order_id > 0 && order->session < store->session_names.count &&
-           store->sessions[order->session]->object && order->book < store->symbols.count &&
-           !row->cum_value == !order->cum_qty &&
+    return !reader->failed && order_id > store->base &&
+           order->session < store->session_names.count && store->sessions[order->session]->object &&
+           order->book < store->symbols.count && !row->cum_value == !order->cum_qty &&
            (side == BUY || side == SELL || side == SELL_SHORT || side == SELL_SHORT_EXEMPT) &&
            (order->order_type == PEGGED) == (row->special.terms.peg != 0);
 }
@@ -425,10 +426,11 @@ PyObject *load_orders(Store *store, Text packed, const Destination *to)
 {
     Reader reader = reader_of(packed);
     size_t count = read_array(&reader);
+    uint64_t last_reference = Py_MIN(to->last_reference, store->base + HIGHEST_OFFSET);
     for (size_t done = 0; done < count && !reader.failed; done += AHEAD) {
         Row rows[AHEAD];
         size_t together = Py_MIN(count - done, AHEAD);
-        read_rows(store, &reader, Py_MIN(to->last_reference, HIGHEST_REFERENCE), rows, together);
+        read_rows(store, &reader, last_reference, rows, together);
         for (Row *row = rows; row < rows + together && !reader.failed; row++) {
             Loading loading = load_record(store, row, to);
             if (loading == RAISED ||
@@ -448,13 +450,15 @@ PyObject *load_orders(Store *store, Text packed, const Destination *to)
 static uint64_t order_id_at(const Store *store, uint32_t slot)
 {
     bool fits = true;
-    return (uint64_t)NUMBER_OF_ORDER(record_at(store, slot), order_id, order_id);
+    const Record *record = record_at(store, slot);
+    return (uint64_t)NUMBER_OF_ORDER(record, order_id_of(store, record), order_id);
 }
 
 static uint64_t reference_at(const Store *store, uint32_t slot)
 {
     bool fits = true;
-    return (uint64_t)NUMBER_OF_ORDER(record_at(store, slot), reference, order_reference_number);
+    const Record *record = record_at(store, slot);
+    return (uint64_t)NUMBER_OF_ORDER(record, reference_of(store, record), order_reference_number);
 }
 
 /* Sort the orders by a number. False: two of them have the same. */

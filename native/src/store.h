@@ -42,13 +42,14 @@ enum {
 /* Listing.special and Listing.pegs. The flag of a member is IN_SPECIAL << set. */
 enum { SPECIAL_SET, PEG_SET, SETS };
 
-/* Reference numbers and arrivals have 48 bits: nine years of a million orders a second. */
-#define HIGHEST_REFERENCE (((uint64_t)1 << 48) - 1)
+/* A record holds order ids and reference numbers as offsets from Store.base. These and arrivals
+ * have 48 bits: nine years of a million orders a second. */
+#define HIGHEST_OFFSET (((uint64_t)1 << 48) - 1)
 
 /* One line of the processor's cache. `arrival` rises with each order that comes to rest. */
 typedef struct {
-    uint64_t order_id : 48, book : 16;
-    uint64_t reference : 48, group_id : 16;
+    uint64_t id_offset : 48, book : 16;
+    uint64_t reference_offset : 48, group_id : 16;
     uint64_t arrival : 48, order_type : 8, time_in_force : 8;
     uint32_t price, quantity;
     union {
@@ -127,6 +128,7 @@ typedef struct {
     uint32_t slots_used, free_slot;
     Levels levels;
     uint64_t arrivals;
+    uint64_t base; /* ExchangeState.number_base */
     SessionOrders **sessions;
     size_t sessions_room;
     Book **books;
@@ -172,6 +174,17 @@ static inline Links *links_at(const Store *store, uint32_t slot, int set)
     return &store->chunks[slot >> CHUNK_BITS]->links[slot & (CHUNK - 1)][set];
 }
 
+/* The two numbers of a compact order. */
+static inline uint64_t order_id_of(const Store *store, const Record *order)
+{
+    return store->base + order->id_offset;
+}
+
+static inline uint64_t reference_of(const Store *store, const Record *order)
+{
+    return store->base + order->reference_offset;
+}
+
 static inline uint32_t leaves_of(const Record *order)
 {
     return order->quantity - order->cum_qty;
@@ -204,10 +217,10 @@ static inline PyObject *materialized_order(const Store *store, const Record *rec
     return store->materialized[record->materialized_place].order;
 }
 
-/* A field of an order, compact or not. */
-#define NUMBER_OF_ORDER(record, member, name)                                                      \
+/* A field of an order, compact or not. `compact` is its value in a record. */
+#define NUMBER_OF_ORDER(record, compact, name)                                                     \
     ((record)->flags & MATERIALIZED ? NUMBER(materialized_order(store, record), Order, name)       \
-                                    : (record)->member)
+                                    : (compact))
 
 /* --- store.c: records and their places -------------------------------------------------------- */
 

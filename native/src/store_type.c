@@ -316,7 +316,7 @@ static bool fits_choice(const Store *store, const Record *record, PyObject *symb
                         uint64_t side)
 {
     bool fits = true;
-    if (side && (NUMBER_OF_ORDER(record, side, side) == BUY) != (side == BUY))
+    if (side && (NUMBER_OF_ORDER(record, record->side, side) == BUY) != (side == BUY))
         return false;
     if (text.size == 0)
         return true;
@@ -416,10 +416,11 @@ OF_SESSION(find_closed, 1)
 {
     bool fits = true;
     wide order_id = number_of(args[0], &fits);
-    for (size_t i = session->closed_first; i < session->closed_used; i++)
-        if (NUMBER_OF_ORDER(record_at(store, session->closed[i]), order_id, order_id) == order_id &&
-            fits)
+    for (size_t i = session->closed_first; i < session->closed_used; i++) {
+        const Record *record = record_at(store, session->closed[i]);
+        if (NUMBER_OF_ORDER(record, order_id_of(store, record), order_id) == order_id && fits)
             return materialize(store, session->closed[i]);
+    }
     Py_RETURN_NONE;
 }
 
@@ -817,6 +818,17 @@ static PyObject *end_load(Store *store, PyObject *Py_UNUSED(ignored))
 
 /* --- the store -------------------------------------------------------------------------------- */
 
+static PyObject *count_from(Store *store, PyObject *argument)
+{
+    uint64_t base;
+    if (!as_number(argument, INT64_MAX - HIGHEST_OFFSET, &base))
+        return NULL;
+    if (store->slots_used > 0)
+        return BROKEN("the base %R comes after the first order", argument);
+    store->base = base;
+    Py_RETURN_NONE;
+}
+
 static PyObject *compact(Store *store, PyObject *Py_UNUSED(ignored))
 {
     compact_all(store);
@@ -919,6 +931,7 @@ PyTypeObject StoreType = {
         {"sweep", METHOD(store_sweep), METH_VARARGS, NULL},
         {"add_session", METHOD(add_session), METH_O, NULL}, FAST(remove_session),
         {"add_book", METHOD(add_book), METH_O, NULL},
+        {"count_from", METHOD(count_from), METH_O, NULL},
         {"free_some_names", METHOD(free_some_names), METH_NOARGS, NULL},
         {"compact", METHOD(compact), METH_NOARGS, NULL},
         {"most_orders", METHOD(most_orders), METH_NOARGS, NULL},

@@ -263,6 +263,12 @@ class ExchangeState:
         """The number before the first order and the first trade; 0 except in a partition."""
         return self.last_order_reference_number // PARTITION_NUMBERS * PARTITION_NUMBERS
 
+    def continue_orders_at(self, last_number: int) -> None:
+        """Set the counter of a state that has no orders yet."""
+        self.last_order_reference_number = last_number
+        if self.store is not None and self.number_base:
+            self.store.count_from(self.number_base)
+
     def take_order_number(self) -> int:
         self.last_order_reference_number += 1
         return self.last_order_reference_number

@@ -457,7 +457,8 @@ def _counters(state: ExchangeState) -> tuple[Any, ...]:
 
 
 def _restore_counters(state: ExchangeState, values: Part) -> None:
-    state.last_time_ns, state.last_order_reference_number, state.match_numbers.last = values[:3]
+    state.last_time_ns, last_order_number, state.match_numbers.last = values[:3]
+    state.continue_orders_at(last_order_number)
     *hours, trading_day, state.days_before = values[3:]
     _HOURS.restore(state, hours)
     state.trading_day = TradingDay(*trading_day)

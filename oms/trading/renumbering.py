@@ -14,7 +14,7 @@ from oms.state.users import STEP_S, STEPS_OF_DRIFT
 from oms.trading.receivables import note_restore
 
 ORDERS_PER_MS: Final = 200
-"""The compiled core has 48 bits for the number of an order, which last until 2069 at this rate."""
+"""The compiled core has 48 bits for an order's offset from the base, which last until 2069."""
 HIGHEST_ORDER_JUMP: Final = 2**48 - 2**42
 """A clock that is decades ahead must leave numbers for new orders."""
 MATCHES_PER_MS: Final = 1_000
@@ -29,7 +29,8 @@ def count_from(state: ExchangeState, base: int) -> None:
     """Let the orders and the trades of a new partition follow `base`."""
     assert base % PARTITION_NUMBERS == 0, f"no partition starts at {base}"
     assert state.last_order_reference_number == 0, "the exchange has had orders"
-    state.last_order_reference_number = state.match_numbers.last = base
+    state.continue_orders_at(base)
+    state.match_numbers.last = base
     state.trades.last_numbers = base, base, base
 
 

@@ -25,10 +25,12 @@ from native.events import PackedEvents
 from oms.state import sessions, trades
 from oms.state.compact import CompactNames
 from oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
+from oms.state.exchange_state import PARTITION_NUMBERS
 from oms.state.names import Names
 from oms.state.order_set import OrderSet
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction, Terms
+from oms.trading.renumbering import count_from
 from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION, SHARED_RULES_VERSION
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
@@ -73,15 +75,22 @@ def test_the_recorded_run(version):
 def test_random_commands(seed, monkeypatch):
     monkeypatch.setattr(sessions, "CLOSED_ORDERS_KEPT", 20)
     monkeypatch.setattr(trades, "EVENTS_KEPT", 200)
-    played, left_to_python = play(seed, 2_000)
+    played, left_to_python = play(seed, 2_000, base=seed % 3 * 3 * PARTITION_NUMBERS)
     assert left_to_python < played * (0.98 if seed % 8 < 2 else 0.7), "the core has done too little"
 
 
-def test_plain_orders_are_no_python_objects():
+@pytest.mark.parametrize("base", [0, 7 * PARTITION_NUMBERS])
+def test_plain_orders_are_no_python_objects(base):
     machine = ExchangeStateMachine()
+    count_from(machine.state, base)
     applied(machine, [LOAD, OPEN])
     applied(machine, [order(n, 1, 100, 99_0000 - n) for n in range(1, 5_001)])
     assert machine.python_commands == 2
+    assert machine.state.store.record_counts() == (5_000, 0)
+    machine = ExchangeStateMachine.restore(machine.snapshot_parts())
+    assert machine.state.store.record_counts() == (5_000, 0)
+    assert machine.state.sessions["S"].open_orders[base + 1].order_id == base + 1
+    machine.state.store.compact()
     assert machine.state.store.record_counts() == (5_000, 0)
 
 
@@ -115,11 +124,14 @@ def test_orders_that_python_has_read_become_records_again():
     assert machine.python_commands == 3
 
 
-def test_a_request_may_name_the_order_id():
+@pytest.mark.parametrize("base", [0, PARTITION_NUMBERS])
+def test_a_request_may_name_the_order_id(base):
     twins = Twins()
+    twins.count_from(base)
     twins.apply_all([LOAD, OPEN], 1)
-    replace = (2, "S", 2, "R", "N1", "AAPL", 1, 2, 0, 50, 98_0000, None, "1")
-    cancels = [(3, "S", 3, f"C{said}", "R", "AAPL", 1, said) for said in ("2", "01", "1")]
+    replace = (2, "S", 2, "R", "N1", "AAPL", 1, 2, 0, 50, 98_0000, None, str(base + 1))
+    ids = "1" if base else "2", f"0{base + 1}", str(base + 1)
+    cancels = [(3, "S", 3, f"C{said}", "R", "AAPL", 1, said) for said in ids]
     events = twins.apply_all([order(1, 1, 100, 99_0000), replace, *cancels], 2)
     assert [event[0] for event in events] == [1, 30, 4, 33, 6, 6, 3, 32]
     assert twins.compiled.python_commands == 2 + 2, "the opening, and the two refusals"

@@ -1,27 +1,35 @@
 """The counters of the state machine after a restore or a rescue."""
 
+import re
+
 import pytest
 from support.twins import Twins, in_a_log
 from twin_runs import script_of
 
 import native
+from cluster.gaps import SHARD_NUMBERS
 from oms.commands import AddUser, CommandKind
 from oms.events import EventKind
 from oms.events.table import decode
 from oms.events.users import UserRole
+from oms.state.exchange_state import PARTITION_NUMBERS
 from oms.state.proposals import Proposal
 from oms.state_machine import ExchangeStateMachine
-from oms.trading.renumbering import renumber
+from oms.trading.renumbering import count_from, renumber
 
 CLOCK_MS = 63_072_000_000
 """The start of 2027."""
+BASE = 3 * PARTITION_NUMBERS
 GAP = 9, CLOCK_MS * 1_000 + 1
 
 
 @pytest.mark.skipif(not native.IS_COMPILED, reason="compares the core with Python")
-@pytest.mark.parametrize("clock_ms", [CLOCK_MS, 100 * CLOCK_MS])
-def test_the_core_and_snapshots_hold_orders_from_both_sides_of_the_gap(clock_ms):
+@pytest.mark.parametrize(
+    ("clock_ms", "base"), [(CLOCK_MS, 0), (100 * CLOCK_MS, 0), (CLOCK_MS, BASE)]
+)
+def test_the_core_and_snapshots_hold_orders_from_both_sides_of_the_gap(clock_ms, base):
     twins, script, matches = Twins(), script_of(4, 400), set()
+    twins.count_from(base)
     for place, (now_ns, command) in enumerate(script):
         if place == len(script) // 2:
             for machine in (twins.reference, twins.compiled):
@@ -29,7 +37,29 @@ def test_the_core_and_snapshots_hold_orders_from_both_sides_of_the_gap(clock_ms)
         events = map(decode, twins.apply(in_a_log(command), now_ns))
         matches |= {each.match_number for each in events if each.kind == EventKind.ORDER_EXECUTED}
     Twins.restore(twins.snapshot_parts()).check_invariants()
-    assert min(matches) < 400 < clock_ms * 1_000 < max(matches)
+    assert 0 < min(matches) - base < 400 < clock_ms * 1_000 < max(matches) - base
+
+
+def without_base(value):
+    if isinstance(value, tuple | list):
+        return [*map(without_base, value)]
+    if isinstance(value, str):
+        return re.sub("[0-9]{16}", lambda found: str(without_base(int(found[0]))), value)
+    return value - BASE if type(value) is int and 0 <= value - BASE < 10**6 else value
+
+
+@pytest.mark.parametrize("seed", [2, 4, 5])
+def test_a_partition_differs_from_an_undivided_exchange_only_in_its_numbers(seed):
+    whole, part, last_id = ExchangeStateMachine(), ExchangeStateMachine(), 0
+    count_from(part.state, BASE)
+    for now_ns, command in script_of(seed, 600):
+        expected, found = (each.apply(command, now_ns) for each in (whole, part))
+        assert without_base(found) == without_base(expected), command
+        last_id = max(
+            [last_id, *(each[3] for each in found if each[0] == EventKind.ORDER_ACCEPTED)]
+        )
+    assert last_id > BASE + 100
+    assert PARTITION_NUMBERS == SHARD_NUMBERS
 
 
 def test_bookings_proposals_and_watchlists_continue_at_the_clock():

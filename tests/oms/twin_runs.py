@@ -19,6 +19,7 @@ from random_commands import RandomCommands, timed_commands
 from support.twins import Twins, in_a_log, python_only
 
 from oms.state import sessions, trades
+from oms.state.exchange_state import PARTITION_NUMBERS
 
 
 def script_of(seed: int, count: int) -> list[tuple[int, tuple]]:
@@ -32,12 +33,13 @@ def script_of(seed: int, count: int) -> list[tuple[int, tuple]]:
     return list(islice((PlainCommands if seed % 8 < 4 else MixedCommands)(seed), count))
 
 
-def play(seed: int, count: int, script=None) -> tuple[int, int]:
+def play(seed: int, count: int, script=None, base: int = 0) -> tuple[int, int]:
     """Play a script in batches of random size. Now and then the states are compared, and sometimes
     both go on from the core's snapshot. Returns how many commands there were, and how many of them
-    the core has left to Python."""
+    the core has left to Python. The numbers count from `base`."""
     random, script = Random(seed), script or script_of(seed, count)
-    twins, event_seq, at, left = Twins(), 1, 0, 0
+    twins, event_seq, at, left = Twins(), base + 1, 0, 0
+    twins.count_from(base)
     while at < len(script):
         batch = script[at : at + random.choice((1, 1, 2, 5, 20, 70))]
         at += len(batch)
@@ -59,7 +61,7 @@ def main() -> None:
     total = left = 0
     for seed in range(first, last + 1):
         try:
-            played, of_python = play(seed, count)
+            played, of_python = play(seed, count, base=seed % 3 * 3 * PARTITION_NUMBERS)
         except Exception as error:
             error.add_note(f"seed {seed}")
             raise

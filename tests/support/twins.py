@@ -9,6 +9,7 @@ import native
 from cluster.codec import pack, unpack
 from native.events import PackedEvents
 from oms.state_machine import ExchangeStateMachine
+from oms.trading.renumbering import count_from
 
 
 @contextmanager
@@ -47,6 +48,11 @@ class Twins:
     @classmethod
     def restore(cls, parts):
         return cls(list(parts))
+
+    def count_from(self, base):
+        """Become a partition above 0."""
+        for machine in (self.reference, self.compiled):
+            count_from(machine.state, base)
 
     def apply(self, command, now_ns, first_event_seq=1):
         return self.apply_all([command], now_ns, first_event_seq)
