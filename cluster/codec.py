@@ -470,10 +470,6 @@ class Query(NamedTuple):
     request: Any
 
 
-SHARD: Final = 0
-"""The shard of an undivided exchange."""
-
-
 class Position(NamedTuple):
     """The place after event `number`, where a reader continues. Store all three values.
 
@@ -483,7 +479,7 @@ class Position(NamedTuple):
     number names it too, so `Position(number=n)` is valid in every partition.
     """
 
-    shard: int = SHARD
+    shard: int = 0
     epoch: int = 0
     number: int = 0
 

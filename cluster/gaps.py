@@ -28,6 +28,16 @@ _LATEST_MS_OF_SHARD: Final = (SHARD_NUMBERS - 10**13) // PER_MS
 """A clock that is decades ahead must leave numbers for new events."""
 
 
+def base_of(number: int) -> int:
+    """Return the number before the first one of the shard that has this number."""
+    return number - number % SHARD_NUMBERS
+
+
+def distance(position: int, last: int) -> int:
+    """Return how far a position is behind event `last`. Position 0 is the start of each shard."""
+    return last - (position or base_of(last))
+
+
 def clock_ms(now_ns: int, last_number: int, base: int = 0) -> int:
     """Return the milliseconds since the origin. With a clock that is too early, return the first
     value whose numbers, counted from a shard's `base`, are beyond `last_number`."""

@@ -27,7 +27,7 @@ trade never rested in the book, so it is not shown. The timestamp is the batch's
 midnight UTC. Source: Nasdaq TotalView-ITCH 5.0.
 
 ExchangeRestored has no message. The numbers of the messages jump with those of the events
-(cluster/gaps.py).
+(cluster/gaps.py), but without the base of a partition.
 
 Batches of rules 3 yield the same numbers and bytes as in the release with those rules: C is the
 first message of the next day, and the reference price in I is the auction's.
@@ -41,7 +41,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 import native
-from cluster.gaps import Gap, Gaps
+from cluster.gaps import Gap, Gaps, base_of
 from cluster.interface import AppliedBatch
 from matching.types import Side
 from native.events import PackedEvents
@@ -128,6 +128,7 @@ _LAST_QTY = e.OrderExecuted._fields.index("last_qty")
 _LAST_PRICE = e.OrderExecuted._fields.index("last_price")
 _MATCH_NUMBER = e.OrderExecuted._fields.index("match_number")
 _LIQUIDITY = e.OrderExecuted._fields.index("liquidity")
+_LAST_ORDER_ID = e.ExchangeRestored._fields.index("last_order_id")
 _PRICE_OF_INDEX = 10_000  # parts per million to Price(8), where 1,000,000 is 100.00000000
 _SYMBOL = e.OrderExecuted._fields.index("symbol")
 _REFERENCE = e.OrderExecuted._fields.index("order_reference_number")
@@ -251,7 +252,7 @@ class ItchFeed:
                 for message in self._rare(_RARE[kind](*event), time_ns):
                     append(itch50.encode(message))
             elif kind == _EXCHANGE_RESTORED:  # the first event of its batch
-                self._skip_to(batch.first_event_seq)
+                self._skip_to(batch.first_event_seq - base_of(event[_LAST_ORDER_ID]))
         if messages:
             day = batch.time_ns // itch50.NS_PER_DAY
             if day != self.dates.last_day or self._day_starts:

@@ -12,6 +12,7 @@ from typing import Final
 
 from cluster import system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.gaps import base_of
 from cluster.reader import EventReader, Position
 from posttrade.consumer import Unavailable
 
@@ -22,8 +23,8 @@ UNLESS_RESET: Final = (
     "voters have another history. After a reset, `exchange records store rebuild --force` sets "
     "all its rows aside"
 )
-AFTER_A_JUMP: Final = 10**13
-"""Event numbers above this one come from the jump of a restore (cluster/gaps.py)."""
+_AFTER_A_JUMP: Final = 10**13
+"""Event numbers so far above their base come from the jump of a restore (cluster/gaps.py)."""
 
 
 async def check_store(nodes: EventReader, store: object, event_seq: int, time_ns: int) -> None:
@@ -34,10 +35,16 @@ async def check_store(nodes: EventReader, store: object, event_seq: int, time_ns
             "them aside. With PostgreSQL, it first waits for `exchange recovery "
             "confirm-restore`: see `exchange status`"
         )
-    if event_seq > max((await nodes.extent()).end.number, AFTER_A_JUMP):
+    if await is_of_a_copy(nodes, event_seq):
         raise of_a_copy(store)
     if await is_foreign(nodes, event_seq, time_ns):
         raise foreign_store(store)
+
+
+async def is_of_a_copy(nodes: EventReader, event_seq: int) -> bool:
+    """Whether an event follows a restore that the nodes have not had."""
+    last = (await nodes.extent()).end.number
+    return event_seq > max(last, base_of(last) + _AFTER_A_JUMP)
 
 
 def of_a_copy(destination: object) -> Unavailable:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import UTC, datetime
 
+from cluster.gaps import distance
 from cluster.sites.fence import WITNESS
 from cluster.sites.link import name_of
 from cluster.sites.messages import Activity, Facts
@@ -72,7 +73,7 @@ def later_events(own: Facts, others: Mapping[int, Facts]) -> str:
     source = max(same, key=lambda target: known[target].event_seq, default=None)
     if source is None or (found := known[source]).event_seq <= own.event_seq:
         return ""
-    count = found.event_seq - own.event_seq
+    count = distance(own.event_seq, found.event_seq)
     span = f" of {(found.event_ns - own.time_ns) / 1e9:,.1f} s" if own.event_seq else ""
     return (
         f"{name_of(source)} knows event {found.event_seq}, of {utc_text(found.event_ns)}, so the "

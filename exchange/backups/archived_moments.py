@@ -129,9 +129,8 @@ class ArchivedMoments:
             has_it = part.first_event <= wanted <= part.last_event
             if wanted > after and has_it and part.commands_after is not None:
                 spans.append(Span(part, wanted))
-                is_after_gap = (part.after_event, part.first_event) in part.gaps
-                wanted = part.after_event if is_after_gap else part.first_event - 1
-                if is_after_gap and wanted < after < part.first_event:
+                wanted = part.after_event if part.follows_loss else part.first_event - 1
+                if part.follows_loss and wanted < after < part.first_event:
                     when = time_text(part.first_time_ns, self.zone)
                     raise BackupError(
                         "this point in time cannot be reached from the backup: a restore or a "

@@ -170,9 +170,7 @@ class _Replay:
         part, archive, stored = span.part, self._archive, self._events
         assert part.commands_after is not None, "the way has only parts with commands"
         # Entries without events may be missing between two parts, and a restore changes the nodes.
-        if part.starts_replay and (
-            part.commands_after > self._index or (part.after_event, part.first_event) in part.gaps
-        ):
+        if part.starts_replay and (part.commands_after > self._index or part.follows_loss):
             self._start_at_snapshot(part)
         with (
             closing(archive.frames(part, archived.COMMANDS)) as entries,

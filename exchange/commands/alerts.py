@@ -17,6 +17,7 @@ import click
 from cluster import system
 from cluster.admin import tool_name
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.gaps import distance
 from cluster.reader import EventReader
 from exchange.commands.archive import archive_key_option, location_argument, opened
 from exchange.commands.dates import (
@@ -107,7 +108,7 @@ def ask_alerts(config: Config, question: str, **values: Any) -> dict[str, Any]:
     with reraised(Unavailable, Failed), as_usage():
         answer = AlertReader(config).answer(question, values | {"at_least": end})
     if answer["event_seq"] < end:
-        behind = counted(end - answer["event_seq"], "event")
+        behind = counted(distance(answer["event_seq"], end), "event")
         warn(f"surveillance is {behind} behind the exchange: see `exchange status`")
     return answer
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster import admin, system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.gaps import distance
 from cluster.reader import EventReader
 from exchange.commands.options import ExitWith, Failed, reraised
 from exchange.config.file import Config
@@ -98,7 +99,7 @@ class LedgerReader:
                 system.sleep(10 * _POLL_S)  # the post-trade process may be starting
                 continue
             self._note_gap(found.get("open_gap", 0))
-            behind, now_s = event_seq - found["event_seq"], system.monotonic()
+            behind, now_s = distance(found["event_seq"], event_seq), system.monotonic()
             is_ahead = behind < 0 < event_seq and 0 < self._last_event() < found["event_seq"]
             if event_seq and behind <= 0 and not (is_ahead or found["is_settling"]):
                 return True

@@ -11,6 +11,7 @@ import click
 
 from cluster import admin, system
 from cluster.errors import ClientRefused
+from cluster.gaps import SHARD_NUMBERS
 from cluster.reader import EventReader, Position, ReadBatch
 from exchange.commands.options import Failed, cli, config_option, config_verb, reraised, verb
 from exchange.commands.parameters import emptiable_option
@@ -122,6 +123,7 @@ def show_range(config: Config, name: str | None) -> None:
     """Show the numbers of the oldest event that a node keeps and of the newest one."""
     with reraised(ClientRefused, Failed):
         first, end = system.run(event_reader(config, name).extent())
+    first = max(first, end.shard * SHARD_NUMBERS + 1)
     facts = {"first": first, "last": end.number, "shard": end.shard, "epoch": end.epoch}
     report(facts, f"events {first} to {end.number}, epoch {end.epoch}")
 

@@ -15,6 +15,7 @@ import click
 
 from cluster import admin, system
 from cluster.errors import NO_NODE_ANSWERS, no_node_answers
+from cluster.gaps import distance
 from exchange.backups.destinations import announce_takeover
 from exchange.backups.undone import undone_facts, undone_warning
 from exchange.commands.nodes import on_nodes
@@ -240,7 +241,8 @@ def _advice_on_gateway(survivor: Survivor, passed: int | None) -> str:
     if passed <= survivor.event_seq:
         unsure = "The log has as many events, but the last ones may differ"
         return f"{start}. {unsure}: keep its folder with `exchange recovery set-aside`."
-    lost = f"{passed - survivor.event_seq} events that may have been reported to clients are LOST"
+    count = distance(survivor.event_seq, passed)
+    lost = f"{count} events that may have been reported to clients are LOST"
     return f"{start}: {lost}. Keep its folder with `exchange recovery set-aside`."
 
 

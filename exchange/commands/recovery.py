@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
 
-from cluster.gaps import ORIGIN_NS, PER_MS, Gap
+from cluster.gaps import ORIGIN_NS, PER_MS, Gap, base_of
 from exchange.commands.options import PATH
 from exchange.config.file import Config
 from exchange.output import counted, listed, say, time_text, warn
@@ -183,7 +183,7 @@ def _exact_time(time_ns: int, zone: tzinfo) -> str:
 
 def _crossing(gap: Gap, state: str, zone: tzinfo) -> str:
     what = "a promotion" if state == "promotion" else "a restore or rescue"
-    when = time_text(ORIGIN_NS + gap.resumed // PER_MS * 10**6, zone)
+    when = time_text(ORIGIN_NS + (gap.resumed - base_of(gap.kept)) // PER_MS * 10**6, zone)
     text = f"CROSSED: {what} of {when}, which resumed after event {gap.kept}."
     if state == "unconfirmed":
         return (

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import date, timedelta
 
+from cluster.gaps import Gaps
 from exchange.service.replicated import ExchangeService
 from matching.types import BUY, SELL
 from oms.events import Event, EventKind
@@ -67,7 +68,7 @@ def _use(monitor: Monitor, settings: Settings, changes: Mapping[str, str]) -> No
 def _monitor_before(archive: Archive, part: Manifest, warn: Callable[[str], None]) -> Monitor:
     """A monitor that knows the firms, the positions and the books at the start of a part."""
     monitor = Monitor(Memory())
-    if part.first_event <= 1:
+    if part.first_event <= Gaps(part.gaps).base + 1:
         return monitor
     parts = [each for each in archive.parts() if each.number <= part.number]
     try:

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from cluster import system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.gaps import distance
 from cluster.reader import Position
 from gateway.operations.health import leader_of
 from gateway.operations.history import SAMPLE_S, History, Measurement
@@ -125,7 +126,7 @@ class Sampler:
         measured = between(before, now)
         first, last = leader_of(before.nodes), leader_of(now.nodes)
         if first and last and measured.start_s < measured.end_s:
-            events = last["event_seq"] - first["event_seq"]
+            events = distance(first["event_seq"], last["event_seq"])
             counts = await self._count(last["event_seq"], events) if events >= 0 else {}
             is_estimate = bool(counts) and events > EVENTS_READ_MAX
             measured = measured._replace(

@@ -16,6 +16,7 @@ import re
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from cluster.gaps import Gaps
 from posttrade.consumer import Unavailable
 
 FORMAT_VERSION: Final = 1
@@ -101,9 +102,14 @@ class Manifest:
         return sum(file.size for file in self.files.values())
 
     @property
+    def follows_loss(self) -> bool:
+        """Whether the part starts with the first event after a restore or a rescue."""
+        return (self.after_event, self.first_event) in Gaps(self.gaps)
+
+    @property
     def missing_events(self) -> range:
         """The events before this part that no node had any more."""
-        follows = (self.after_event, self.first_event) in self.gaps or self.number == 1
+        follows = self.follows_loss or self.number == 1
         return range(0) if follows else range(self.after_event + 1, self.first_event)
 
     def epoch_of(self, event_seq: int) -> int:

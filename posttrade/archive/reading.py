@@ -11,7 +11,7 @@ from typing import Any, BinaryIO, Final, Protocol
 import zstandard
 
 from cluster import system
-from cluster.codec import MAX_FRAME_BYTES, SHARD, CodecError, FrameReader, Position, Refusal, unpack
+from cluster.codec import MAX_FRAME_BYTES, CodecError, FrameReader, Position, Refusal, unpack
 from cluster.errors import ClientRefused
 from cluster.gaps import Gaps
 from cluster.reader import ReadBatch
@@ -161,7 +161,7 @@ class Archive:
             holes = (at for at, span in enumerate(spans) if span.part.missing_events)
             spans = spans[max(holes, default=0) :]
             after = Position(number=spans[0].part.first_event - 1 if spans else 0)
-        passed = after.number
+        passed = max(after.number, Gaps(spans[0].part.gaps).base) if spans else 0
         for span in (span for span in spans if span.last_event >= after.number):
             part = span.part
             if passed >= part.first_event:
@@ -181,13 +181,14 @@ class Archive:
     def _batches(
         self, span: Span, passed: int, kinds: frozenset[int], end: int
     ) -> Iterator[ReadBatch]:
+        shard = Gaps(span.part.gaps).shard
         for log_index, epoch, time_ns, first, events in self.frames(span.part, EVENTS):
             last = min(first + len(events) - 1, span.last_event)
             if last > passed:
                 numbered = zip(range(first, last + 1), events, strict=False)
                 wanted = [each for each in numbered if each[1][0] in kinds and each[0] > passed]
                 if wanted or last == span.last_event:
-                    position = Position(SHARD, epoch, last)
+                    position = Position(shard, epoch, last)
                     yield ReadBatch(log_index, time_ns, wanted, position, end - last)
             if last == span.last_event:
                 return

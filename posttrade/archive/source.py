@@ -12,7 +12,7 @@ from cluster.errors import ClientRefused
 from cluster.reader import EventReader, Position, ReadBatch
 from posttrade.archive.history import history
 from posttrade.consumer import Unavailable
-from posttrade.same_history import AFTER_A_JUMP, is_foreign, of_a_copy
+from posttrade.same_history import is_foreign, is_of_a_copy, of_a_copy
 
 if TYPE_CHECKING:
     from posttrade.archive.manifest import Manifest
@@ -70,7 +70,7 @@ async def check_archive(nodes: EventReader, location: str, parts: Sequence[Manif
             f"{location} is the archive of exchange {found}, not of {nodes.cluster_id}: "
             "correct [archive]"
         )
-    if spans and spans[-1].last_event > max((await nodes.extent()).end.number, AFTER_A_JUMP):
+    if spans and await is_of_a_copy(nodes, spans[-1].last_event):
         raise of_a_copy(location)
     if spans and await is_foreign(nodes, spans[-1].last_event, spans[-1].part.last_time_ns):
         raise Unavailable(

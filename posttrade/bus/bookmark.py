@@ -9,7 +9,7 @@ import msgspec
 from crc32c import crc32c
 from msgspec.structs import replace
 
-from cluster.codec import SHARD, pack, unpack
+from cluster.codec import pack, unpack
 from cluster.gaps import Gap
 from cluster.reader import Position, ReadBatch
 from oms.events import EventKind
@@ -65,7 +65,8 @@ class Bookmark(msgspec.Struct, frozen=True):
     @property
     def position(self) -> Position | None:
         """None before the first event."""
-        return Position(SHARD, self.spans[-1].epoch, self.spans[-1].last) if self.spans else None
+        last = self.spans[-1] if self.spans else None
+        return last and Position(epoch=last.epoch, number=last.last)
 
     @property
     def first_side(self) -> FirstSide | None:

@@ -20,8 +20,8 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic, OffsetSpec
 
 from cluster import system
-from cluster.codec import SHARD
 from cluster.extras import EXTRAS, how_to_install
+from cluster.gaps import SHARD_NUMBERS
 from cluster.versions import is_older, lowest_of
 from posttrade.bus.formats import VERSION, Topic
 from posttrade.bus.records import SMALLEST_LIMIT_BYTES, Record
@@ -249,7 +249,7 @@ class Broker:
             self._producer = Producer(
                 self._options
                 | {
-                    "transactional.id": f"{self._settings.topic_prefix}.bridge.{SHARD}",
+                    "transactional.id": f"{self._settings.topic_prefix}.bridge.0",
                     "transaction.timeout.ms": 60_000,
                     "partitioner": "murmur2_random",  # as in Java, so Kafka Streams can join topics
                     "compression.type": "lz4",
@@ -268,22 +268,23 @@ class Broker:
     def commit(self, exchange_id: str, records: Iterable[Record], position: bytes) -> None:
         """Write the records and the position in one transaction."""
         produce, names = self._producer.produce, self.names
-        constant = [
-            ("exchange_id", exchange_id.encode()),
-            ("shard", b"%d" % SHARD),
-            ("schema_version", b"%d" % VERSION),
-        ]
+        constant: list[tuple[str, bytes]] = []
         self._causes.clear()
         with self._errors("commit a transaction"):
             self._producer.begin_transaction()
             for topic, key, value, name, event_seq in records:
+                constant = constant or [
+                    ("exchange_id", exchange_id.encode()),
+                    ("shard", b"%d" % (event_seq // SHARD_NUMBERS)),
+                    ("schema_version", b"%d" % VERSION),
+                ]
                 headers = [("type", name.encode()), ("event_seq", b"%d" % event_seq), *constant]
                 if key is not None:
                     produce(names[topic], value, key, headers=headers)
                     continue
                 for partition in self._partitions(names[topic]) or [0]:
                     produce(names[topic], value, partition=partition, headers=headers)
-            produce(names[POSITION], position, b"%d" % SHARD, partition=0)
+            produce(names[POSITION], position, b"0", partition=0)
             self._producer.commit_transaction(self._timeout_s)
 
     # --- errors ---
