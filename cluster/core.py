@@ -32,7 +32,7 @@ from cluster.replica import ClientRecord
 from cluster.runtime import Runtime
 from cluster.service import Service
 from cluster.settings import NodeSettings
-from cluster.snapshots.node_storage import NodeStorage
+from cluster.snapshots.node_storage import NodeStorage, check_shard
 from cluster.snapshots.replay_check import Replay
 from cluster.storage.epoch_entries import is_void
 from cluster.storage.marker import counts_as_voter, read_marker, remove_marker, write_marker
@@ -107,7 +107,6 @@ class NodeCore:
             trace=trace,
         )
         self._disk, self._wal_dir = storage.disk, storage.folders.wal
-        self._check_shard()
         marker = read_marker(self._disk, self._wal_dir, settings.node_id)
         may_vote = counts_as_voter(marker)
         if may_vote:
@@ -229,19 +228,10 @@ class NodeCore:
         problem = check_identity(known, self.settings.identity, self._wal_dir.parent)
         if problem is not None:
             raise JournalError(problem)
-        self._check_shard()
+        check_shard(self.replica, self.settings.shard, self._wal_dir.parent)
         logger.info("exchange %s, nodes %s", known.cluster_id, listed(known.members))
         if self.raft.elections.may_vote:
             self._set_voter(True)
-
-    def _check_shard(self) -> None:
-        logged, configured = self.replica.gaps.shard, self.settings.shard
-        if logged != configured and not self.replica.is_blank():
-            raise JournalError(
-                f"{self._wal_dir.parent} holds the log of partition {logged}, and this node is "
-                f"configured for partition {configured}. Start it as a node of partition {logged}, "
-                "or give it the data folder of its own partition"
-            )
 
     # --- state ---
 

@@ -120,6 +120,7 @@ class Node:
             has_readers=bool(self.settings.holding_readers),
             node_id=self.node_id,
             configured=self.settings.identity,
+            shard=self.settings.shard,
         )
         self._start_facts["load_s"] = round(system.monotonic() - begun_s, 3)
         self.events = storage.events

@@ -81,6 +81,16 @@ def log_fits_snapshot(log: Journal, *, index: int, term: int, commit_index: int)
     return False
 
 
+def check_shard(replica: Replica, configured: int, folder: Path) -> None:
+    """Raise JournalError if the log is that of another shard."""
+    if (logged := replica.gaps.shard) != configured and not replica.is_blank():
+        raise JournalError(
+            f"{folder} holds the log of partition {logged}, and this node is configured for "
+            f"partition {configured}. Start it as a node of partition {logged}, or give it the "
+            "data folder of its own partition"
+        )
+
+
 class NodeStorage:
     """The opened storage. `base` is the header of the snapshot from which the state comes, or None,
     and `base_index` its log index, or 0. `replica` is that state; the journal continues it.
@@ -100,10 +110,11 @@ class NodeStorage:
         has_readers: bool = False,
         node_id: int | None = None,
         configured: Identity = NO_IDENTITY,
+        shard: int | None = None,
     ) -> None:
-        """`day_files_bytes`: how much is kept of the day's events. `node_id`, `configured`: refuse
-        the folder of another node, of another exchange or with other members. Raises JournalError
-        (SnapshotError) with a sentence that says what to do, OSError."""
+        """`day_files_bytes`: how much is kept of the day's events. `node_id`, `configured`,
+        `shard`: refuse the folder of another node, exchange or shard, or with other members. Raises
+        JournalError (SnapshotError) with a sentence that says what to do, OSError."""
         self.disk = disk
         self.folders = folders
         self.unloadable: str | None = None
@@ -132,6 +143,8 @@ class NodeStorage:
             self.base, self.replica = self._received or self._load_newest(service)
             self.base_index = 0 if self.base is None else self.base.log_index
             self._check_identity(self.replica.identity, configured)
+            if shard is not None:
+                check_shard(self.replica, shard, folders.wal.parent)
             self._join_journal()
             self._set_failed_aside()
             next_seq = self.replica.next_event_seq

@@ -16,7 +16,7 @@ import re
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from cluster.gaps import Gaps
+from cluster.gaps import Gap, Gaps
 from posttrade.consumer import Unavailable
 
 FORMAT_VERSION: Final = 1
@@ -104,7 +104,7 @@ class Manifest:
     @property
     def follows_loss(self) -> bool:
         """Whether the part starts with the first event after a restore or a rescue."""
-        return (self.after_event, self.first_event) in Gaps(self.gaps)
+        return Gap(self.after_event, self.first_event) in list(Gaps(self.gaps))
 
     @property
     def missing_events(self) -> range:

@@ -66,7 +66,7 @@ class Bookmark(msgspec.Struct, frozen=True):
     def position(self) -> Position | None:
         """None before the first event."""
         last = self.spans[-1] if self.spans else None
-        return last and Position(epoch=last.epoch, number=last.last)
+        return None if last is None else Position(epoch=last.epoch, number=last.last)
 
     @property
     def first_side(self) -> FirstSide | None:
