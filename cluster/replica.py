@@ -124,6 +124,7 @@ class Replica:
         self.rules = 0
         """The newest rules version that an entry has had or has announced; 0 before the first."""
         service.follow_rules(service.empty_rules_version or service.rules_version)
+        service.grant_by(self._grant)
         self.identity = Identity()
         self.membership: Membership | None = None
         """None while the nodes are those of the configuration."""
@@ -277,6 +278,7 @@ class Replica:
         replica._restored_commands = replica.applied_commands
         replica.service = service.restore(parts)
         replica.service.follow_grants(replica.grants)
+        replica.service.grant_by(replica._grant)
         replica._restore_rules()
         return replica
 

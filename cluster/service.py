@@ -238,6 +238,10 @@ class Service(ABC):
         """Take note of (role, sessions) by name, after each change and after a restore."""
         return
 
+    def grant_by(self, grant: Callable[[str, str, tuple[str, ...]], None]) -> None:
+        """Take the function of (name, role, sessions) with which a command may change a grant."""
+        return
+
     def operate(self, operation: Operation, now_ns: int, first_event_seq: int) -> Operated:
         """Apply an operator's command, or decide on a grant."""
         if operation.is_grant:

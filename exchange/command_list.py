@@ -291,6 +291,7 @@ COMMANDS = {
     "run operations": ("exchange.commands.run", "Run the operations page: status, halts, kill switch."),
     "run posttrade": ("exchange.commands.run", "Run the post-trade process: the records of orders and trades."),
     "run process": ("exchange.commands.run", "Run one process by its name, for a service manager."),
+    "run relay": ("exchange.commands.run", "Run a relay: cash, common data and stops from the other partitions."),
     "run witness": ("exchange.commands.run", "Run the witness: leases, so that only one of two sites takes orders."),
     "sessions": ("exchange.commands.sessions", "Show the FIX and OUCH sessions: state and sequence numbers."),
     "sim": ("exchange.command_tree", "Simulate traders, recorded order flow and faults."),

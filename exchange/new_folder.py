@@ -6,7 +6,7 @@ import string
 import tomllib
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from cluster import system
 from cluster.identity import new_cluster_id
@@ -14,9 +14,10 @@ from cluster.server.admission.passwords import MAX_CASELESS_LENGTH, PasswordHash
 from cluster.server.small_files import PRIVATE, write_file
 from cluster.server.tls import client_name
 from cluster.settings import Address
-from exchange.config.file import FILE_NAME, Config, resolved
+from exchange.config.file import FILE_NAME, Config, parse, resolved
 from exchange.config.keys import ConfigError, toml_text
 from exchange.config.members import MarketDataSessionSection
+from exchange.config.partitions import new_tables
 from exchange.config.process_table import LISTENERS
 from exchange.config.risk import with_us_margin
 from exchange.config.settings import AUTHORITY, MEMBERS, certificate_names
@@ -125,12 +126,14 @@ def write_exchange_folder(
     with_prices: bool = False,
     more: str = "",
     symbols: Path | None = None,
+    partitions: int = 1,
 ) -> Path:
     """Create `folder` with exchange.toml and an empty data folder; returns the file's path.
 
     `tls` adds certificates of a development authority, and `for_members` also requires TLS and a
     password from each member. `more` is TOML to append, such as further [[instruments]]. `symbols`
-    is a CSV file of instruments, which is copied unchanged.
+    is a CSV file of instruments, which is copied unchanged. The `partitions` get equal numbers of
+    instruments.
 
     Raises ConfigError instead of overwriting a file or writing an invalid one.
     """
@@ -160,6 +163,9 @@ def write_exchange_folder(
     document = tomllib.loads(text)
     if symbols is not None:
         document["instruments"] = str(symbols.resolve())
+    if partitions != 1:
+        tables = partition_tables(document, folder, partitions)
+        text, document = text + tables, document | tomllib.loads(tables)
     config = resolved(document, folder)  # an invalid file is not written
     try:
         folder.mkdir(parents=True, exist_ok=True)
@@ -168,7 +174,9 @@ def write_exchange_folder(
             from exchange.certificates import make_certificates  # slow to import, rarely needed
 
             # The drop copy gateway gets one for readers that are added later.
-            names = {*certificate_names(config).values(), client_name(config.fix.drop_copy_id)}
+            names = {client_name(each.fix.drop_copy_id) for each in config.all_partitions()}
+            names.update(*(certificate_names(each).values() for each in config.all_partitions()))
+            names.update(client_name(each.fix.gateway_id) for each in config.all_partitions())
             make_certificates(folder / certificates, sorted(names), for_members=for_members)
         if symbols is not None:
             write_file(folder / SYMBOLS, symbols.read_bytes())
@@ -180,6 +188,15 @@ def write_exchange_folder(
         problem = f"cannot be written ({error.strerror})"
         raise ConfigError(str(path), problem, "exchange init my-exchange") from error
     return path
+
+
+def partition_tables(document: dict[str, Any], folder: Path, count: int) -> str:
+    """The text of [[partitions]] for a document that has none. Raises ConfigError."""
+    config = parse(document, folder)
+    try:
+        return new_tables(config.addresses, [each.symbol for each in config.instruments], count)
+    except ValueError as error:
+        raise ConfigError("partitions", str(error)) from error
 
 
 def _with_passwords(config: Config) -> tuple[Config, str]:

@@ -73,7 +73,7 @@ def make_operator_folder(config: Config, name: str, grant: Callable[[], object])
 
 def operator_text(config: Config, name: str) -> str:
     """The exchange.toml of an operator: as that of the exchange, without any secret of members."""
-    certificates = Config().tls.certificates
+    certificates, config = Config().tls.certificates, config.whole or config
     tls = dataclasses.replace(
         config.tls, authority=certificates / AUTHORITY, certificates=certificates, operator=name
     )

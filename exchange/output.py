@@ -202,5 +202,5 @@ def config_rows(config: Config, longest_list: int | None = None) -> list[tuple[s
                     more = f"{len(value) - len(shown):,} more; see --json"
                     rows.append((f"{name}[{len(shown) + 1}..{len(value)}]", more))
 
-    walk("", config)
+    walk("", config.whole or config)
     return rows

@@ -39,6 +39,8 @@ def command_line(config: Config, process: Process, *, supervised: bool) -> list[
     line = [*run_module("exchange"), *process.verb]
     if config.source is not None:
         line += ["--config", str(config.source)]
+    if config.partition:
+        line += ["--partition", str(config.partition)]
     if supervised:
         line += ["--supervised", str(os.getpid())]
     return line

@@ -21,6 +21,7 @@ from exchange import pairs
 from exchange.config import file as configuration
 from exchange.config.file import Config
 from exchange.config.keys import toml_text
+from exchange.config.partitions import ports_of_partitions
 from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import leader_of, node_statuses
 from exchange.new_folder import SPARES, write_exchange_folder
@@ -426,6 +427,7 @@ def new_local_exchange(
     with_prices: bool = False,
     for_members: bool = False,
     with_pages: bool = False,
+    partitions: int = 1,
 ) -> LocalExchange:
     """Write an exchange.toml on free ports into `folder` (which may exist, but not hold one).
 
@@ -437,7 +439,8 @@ def new_local_exchange(
     changes = COMMON_CHANGES | (changes or {})
     named = " ".join(text for key, text in changes.items() if key.startswith("addresses."))
     try:
-        base_port = free_base_port(map(int, re.findall(r'"127\.0\.0\.1:(\d{4})"', named)))
+        own_ports = map(int, re.findall(r'"127\.0\.0\.1:(\d{4})"', named))
+        base_port = free_base_port([*own_ports, *ports_of_partitions(partitions)])
     except NoFreePorts as error:
         raise LocalExchangeError(str(error)) from error
     path = write_exchange_folder(
@@ -449,6 +452,7 @@ def new_local_exchange(
         with_prices=with_prices,
         for_members=for_members,
         with_pages=with_pages,
+        partitions=partitions,
     )
     if program is not None:
         _omit_newer_keys(path, program, more)

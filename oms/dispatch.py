@@ -5,7 +5,7 @@ delaying the others. A command for a busy instrument waits in that instrument's 
 has caused more than its share of the work waits for a later entry. See
 docs/internals/state-machine.md,
 "Long work". A command that would change a delayed order waits in the same way, in a line of that
-order.
+order. So does an order that lacks the cash which another partition has (oms/partitions/waits.py).
 """
 
 from __future__ import annotations
@@ -17,12 +17,13 @@ from typing import Final
 from oms import commands as c
 from oms.commands import Command, CommandKind
 from oms.compiled import is_ordinary
-from oms.events import Event, EventKind
+from oms.events import OF_THE_RELAY, Event, EventKind
 from oms.handlers.accounts import RefusedError
 from oms.handlers.fair_access import release_orders, release_until
 from oms.handlers.targets import by_number
 from oms.members import MEMBER_COMMANDS
 from oms.operators.declaration import Handler
+from oms.partitions.waits import carry_out
 from oms.refusals import refusal_event
 from oms.state import waiting, work
 from oms.state.exchange_state import ExchangeState
@@ -33,6 +34,7 @@ from oms.state.work import JobKind
 from oms.trading import commitments
 from oms.trading.cancels import continue_cancels
 from oms.trading.kill_switch import watch_limits
+from oms.trading.moving_cash import end_requests
 from oms.trading.work import continue_jobs, finish_instrument, room_left, spend, take_turn
 
 _EVENT_UNITS: Final = 3
@@ -88,13 +90,22 @@ class Dispatcher:
         handler = self._handlers.get(command[0])
         if handler is None:
             raise ValueError(f"no command has the kind {command[0]}: {command!r}")
+        has_peers = state.partitions.peers
         try:
-            events = handler(state, command)
+            events = carry_out(state, handler, command) if has_peers else handler(state, command)
         except RefusedError as problem:
             events = [refusal_event(state.rules, str(problem))]
         if state.ledger is not None and state.ledger.touched:
             events += watch_limits(state)
-        return events
+        return events + self.announce() if state.partitions.peers else events
+
+    def announce(self) -> list[Event]:
+        """Wake the relays if this partition has posted a message."""
+        partitions = self._state.partitions
+        if partitions.announced == partitions.version:
+            return []
+        partitions.announced = partitions.version
+        return [(int(EventKind.MESSAGES_DUE), OF_THE_RELAY)]
 
     def charge(self, name: str, event_count: int) -> list[Event]:
         """Count the work of a command that has not waited against its session."""
@@ -222,9 +233,9 @@ class Dispatcher:
         return listing is not None and listing.is_busy
 
     def _busy_symbol(self, name: str, waiter: Waiter) -> str:
-        """The line that blocks a command: a busy instrument, or a delayed order."""
+        """The line that blocks a command: a busy instrument, a delayed order, or lacking cash."""
         state, symbol, command = self._state, waiter.symbol, waiter.command
-        if state.fair_access.holds_line(symbol):
+        if self._awaits_time(symbol):
             return symbol
         if command and not self._is_busy(symbol):
             # Its order may have come into being since it was queued.
@@ -232,6 +243,9 @@ class Dispatcher:
                 return of_order
             symbol = self._symbol_for(state.sessions[name], command)
         return symbol if self._is_busy(symbol) else ""
+
+    def _awaits_time(self, line: str) -> bool:
+        return self._state.fair_access.holds_line(line) or self._state.partitions.holds_line(line)
 
     def _serve(self, most: int) -> list[Event]:
         """Carry out so many waiting commands, or fewer if one of them uses up the budget."""
@@ -281,7 +295,7 @@ class Dispatcher:
         events = self._serve(1)
         if state.waiting.count >= count:
             if not (state.work.busy or state.waiting.paused):
-                events += release_until(state, 2**64, b"")
+                events += release_until(state, 2**64, b"") + end_requests(state, 2**64)
             for _, symbol in state.work.of_instruments():
                 events += finish_instrument(state, symbol)
             self.end_pauses(of_all=True)
@@ -290,12 +304,15 @@ class Dispatcher:
     def _release_orders(self, state: ExchangeState, command: Command) -> list[Event]:
         """The commands that have waited for the released orders follow at once."""
         events = release_orders(state, command, partial(self._serve, _COMMANDS_TOGETHER))
-        return events + self._serve(_COMMANDS_TOGETHER) if events else events
+        events += self._serve(_COMMANDS_TOGETHER) if events else []
+        return (
+            events + end_requests(state, state.last_time_ns) if state.partitions.peers else events
+        )
 
     def has_work(self) -> bool:
-        """Whether a waiting command needs ContinueWork. One behind a delayed order does not."""
-        access, queues = self._state.fair_access, self._state.waiting.queues
-        return any(not access.holds_line(queue[0].symbol) for queue in queues.values())
+        """Whether a waiting command needs ContinueWork. One that awaits a time does not."""
+        queues = self._state.waiting.queues
+        return any(not self._awaits_time(queue[0].symbol) for queue in queues.values())
 
     def _work_briefly(self, state: ExchangeState, command: Command) -> list[Event]:
         _, is_tick, units = command

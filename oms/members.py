@@ -45,7 +45,9 @@ from oms.handlers import (
 from oms.handlers.targets import by_fault, by_id, by_list, by_name, by_number
 from oms.operators.approvals import with_overtaking
 from oms.operators.declaration import Handler
+from oms.operators.reach import share_members
 from oms.operators.table import DECLARED
+from oms.partitions.messages import take_messages
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.sessions import Session
@@ -75,6 +77,16 @@ def _of(find_order: _OfCommand[Order | None]) -> _OfCommand[str]:
 
 def _overtaking(handler: Handler) -> Handler:
     return partial(with_overtaking, DECLARED, handler)
+
+
+def _shared(handler: Handler) -> Handler:
+    """For a command that changes accounts or users, which the other partitions must learn."""
+
+    def handle(state: ExchangeState, command: Command) -> list[Event]:
+        events = handler(state, command)
+        return events + share_members(state, events)
+
+    return handle
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,7 +230,7 @@ _COMMANDS: Final = (
     MemberCommand(Kind.CHANGE_PASSWORD, users.change_password, may_wait=False),
     MemberCommand(Kind.SET_FACTOR, logins.set_factor, may_wait=False),
     MemberCommand(Kind.USE_CODE, logins.use_code, may_wait=False),
-    MemberCommand(Kind.SIGN_UP, signup.sign_up, may_wait=False),
+    MemberCommand(Kind.SIGN_UP, _shared(signup.sign_up), may_wait=False),
     MemberCommand(Kind.ADD_PASSKEY, passkeys.add_passkey, may_wait=False),
     MemberCommand(Kind.USE_PASSKEY, passkeys.use_passkey, may_wait=False),
     MemberCommand(Kind.RENAME_PASSKEY, passkeys.rename_passkey, may_wait=False),
@@ -229,6 +241,7 @@ _COMMANDS: Final = (
     MemberCommand(Kind.STATE_RECEIVABLES, state_receivables, may_wait=False),
     MemberCommand(Kind.REPORT_KYC, _overtaking(kyc.report_kyc), may_wait=False),
     MemberCommand(Kind.SESSION_RECORD, sessions.pass_record, may_wait=False),
+    MemberCommand(Kind.TAKE_MESSAGES, take_messages, may_wait=False),
     MemberCommand(Kind.REPORT_VENUE, routing.report_venue, may_wait=False),
     MemberCommand(Kind.FILL_CHILD, children.take_report, may_wait=False),
     MemberCommand(Kind.END_CHILD, children.take_report, may_wait=False),

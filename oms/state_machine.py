@@ -29,6 +29,7 @@ from oms.members import MEMBER_COMMANDS
 from oms.operators.declaration import Handler
 from oms.operators.table import DECLARED
 from oms.operators.turns import in_turn
+from oms.partitions.messages import set_partitions
 from oms.state.clearing import UNNUMBERED
 from oms.state.exchange_state import ExchangeState
 from oms.state.invariants import check_invariants
@@ -53,6 +54,7 @@ HANDLERS: Final[dict[int, Handler]] = {
     CommandKind.STATE_OPENING: state_opening,
     CommandKind.GATEWAY_LOST: sessions.gateway_lost,
     CommandKind.SET_SHORT_DISKS: disks.set_short_disks,
+    CommandKind.SET_PARTITIONS: set_partitions,
     CommandKind.START_AUDIT_TREE: audit.start_audit_tree,
     **{kind: each.handler for kind, each in MEMBER_COMMANDS.items()},
     **dict.fromkeys(DECLARED, in_turn),
@@ -156,6 +158,8 @@ class ExchangeStateMachine:
             events.extend(SpecialTrading(state, listing).settle())
         if state.ledger is not None:
             events.extend(watch_limits(state))
+        if state.partitions.peers:
+            events.extend(self._dispatcher.announce())
         if way == _AT_ONCE:
             events.extend(self._dispatcher.charge(session.name, len(events) - place))
         elif way == _AFTER_WAITING:

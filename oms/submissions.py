@@ -29,6 +29,7 @@ _OF_THE_LEADER: Final = (
     CommandKind.SCHEDULE_TRADING_DAY,
     CommandKind.START_TRADE_DATE,
     CommandKind.STATE_OPENING,
+    CommandKind.SET_PARTITIONS,
 )
 _OF_THE_CLUSTER: Final = (CommandKind.GRANT_ROLE,)
 _COMMAND_CLASSES: Final[dict[int, Any]] = {
@@ -114,6 +115,7 @@ _BOUNDED_FIELDS: Final[dict[tuple[int, str], Any]] = {
     (CommandKind.REPORT_VENUE, "quotes"): Annotated[
         tuple[tuple[_NAME, int, int, int, int], ...], msgspec.Meta(max_length=QUOTES_TOGETHER)
     ],
+    (CommandKind.TAKE_MESSAGES, "messages"): tuple[tuple[int, int, _NAME, bytes], ...],
     (CommandKind.CHANGE_ORDER, "terms"): Annotated[tuple[int | None, ...], _MOST_TERMS],
     (CommandKind.ENTER_LINKED_ORDERS, "legs"): Annotated[_LEGS, msgspec.Meta(max_length=3)],
     (CommandKind.ENTER_NOTIONAL_ORDER, "terms"): _TERMS | None,

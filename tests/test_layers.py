@@ -54,6 +54,7 @@ HOMES = {
         "harness.simulation.upgrades",
         "native.events",
         "oms.submissions",
+        "oms.partitions.topics",
         "oms.state.name_parts",
         "oms.state.order_parts",
         "oms.state.snapshot",

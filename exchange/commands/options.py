@@ -119,16 +119,24 @@ class _ConfigOption(Option):
     ) -> tuple[Any, list[str]]:
         if wants_help(ctx, opts):
             return None, args
+        if isinstance(number := opts.get("partition"), str) and number.strip().isdecimal():
+            ctx.meta["partition"] = int(number)
         return super().handle_parse_result(ctx, opts, args)
 
 
 def _chosen(path: Path | None) -> Config:
-    config = load(path)
+    config = load(path).of_partition(named_partition() or 0)
     if path is None and config.source and config.source.parent != Path.cwd():
         say(f"using {config.source}")
     if context := click.get_current_context(silent=True):
         context.meta["zone_of"] = lambda: calendar_from(config.trading_day.time_zone, config).zone
     return config
+
+
+def named_partition() -> int | None:
+    """The --partition of the current command. Without it, a command starts at home."""
+    context = click.get_current_context(silent=True)
+    return None if context is None else context.meta.get("partition")
 
 
 def calendar_from(first_zone: tzinfo, config: Config) -> Calendar:
@@ -152,7 +160,18 @@ config_path_option = partial(
     click.option, "--config", cls=_ConfigOption, old_names=["--dir"], type=PATH, is_eager=True
 )
 """Makes a --config that gives the path, for a command that may need no configuration."""
-config_option = config_path_option(callback=lambda _, __, path: _chosen(path), help=CONFIG_HELP)
+_config_option = config_path_option(callback=lambda _, __, path: _chosen(path), help=CONFIG_HELP)
+_partition_option = click.option(
+    "--partition", type=click.IntRange(0), hidden=True, expose_value=False
+)
+"""Every command takes it, and only docs/reference/partitions.md names it."""
+
+
+def config_option(command: Function) -> Function:
+    """--config, given to the function as `config`: that of home, or of --partition."""
+    return _partition_option(_config_option(command))
+
+
 folder_argument = click.argument("dir", type=PATH, required=False, expose_value=False)
 """[DIR] as another way to give the value of `config_option`."""
 yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")

@@ -33,6 +33,7 @@ from exchange.output import (
     say,
     wants_json,
 )
+from oms.commands.partitions import PARTITIONS_MAX
 from oms.events import TradingState
 from protocols.fix import NS_PER_SECOND
 
@@ -75,6 +76,12 @@ from protocols.fix import NS_PER_SECOND
     help="Add a spare to the FIX gateway, the drop copy gateway and the post-trade process, and "
     "a second market-data process (docs/operate/spares.md).",
 )
+@click.option(
+    "--partitions",
+    type=click.IntRange(1, PARTITIONS_MAX),
+    default=1,
+    help="Divide the instruments among so many matching engines (docs/operate/partitions.md).",
+)
 @report_option
 def init(
     folder: Path,
@@ -85,6 +92,7 @@ def init(
     columns: tuple[str, ...],
     archive: bool,
     spares: bool,
+    partitions: int,
 ) -> None:
     """Create DIR with exchange.toml and a data folder."""
     if columns and symbols is None:
@@ -108,6 +116,7 @@ def init(
         with_pages=True,
         with_prices=True,
         symbols=symbols,
+        partitions=partitions,
     )
     config, scheme = load(path), "https" if tls else "http"
     for sentence in [*exchange_warnings(config), *port_warnings(config)]:
@@ -115,7 +124,7 @@ def init(
     start = f"{program()} up --detach {shlex.quote(str(folder))}"
     lines = [f"wrote {path}; start it with: {start}"]
     if symbols is not None:
-        lines.insert(0, _instruments_line(config))
+        lines.insert(0, _instruments_line(config.whole or config))
     for what, port, words in (
         ("trade", config.addresses.web[0].port, "ann --account ACC1"),
         ("operate", config.addresses.operations[0].port, "olga --role operator"),

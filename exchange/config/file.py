@@ -40,7 +40,16 @@ from exchange.config.keys import HIGHEST_PORT, ConfigError, keys_of, several, to
 from exchange.config.kyc import KycSection
 from exchange.config.login import Login, RateClassSection, check_login
 from exchange.config.notifications import Notifications, check_notifications
+from exchange.config.partitions import (
+    FOLDER_PREFIX,
+    PartitionSection,
+    check_partitions,
+    own_values,
+    partition_of,
+)
 from exchange.config.process_table import (
+    DROP_COPY,
+    FIX,
     LISTENERS,
     NODE,
     OPERATORS_HTTP,
@@ -142,6 +151,7 @@ class Config:
     fees: tuple[FeeSection, ...] = ()
     rate_classes: tuple[RateClassSection, ...] = ()
     venues: tuple[VenueSection, ...] = ()
+    partitions: tuple[PartitionSection, ...] = ()
     source: Annotated[Path | None, NO_KEY] = None
     """The file it was read from; None: built-in defaults."""
     file_warnings: list[str] = field(default_factory=list, compare=False)
@@ -154,6 +164,54 @@ class Config:
     """Set in a process that serves at the reading site, whose nodes have no leader."""
     learned: Annotated[Membership | None, NO_KEY] = None
     """The nodes by DATA/nodes.json, which replace those of the file; None without that file."""
+    partition: Annotated[int, NO_KEY] = 0
+    """The partition whose processes, folder and instruments it has."""
+    whole: Annotated[Config | None, NO_KEY] = field(default=None, compare=False, repr=False)
+    """If the file has [[partitions]]: all its values, with the instruments of all partitions."""
+
+    def of_partition(self, number: int) -> Config:
+        """One partition as an ordinary exchange. Raises ConfigError if the file lacks it."""
+        if number == self.partition and (self.whole or not self.partitions):
+            return self
+        if not 0 <= number < len(self.partitions):
+            known = f"0 to {len(self.partitions) - 1}" if self.partitions else "only 0"
+            raise ConfigError(
+                "--partition", f"there is no partition {number}: the file has {known}"
+            )
+        return with_learned(self._view(number))
+
+    def _view(self, number: int) -> Config:
+        whole = self.whole or self
+        own = own_values(whole, number)
+        return replace(whole, **own, partition=number, whole=whole, source=self.source)
+
+    def all_partitions(self) -> list[Config]:
+        """Each partition, by its number. An exchange without [[partitions]] is its only one."""
+        return [self.of_partition(each.number) for each in self.partitions] or [self]
+
+    def partition_of(self, symbol: str) -> int:
+        """Where the file places an instrument. The log has the actual places."""
+        return partition_of(self.partitions, symbol)
+
+    def tie_of(self, session: str) -> int | None:
+        """The partition to which a FIX or drop copy session is tied; None if it is common."""
+        return next((each.number for each in self.partitions if session in each.sessions), None)
+
+    def served(self, kind: ProcessKind) -> dict[str, Any]:
+        """The clients of this partition's processes of a kind, by name. Home serves the common
+        sessions."""
+        clients = self.by_name(kind.clients)
+        if not self.partitions or kind not in (FIX, DROP_COPY):
+            return clients
+        return {n: each for n, each in clients.items() if (self.tie_of(n) or 0) == self.partition}
+
+    def full_name(self, process: str) -> str:
+        """The name of one of its processes among those of all partitions: partition-1/node-2."""
+        return f"{FOLDER_PREFIX}{self.partition}/{process}" if self.partition else process
+
+    def reloaded(self) -> Config:
+        """The same partition as its file has it now. Raises ConfigError."""
+        return self if self.source is None else load(self.source).of_partition(self.partition)
 
     @property
     def node_ids(self) -> tuple[int, ...]:
@@ -246,7 +304,8 @@ class Config:
         return [
             process
             for kind in kinds or PROCESSES
-            if kind.runs_without_clients or getattr(self, kind.clients)
+            if (kind.runs_without_clients and not (self.partition and kind is FIX))
+            or self.served(kind)
             for first in self.places(kind)
             if kind is not WEB or first.number not in self.web.removed_gateways
             for process in filter(None, (first, self.spare_of(first)))
@@ -317,6 +376,9 @@ class Config:
             raise ConfigError("--id", problem, f"exchange run node --id {self.node_ids[0]}")
         if kind is WEB and number in self.web.removed_gateways:
             raise ConfigError("web.removed_gateways", f"has gateway {number}", "[]")
+        if not found and self.partitions and kind in (FIX, DROP_COPY) and self.places(kind):
+            problem = f"no session of {kind.title} belongs to partition {self.partition}"
+            raise ConfigError("partitions.sessions", problem, '["CLIENT1"]')
         if not found and kind.runs_without_clients:
             example = ", ".join(
                 f'{key} = ["127.0.0.1:{port}"]' for port, key in enumerate(kind.ports, 8090)
@@ -347,12 +409,13 @@ class Config:
     def fix_address(self, comp_id: str) -> Address:
         """Where a FIX client connects: the gateway that its session belongs to. Raises KeyError."""
         gateway: int = self.by_name("fix_sessions")[comp_id].gateway
-        return self.addresses.fix[gateway - 1]
+        return self.of_partition(self.tie_of(comp_id) or 0).addresses.fix[gateway - 1]
 
     def fix_spare_address(self, comp_id: str) -> Address | None:
         """The client's second address, if its gateway has a spare. Raises KeyError."""
         gateway: int = self.by_name("fix_sessions")[comp_id].gateway
-        return self.addresses.fix_spare[gateway - 1] if self.addresses.fix_spare else None
+        spares = self.of_partition(self.tie_of(comp_id) or 0).addresses.fix_spare
+        return spares[gateway - 1] if spares else None
 
 
 TABLES: dict[str, type[Any]] = {
@@ -370,6 +433,7 @@ LISTS: dict[str, tuple[type[Any], str]] = {
     "fees": (FeeSection, "tier"),
     "rate_classes": (RateClassSection, "name"),
     "venues": (VenueSection, "name"),
+    "partitions": (PartitionSection, "number"),
 }
 """Arrays of tables, and the key that identifies each member."""
 CSV_LISTS = {"instruments": "instrument_columns", "accounts": "account_columns"}
@@ -448,7 +512,8 @@ def load(path: Path | None) -> Config:
 
 
 def resolved(document: dict[str, Any], folder: Path) -> Config:
-    """The Config of a TOML document in `folder`, with ports shifted and paths absolute."""
+    """The Config of a TOML document in `folder`, with ports shifted and paths absolute. With
+    [[partitions]] it is that of home."""
     config = parse(document, folder)
 
     def resolve(key: str, value: Any) -> Any:
@@ -464,9 +529,14 @@ def resolved(document: dict[str, Any], folder: Path) -> Config:
         return tuple(resolve(key, item) for item in value) if type(value) is tuple else value
 
     changed = ("data_dir", *TABLES)
-    return with_learned(
-        replace(config, **{key: resolve(key, getattr(config, key)) for key in changed})
+    config = replace(config, **{key: resolve(key, getattr(config, key)) for key in changed})
+    if not config.partitions:
+        return with_learned(config)
+    partitions = (
+        replace(one, addresses=tuple((k, resolve(f"addresses.{k}", v)) for k, v in one.addresses))
+        for one in config.partitions
     )
+    return replace(config, partitions=tuple(partitions)).of_partition(0)
 
 
 def with_learned(config: Config) -> Config:
@@ -549,6 +619,8 @@ def parse(document: dict[str, Any], folder: Path = Path()) -> Config:
     check_clearing(config.clearing, *named, config.risk.enabled)
     check_routing(config.venues, has_router=config.addresses.router_http is not None)
     check_trading_day(config.trading_day, config.cluster.clock_tick_ms)
+    if config.partitions:
+        _check_each_partition(config)
     return config
 
 
@@ -605,7 +677,7 @@ def _read_list(
     for place, table in tables:
         member = read_table(place, section, table)
         who = getattr(member, identity)
-        if not who:
+        if who == "":
             raise ConfigError(f"{place}.{identity}", "is missing", example)
         if who in found:
             first, _ = tables[list(found).index(who)]
@@ -616,6 +688,34 @@ def _read_list(
 
 
 # --- constraints between keys ---------------------------------------------------------------------
+
+
+def _check_each_partition(config: Config) -> None:
+    """Each partition is a valid exchange, and no two listen at one address."""
+    check_partitions(config)
+    seen: dict[tuple[bool, Address], str] = {}
+    for number in range(len(config.partitions)):
+        own, where = config._view(number), f"partitions[{number + 1}]"
+        try:
+            _check_addresses(own)
+            _check_spares(own)
+            _check_unicast_feed(own)
+            _check_gateways(own)
+        except ConfigError as error:
+            raise ConfigError(where, str(error)) from error
+        udp = _named_addresses(own, ("line_a", "line_b", "rerequest")) + unicast_addresses(own)
+        for is_udp, named in ((False, tcp_addresses(own)), (True, udp)):
+            for address, key in named:
+                name = f"{where}.addresses.{key}"
+                if (first := seen.setdefault((is_udp, address), name)) != name:
+                    raise ConfigError(name, f"{address} is also the address of {first}")
+
+
+def _check_gateways(config: Config) -> None:
+    for session in config.served(FIX).values():
+        if session.gateway > (count := len(config.addresses.fix)):
+            problem = f"{session.gateway} is not a FIX gateway 1..{count} (addresses.fix)"
+            raise ConfigError(f"fix_sessions.{session.comp_id}.gateway", problem, "1")
 
 
 def _check_addresses(config: Config) -> None:
@@ -719,10 +819,7 @@ def _check_clients(config: Config) -> None:
             # User names are compared without regard to case.
             if (first := named.setdefault(name.upper(), where)) != where:
                 raise ConfigError(where, f"{first} has the same name", "OUCH1")
-    for session in config.fix_sessions:
-        if session.gateway > (count := len(config.addresses.fix)):
-            problem = f"{session.gateway} is not a FIX gateway 1..{count} (addresses.fix)"
-            raise ConfigError(f"fix_sessions.{session.comp_id}.gateway", problem, "1")
+    _check_gateways(config)
     readable = {*sessions, *config.web_sessions, EVERYBODY, ALL_WEB_SESSIONS}
     firms = {each.firm for each in config.accounts}
     for reader in config.drop_copy_sessions:

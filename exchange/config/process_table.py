@@ -206,6 +206,14 @@ ROUTER: Final = ProcessKind(
     ports=("router_http",),
     client_id="routing.client_id",
 )
+RELAY: Final = ProcessKind(
+    verb="relay",
+    title="a relay",
+    task="cash, common data and stops from the other partitions",
+    service="exchange.wiring.services:relay",
+    ports=("relay",),
+    client_id="cluster.relay_id",
+)
 OPERATIONS: Final = ProcessKind(
     verb="operations",
     title="the operations page",
@@ -238,6 +246,7 @@ WITNESS: Final = ProcessKind(
 )
 PROCESSES: Final = (
     NODE,
+    RELAY,
     FIX,
     OUCH,
     WEB,

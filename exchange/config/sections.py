@@ -16,7 +16,7 @@ from msgspec import Meta
 
 from cluster.access import OPERATOR
 from cluster.server.admission.addresses import Network
-from cluster.settings import Address, ReplicationSettings, Text
+from cluster.settings import NO_KEY, Address, ReplicationSettings, Text
 from exchange.config import keys
 from gateway.fix.session_layer.settings import COMP_ID, FixSettings
 from gateway.ouch.settings import OuchSettings
@@ -108,6 +108,8 @@ class Addresses:
     users."""
     router_http: Address | None = None
     """HTTP of the [router](routing.md), for operators; "": that process does not run."""
+    relay: Annotated[tuple[Address, ...], keys.GATEWAYS_OR_NONE] = ()
+    """HTTP of each relay of a [partition](partitions.md), for operators."""
     posttrade: Address | None = None
     """HTTP of the post-trade process, for operators; "": that process does not run. `exchange init`
     writes "127.0.0.1:8095"."""
@@ -169,6 +171,8 @@ class Cluster(ReplicationSettings):
     cut_off_after_s: Annotated[int, Meta(ge=1, le=86_400)] = CUT_OFF_AFTER_S
     """A gateway or an operations page that has been without a leader for this long ends its
     connections and accepts no credentials, because it may have missed revocations."""
+    relay_id: Annotated[str, NO_KEY] = "relay"
+    """Name under which the first relay of a partition connects to the nodes."""
 
 
 @dataclass(frozen=True, slots=True)

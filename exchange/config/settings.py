@@ -55,9 +55,11 @@ from oms.commands.fair_access import SetAccessRules
 from oms.commands.kinds import Command, CommandKind
 from oms.commands.market import SetTradingState
 from oms.commands.operators import SetApprovals
+from oms.commands.partitions import HOME, SetPartitions
 from oms.commands.reference_data import LoadReferenceData
 from oms.commands.signup import SetSignupRules
 from oms.events.codes import TradingState
+from oms.events.partitions import OF_THE_RELAY
 from oms.events.routing import OF_THE_ROUTER
 from oms.state.protection_rules import NO_PROTECTION
 
@@ -100,8 +102,15 @@ def tls_settings(config: Config, process: str) -> TlsSettings | None:
 
 
 def first_grants(config: Config) -> dict[str, Grant]:
-    """The roles that the configured processes need, by client ID."""
+    """The roles that the configured processes of all partitions need, by client ID."""
     grants = {config.tls.operator: Grant(Role.OPERATOR)}
+    for partition in config.all_partitions():
+        grants |= _grants_of_processes(partition)
+    return grants
+
+
+def _grants_of_processes(config: Config) -> dict[str, Grant]:
+    grants = {}
     for process in config.processes():
         if process.client_id:
             served = clients_of(config, process)
@@ -111,6 +120,8 @@ def first_grants(config: Config) -> dict[str, Grant]:
                 served = {}  # its clients are no trading sessions
             elif process.kind is kinds.ROUTER:
                 served = {OF_THE_ROUTER: None}
+            elif process.kind is kinds.RELAY:
+                served = {OF_THE_RELAY: None}
             elif process.kind is kinds.POST_TRADE:
                 served = {EVERYBODY: None}
             grants[process.client_id] = Grant(process.kind.role, tuple(served))
@@ -121,7 +132,7 @@ def clients_of(config: Config, process: Process) -> dict[str, Any]:
     """The clients that may log on at a process, by name, as their list in the file has them."""
     return {
         name: client
-        for name, client in config.by_name(process.kind.clients).items()
+        for name, client in config.served(process.kind).items()
         if getattr(client, "gateway", process.number) == process.number
     }
 
@@ -190,19 +201,40 @@ def node_settings(config: Config, node_id: int) -> NodeSettings:
         http_names=http_names(config),
         data_dir=config.data_dir / process.name,
         cluster_id=config.cluster.id,
+        shard=config.partition,
         sites=config.sites.by_node,
         site_rules=SiteRules(**_same(SiteRules, config.sites)),
         witness=config.addresses.witness,
         grants=first_grants(config) if config.tls.roles else {},
         archive_warn_after_s=config.archive.warn_after_s if config.archive.is_configured else None,
         holding_readers=config.holding_readers,
-        first_commands=tuple(_first_commands(config)),
+        first_commands=tuple(first_commands(config)),
         tls=tls_settings(config, process.name),
     )
 
 
-def _first_commands(config: Config) -> Iterator[Command]:
-    """The commands with which a new cluster starts its log."""
+def first_commands(config: Config) -> Iterator[Command]:
+    """The commands with which a new cluster starts its log. A further partition gets its members
+    and the common rules from home."""
+    if config.partition != HOME:
+        nothing = Config()
+        clearing = replace(
+            nothing.clearing,
+            **same_names(("settled_cash", "cycles", "penalties_bps"), config.clearing),
+        )
+        members: dict[str, Any] = dict.fromkeys(
+            ("accounts", "fix_sessions", "ouch_users", "fees"), ()
+        )
+        config = replace(
+            config, **members, clearing=clearing, kyc=nothing.kyc, signup=nothing.signup
+        )
+    yield from _first_rules(config)
+    if config.partitions:
+        numbers = config.partition, len(config.partitions)
+        yield SetPartitions(CommandKind.SET_PARTITIONS, *numbers, is_new=True)
+
+
+def _first_rules(config: Config) -> Iterator[Command]:
     yield SetTimeZone(CommandKind.SET_TIME_ZONE, str(config.trading_day.time_zone))
     yield LoadReferenceData(CommandKind.LOAD_REFERENCE_DATA, *reference_data(config))
     if config.risk.enabled:
@@ -301,8 +333,10 @@ def fix_gateway_settings(
     process = config.process(kinds.FIX, number, is_spare=is_spare)
     sessions = clients_of(config, process)
     gateways = [f"{each.name} ({each.addresses['fix']})" for each in config.places(kinds.FIX)]
-    others = (item for item in config.fix_sessions if item.gateway != number)
-    elsewhere = {item.comp_id: gateways[item.gateway - 1] for item in others}
+    served = config.served(kinds.FIX)
+    elsewhere = {n: gateways[each.gateway - 1] for n, each in served.items() if n not in sessions}
+    for name in (each.comp_id for each in config.fix_sessions if each.comp_id not in served):
+        elsewhere[name] = f"partition {config.tie_of(name) or HOME} ({config.fix_address(name)})"
     return _fix_gateway(config, process, sessions=sessions, elsewhere=elsewhere)
 
 
@@ -312,7 +346,7 @@ def drop_copy_settings(config: Config, *, is_spare: bool = False) -> FixGatewayS
         name: FixSessionSettings(
             **_same(FixSessionSettings, item), copies_of=config.copied_by(item)
         )
-        for name, item in config.by_name("drop_copy_sessions").items()
+        for name, item in config.served(kinds.DROP_COPY).items()
     }
     [first] = config.places(kinds.DROP_COPY)
     return _fix_gateway(config, (is_spare and config.spare_of(first)) or first, sessions=readers)

@@ -14,7 +14,7 @@ from typing import Any, Final, TypeAlias
 from urllib.parse import urlsplit
 
 from cluster.settings import Address
-from exchange.config.file import CSV_LISTS, LISTS, TABLES, Config, load
+from exchange.config.file import CSV_LISTS, LISTS, TABLES, Config
 from exchange.config.keys import keys_of
 from exchange.config.process_table import NODE, PROCESSES, WEB, WITNESS
 
@@ -63,14 +63,14 @@ def with_present_clients(started: Config) -> Config:
     restart. Raises ConfigError."""
     if started.source is None:
         return started
-    now, names = load(started.source), (*_CLIENTS, *CSV_LISTS, *_APPLIED)
+    now, names = started.reloaded(), (*_CLIENTS, "partitions", "whole", *CSV_LISTS, *_APPLIED)
     return dataclasses.replace(started, **{name: getattr(now, name) for name in names})
 
 
 def with_present_gateways(started: Config) -> Config:
     """The configuration of a process with the web gateways that its file has now. Raises
     ConfigError."""
-    now = started if started.source is None else load(started.source)
+    now = started.reloaded()
     ports = {key: getattr(now.addresses, key) for key in WEB.ports}
     return dataclasses.replace(
         started,

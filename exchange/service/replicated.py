@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from heapq import merge
 from operator import itemgetter
 from typing import Any, Final
@@ -40,6 +40,7 @@ from oms.operators import routing
 from oms.operators.competition import due_end
 from oms.operators.outcomes import Outcome
 from oms.operators.records import Record, begin_record, end_record
+from oms.partitions.queries import partition_warnings
 from oms.queries.clearing import payout_warnings
 from oms.queries.margin import call_metrics
 from oms.queries.signup import signup_metrics
@@ -119,6 +120,10 @@ class ExchangeService(Service):
         int(CommandKind.SET_ROUND_TIMER): NewCommand(6),
         int(CommandKind.WORK_BRIEFLY): NewCommand(6),
         int(CommandKind.SESSION_RECORD): NewCommand(6),
+        int(CommandKind.SET_PARTITIONS): NewCommand(6),
+        int(CommandKind.TAKE_MESSAGES): NewCommand(6),
+        int(CommandKind.KEEP_CASH): NewCommand(6),
+        int(CommandKind.RELEASE_PARTITION): NewCommand(6),
     }
     commands = SUBMITTED_COMMANDS
     operator_commands = OPERATOR_COMMANDS
@@ -188,6 +193,9 @@ class ExchangeService(Service):
 
     def follow_grants(self, grants: Mapping[str, tuple[str, tuple[str, ...]]]) -> None:
         self.state.roles = grants
+
+    def grant_by(self, grant: Callable[[str, str, tuple[str, ...]], None]) -> None:
+        self.state.on_grant = grant
 
     def operate(self, operation: Operation, now_ns: int, first_event_seq: int) -> Operated:
         operator, reason, certificate, command, summary, is_grant, nodes_serial = operation
@@ -272,10 +280,16 @@ class ExchangeService(Service):
         return command
 
     def has_timer(self) -> bool:
-        return bool(self.state.fair_access.instruments)
+        partitions = self.state.partitions
+        asks = partitions.peers and any(partitions.wants.values())
+        return bool(self.state.fair_access.instruments or asks)
 
     def timer_ns(self) -> int | None:
-        return next_release_ns(self.state) if self.state.fair_access.waiting else None
+        state = self.state
+        release_ns = next_release_ns(state) if state.fair_access.waiting else None
+        if not state.partitions.peers:
+            return release_ns
+        return min(filter(None, (release_ns, state.partitions.next_deadline_ns())), default=None)
 
     def timer_command(self, random_number: bytes, is_new_leader: bool) -> Command:
         return ReleaseOrders(CommandKind.RELEASE_ORDERS, random_number, is_new_leader)
@@ -295,7 +309,7 @@ class ExchangeService(Service):
         return opening_commands(self.state, only_if_due=False)
 
     def warnings(self, now_ns: int) -> Sequence[str]:
-        return payout_warnings(self.state, now_ns)
+        return [*payout_warnings(self.state, now_ns), *partition_warnings(self.state)]
 
     def short_disks(self) -> tuple[int, ...]:
         return self.state.short_disks.nodes

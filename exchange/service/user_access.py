@@ -8,6 +8,7 @@ from gateway.records import trade_history
 from gateway.records.rows import STEPS
 from oms.events import EventKind, UsersReported
 from oms.events.clearing import OF_THE_LEDGER
+from oms.events.partitions import OF_THE_RELAY
 from oms.events.routing import OF_THE_ROUTER
 from oms.events.sessions import RECORDS_PREFIX
 from oms.events.users import ALL_WEB_SESSIONS, TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
@@ -24,7 +25,7 @@ class UserAccess(ServiceAccess):
     login_owners = {Role.WEB: TO_WEB_GATEWAYS, Role.PAGE: TO_OPERATIONS_PAGES}
     all_web_sessions = ALL_WEB_SESSIONS
     recorder_sessions = frozenset({OF_THE_LEDGER})
-    named_sessions = frozenset({OF_THE_ROUTER})
+    named_sessions = frozenset({OF_THE_ROUTER, OF_THE_RELAY})
     own_prefix = RECORDS_PREFIX
     operator_kinds = frozenset(
         {
@@ -52,7 +53,7 @@ class UserAccess(ServiceAccess):
     session_queries = frozenset(
         {"entry_status", "firm", "ranking", "active_users", "web_gateways", "session_accounts"}
         | {"children", "venue_fills", "officers", "signup"}
-        | {"credentials", "shown_sessions"}
+        | {"credentials", "shown_sessions", "messages"}
     )
     queries_hidden_from_page = frozenset({"users", "named_users", "linked_users"})
     page_commands = frozenset(

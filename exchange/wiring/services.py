@@ -11,9 +11,10 @@ from functools import partial
 from typing import Any, Protocol, TypeAlias, TypeVar
 
 from cluster.client import ClusterClient
+from cluster.interface import LeaderTask
 from exchange.config import settings
 from exchange.config.exposure import Unsafe, check_exposure
-from exchange.config.file import FILE_NAME, Config, load, with_learned
+from exchange.config.file import FILE_NAME, Config, with_learned
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import Process
 from exchange.config.simulated_traders import users_at
@@ -57,7 +58,12 @@ def node(config: Config, process: Process) -> Factory:
     feed = settings.feed_settings(config, process.number)
     check_feed_session(config, process.number)
     days = settings.trading_days(config)
-    scheduled_commands = None if days is None else days.due_commands
+    scheduled_commands: LeaderTask | None = None if days is None else days.due_commands
+    if config.partitions:
+        from exchange.service.partitions import with_partitions
+
+        numbers = config.partition, len(config.partitions)
+        scheduled_commands = with_partitions(*numbers, scheduled_commands)
     queries = {"hours": partial(hours, None if days is None else days.weekly_hours())}
     kind: Callable[..., Node] = Node
     if every_s := config.audit.checkpoint_s:
@@ -163,6 +169,24 @@ def router(config: Config, process: Process) -> Factory:
     return partial(RouterServer, router_settings(config, process), _cluster_client(config, process))
 
 
+def relay(config: Config, process: Process) -> Factory:
+    """The messages of the other partitions."""
+    from exchange.wiring.partitions import connectors
+    from gateway.relay.server import RelayServer, RelaySettings
+
+    if not config.partitions:
+        raise ConfigError(
+            "addresses.relay", "only an exchange with [[partitions]] has relays", "[]"
+        )
+    own = RelaySettings(
+        partition=config.partition,
+        connectors=connectors(config, process),
+        http_bind=config.bind("relay", process.number),
+        http_names=settings.http_names(config),
+    )
+    return partial(RelayServer, own)
+
+
 def operations(config: Config, process: Process) -> Factory:
     """The operations page."""
     from exchange.records.alert_reader import AlertReader
@@ -249,7 +273,7 @@ def reread_settings(
     if started.source is None:
         raise Refused(f"the gateway was started without an {FILE_NAME}: restart it with one")
     try:
-        config = dataclasses.replace(load(started.source), only_site=started.only_site)
+        config = dataclasses.replace(started.reloaded(), only_site=started.only_site)
         wanted = settings_of(config)
         check_exposure(config, {process.name})
         # The new clients meet the ports and certificates with which the process was started.

@@ -91,8 +91,12 @@ class Statuses:
         and follows from the ledger's calls."""
         if is_called:
             self._called[account] = {"": int(Status.REDUCING)}
-        else:
+        elif account in self._called:
             del self._called[account]
+
+    def is_called(self, account: str) -> bool:
+        """Whether an account has a call, in this partition or in another."""
+        return account in self._called
 
     def strictest(self, firm: str, account: str, session: str, symbol: str) -> tuple[int, Party]:
         """The strictest status that applies to this session's orders in this instrument, and its

@@ -26,6 +26,7 @@ from oms.events.numbered_orders import *
 from oms.events.operators import *
 from oms.events.order_fields import *
 from oms.events.orders import *
+from oms.events.partitions import *
 from oms.events.queries import *
 from oms.events.restores import *
 from oms.events.routing import *

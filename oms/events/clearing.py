@@ -23,7 +23,7 @@ _FROM_OUTSIDE: Final = frozenset(
     int(BookingReason[name])
     for name in (
         *("OPENING_CASH", "DEPOSIT", "WITHDRAWAL", "SHARES_IN", "SHARES_OUT"),
-        *("TRANSFER", "REVERSAL", "CORRECTION"),
+        *("TRANSFER", "REVERSAL", "CORRECTION", "PARTITION_MOVE"),
     )
 )
 _REASON: Final = AccountBooked._fields.index("reason")

@@ -399,6 +399,7 @@ class BookingReason(IntEnum):
     ALLOCATION = 21  # trades that move to another account of the firm
     CORRECTION = 22  # the transfer that closes a break of a reconciliation
     SELL_OUT = 23  # shares that were sold for a buyer that does not pay
+    PARTITION_MOVE = 24  # cash between two partitions; the reference is the other one
 
 
 class Occasion(IntEnum):

@@ -113,7 +113,6 @@ def refusal_of_limits(state: ExchangeState, sums: DaySums, limits: Limits) -> st
 
 
 def start_ledger(state: ExchangeState, command: Command) -> list[Event]:
-    _, revalue_ns, rows = command
     if state.ledger is not None or not state.is_loaded:
         return []
     if any(listing.trading_state not in CLOSED_STATES for listing in state.listings.values()):
@@ -121,6 +120,11 @@ def start_ledger(state: ExchangeState, command: Command) -> list[Event]:
             "counting starts only while all instruments are closed: wait for the end of the day, "
             "or type `exchange market end-day` first"
         )
+    return open_ledger(state, command)
+
+
+def open_ledger(state: ExchangeState, command: Command) -> list[Event]:
+    _, revalue_ns, rows = command
     state.ledger = Ledger(max(revalue_ns, 0))
     state.bookings.is_opened = False  # the accounts get types, and their balances start here
     opened = add_to_ledger(state, state.accounts.values(), rows)

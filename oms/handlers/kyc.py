@@ -62,7 +62,7 @@ def set_kyc_states(state: ExchangeState, command: Command) -> list[Event]:
         record = state.kyc.of(name).with_state(int(kyc_state), state.last_time_ns)
         if state.operator:
             record = record._replace(decided_ns=state.last_time_ns)
-        events += _put(state, name, record)
+        events += put_record(state, name, record)
     return events + continue_cancels(state)
 
 
@@ -96,7 +96,7 @@ def submit_new_accounts(state: ExchangeState, names: Iterable[str]) -> list[Even
         if each.account in records:
             records[each.account] = records[each.account].with_result(each.kyc_state, now_ns)
     restricted = ((name, one) for name, one in records.items() if one.state != KycState.ACTIVE)
-    return [event for name, record in restricted for event in _put(state, name, record)]
+    return [event for name, record in restricted for event in put_record(state, name, record)]
 
 
 def report_kyc(state: ExchangeState, command: Command) -> list[Event]:
@@ -118,7 +118,7 @@ def report_kyc(state: ExchangeState, command: Command) -> list[Event]:
         deliveries=(*earlier, report.delivery_id)[-DELIVERIES_AT_ONE_TIME_MAX:],
         received_ns=now_ns,
     )
-    events = _put(state, report.account, record, report.delivery_id, int(report.kyc_state))
+    events = put_record(state, report.account, record, report.delivery_id, int(report.kyc_state))
     return [(*answer, 0), *events, *continue_cancels(state)]
 
 
@@ -142,7 +142,7 @@ def _take_finding(state: ExchangeState, report: ReportKyc, answer: Event) -> lis
     if not has_account:  # only a command with an effect comes first: see with_overtaking
         return [(*answer, 0), acted, reported, refusal_event(state.rules, finding.problem)]
     record = record.with_result(finding.kyc_state, state.last_time_ns)
-    events = _put(state, name, record, delivery_id, finding.kyc_state)
+    events = put_record(state, name, record, delivery_id, finding.kyc_state)
     return [acted, reported, *events, (*answer, 0), *continue_cancels(state)]
 
 
@@ -168,7 +168,7 @@ def _refusal_of(state: ExchangeState, report: ReportKyc) -> KycRefusal | None:
     return KycRefusal.RESERVED if present in FINAL_STATES else None
 
 
-def _put(
+def put_record(
     state: ExchangeState,
     name: str,
     record: KycRecord,

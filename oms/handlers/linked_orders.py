@@ -20,6 +20,7 @@ from oms.state.trading_state import Listing
 from oms.terms import as_terms
 from oms.trading import reports
 from oms.trading.account_checks import (
+    note_lack_of_entry,
     refusal_of_entry_by_account,
     refusal_of_funds,
     refusal_of_session,
@@ -200,6 +201,8 @@ def _refusal_of_orders(
         order.held_price = price
         if not order.link.is_held:
             refusal = refusal_of_funds(state, first.position, order, price, listing)
+            if refusal is not None:
+                note_lack_of_entry(state, refusal, first.position, order, price, listing)
     return refusal, orders[-1]
 
 

@@ -24,6 +24,7 @@ from oms.trading.kill_switch import unfreeze, unfreeze_is_due
 from oms.trading.liquidation import liquidate, liquidation_is_due
 from oms.trading.mark_quotes import quote_stages, quotes_are_due
 from oms.trading.market_changes import day_end, put
+from oms.trading.moving_cash import repeat_requests, requests_are_due
 from oms.trading.restatement import restate_positions
 from oms.trading.revaluation import revaluation_is_due, revalue
 from oms.trading.safeguards import WATCH, protection_stages, watch_is_due
@@ -103,6 +104,8 @@ def _start_phases(turn: StageRun) -> Stages:
 def _watch_accounts(turn: StageRun) -> Stages:
     for duty in (unfreeze, revalue, liquidate):
         turn.events += duty(turn.state)
+    if turn.state.partitions.peers:
+        turn.events += repeat_requests(turn.state)
     turn.spend(len(turn.state.listings) // 2)
     return ()
 
@@ -138,7 +141,9 @@ def clock_is_due(state: ExchangeState, now_ns: int) -> bool:
     is_large = len(state.listings) > _MANY_INSTRUMENTS and not state.system_hours_ended
     if is_large or _phase_is_due(state, now_ns):
         return True
-    if state.expiries.is_due(now_ns):
+    if state.expiries.is_due(now_ns) or (
+        state.partitions.peers and requests_are_due(state, now_ns)
+    ):
         return True
     duties = watch_is_due, revaluation_is_due, unfreeze_is_due, liquidation_is_due, quotes_are_due
     if any(is_due(state, now_ns) for is_due in duties):

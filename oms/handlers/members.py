@@ -96,9 +96,12 @@ def check_move(state: ExchangeState, command: Command) -> None:
 
 
 def move_account(state: ExchangeState, command: Command) -> list[Event]:
-    """O(open orders of the account), and O(users who are no customers) if a firm ends."""
     check_move(state, command)
-    _, name, firm, _ = command
+    return carry_out_move(state, *command[1:3])
+
+
+def carry_out_move(state: ExchangeState, name: str, firm: str) -> list[Event]:
+    """O(open orders of the account), and O(users who are no customers) if a firm ends."""
     old_firm = state.accounts[name].firm
     sessions = [state.sessions[each] for each in state.sessions_of.get(name, ())]
     kept, revoked = kept_statuses(state, name), revoked_users(state, name)

@@ -15,6 +15,7 @@ from oms.operators.clearing import is_correction_of
 from oms.operators.declaration import ByValues, OperatorCommand, Sender
 from oms.operators.margin_effects import effect_lines, liquidates_at_once, survey_margins
 from oms.operators.payments import guards_text, has_reference, warning_rows
+from oms.operators.payout_survey import after_survey, survey_payouts
 from oms.operators.settings import Field, Setting, lower_is_safer, row_settings, table_text
 from oms.price import format_exactly, money_text
 from oms.state.exchange_state import ExchangeState
@@ -122,7 +123,8 @@ COMMANDS: Final = (
         alone=False,
         audience=Audience.ALL_ROLES,
         senders=Sender.VERBS | Sender.PAGE,
-        check=handlers.check_payment,
+        survey=survey_payouts,
+        check=after_survey(handlers.check_payment),
         rows=warning_rows,
         overtakes=lambda done, waiting: (
             has_same_reference(done, waiting) or is_correction_of(waiting, [(done[1], "")])
@@ -135,7 +137,8 @@ COMMANDS: Final = (
         text=_import_text,
         alone=False,
         audience=Audience.ALL_ROLES,
-        check=handlers.check_import,
+        survey=survey_payouts,
+        check=after_survey(handlers.check_import),
         rows=lambda state, command: (_position_text(*row) for row in command[1]),
         overtakes=lambda done, waiting: (
             has_same_reference(done, waiting)

@@ -6,7 +6,7 @@ a proposal until another person approves it. See docs/reference/four-eyes-approv
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Callable, Container, Mapping
 from typing import Final, TypeAlias
 
 from oms.audience import Audience
@@ -18,6 +18,7 @@ from oms.operators import persons, rules_4
 from oms.operators.changes import Change, adopted
 from oms.operators.declaration import Handler, OperatorCommand, Sender
 from oms.operators.outcomes import result_of
+from oms.operators.reach import check_reach, pass_on, share_members
 from oms.refusals import refusal_event
 from oms.state.exchange_state import ExchangeState
 from oms.state.proposals import PROPOSALS_MAX, Proposal
@@ -43,6 +44,8 @@ def with_approval(table: Declared, state: ExchangeState, command: Command) -> li
     for number in [each for each in waiting if waiting[each].is_of_rules_4]:
         if (proposal := state.proposals.find(number, state.last_time_ns)) is not None:
             waiting[number] = adopted(table[proposal.command[0]], state, proposal)
+    if state.partitions.peers and state.operator:
+        check_reach(state, command)
     change = Change(declared, state, command)
     change.check()
     is_scheduled = not state.operator and Sender.LEADER in declared.senders
@@ -69,11 +72,25 @@ def _propose(state: ExchangeState, change: Change) -> list[Event]:
 def _carry_out(state: ExchangeState, change: Change, author: Proposal) -> list[Event]:
     """Apply a command, and drop the proposals that would undo or repeat it."""
     revoked = persons.proposals_revoked_by(state, change.command)
-    events = change.declared.handler(state, change.whole())
+    events = change.declared.handler(state, whole := change.whole())
     persons.note_holder(state, change.command, author)
     if change.command[0] == CommandKind.APPROVE_CHANGE:
         return events
+    if state.partitions.peers:
+        events += pass_on(state, whole, events)
     return events + _drop_overtaken(state, change, revoked)
+
+
+def without_approval(
+    table: Declared, state: ExchangeState, command: Command, carry_out: Callable[[], list[Event]]
+) -> list[Event]:
+    """Make a change that another partition has approved, and drop the proposals that would undo
+    it. `command` has the same effect."""
+    if not state.proposals.waiting:
+        return carry_out()
+    change = Change(table[command[0]], state, command)
+    revoked = persons.proposals_revoked_by(state, command)
+    return carry_out() + _drop_overtaken(state, change, revoked)
 
 
 def with_overtaking(
@@ -83,8 +100,11 @@ def with_overtaking(
     effect, its first event has the equivalent operator command, and the proposals that would undo
     it are dropped."""
     events = handler(state, command)
-    if state.proposals.waiting and events and events[0][0] == EventKind.OPERATOR_ACTED:
-        done = OperatorActed(*events[0]).command
+    has_acted = events and events[0][0] == EventKind.OPERATOR_ACTED
+    done = OperatorActed(*events[0]).command if has_acted else ()
+    if state.partitions.peers:
+        events += pass_on(state, done, events) if done else share_members(state, events)
+    if state.proposals.waiting and done:
         events += _drop_overtaken(state, Change(table[done[0]], state, done))
     return events
 

@@ -11,6 +11,7 @@ from oms.handlers import bookings
 from oms.operators.clearing import is_correction_of, movement_text
 from oms.operators.declaration import OperatorCommand
 from oms.operators.payments import guards_text, has_reference, warning_rows
+from oms.operators.payout_survey import after_survey, survey_payouts
 from oms.price import money_text
 from oms.state.exchange_state import ExchangeState
 from oms.trading.payments import has_same_reference
@@ -46,7 +47,8 @@ COMMANDS: Final = (
         text=_transfer_text,
         alone=False,
         audience=Audience.ALL_ROLES,
-        check=bookings.check_transfer,
+        survey=survey_payouts,
+        check=after_survey(bookings.check_transfer),
         rows=warning_rows,
         overtakes=lambda done, waiting: (
             has_same_reference(done, waiting)
@@ -60,7 +62,8 @@ COMMANDS: Final = (
         text=lambda number, force: f"accounts reverse {number}{' --force' if force else ''}",
         alone=False,
         audience=Audience.ALL_ROLES,
-        check=bookings.check_reversal,
+        survey=survey_payouts,
+        check=after_survey(bookings.check_reversal),
         rows=_reversed_rows,
         is_idempotent=True,
     ),

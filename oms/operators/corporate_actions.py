@@ -15,6 +15,7 @@ from oms.handlers.accounts import RefusedError
 from oms.operators.clearing import corrects_shares_of
 from oms.operators.declaration import UNITS_OF_A_LOOK, OperatorCommand, Sender
 from oms.operators.indices import counts_shares_of
+from oms.operators.payout_survey import after_survey, survey_payouts
 from oms.price import decimal_text, money_text
 from oms.state.exchange_state import ExchangeState
 from oms.trading.action_checks import doubts_about, no_holders, problem_of_form, problem_of_terms
@@ -156,7 +157,8 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.EXERCISE_RIGHTS,
         handler=rights.exercise_rights,
-        check=rights.check_exercise,
+        survey=survey_payouts,
+        check=after_survey(rights.check_exercise),
         text=lambda account, symbol, count: f"instruments exercise {account} {symbol} {count}",
         alone=False,
         audience=Audience.ALL_ROLES,

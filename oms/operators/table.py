@@ -27,6 +27,7 @@ from oms.operators import (
     market,
     marks,
     nodes,
+    partitions,
     payments,
     reference_data,
     roles,
@@ -36,6 +37,7 @@ from oms.operators import (
     users,
 )
 from oms.operators.declaration import UNPRINTABLE, OperatorCommand, Sender
+from oms.operators.reach import REACHES
 
 _COMMANDS: Final[tuple[OperatorCommand, ...]] = (
     *accounts.COMMANDS,
@@ -55,6 +57,7 @@ _COMMANDS: Final[tuple[OperatorCommand, ...]] = (
     *market.COMMANDS,
     *marks.COMMANDS,
     *nodes.COMMANDS,
+    *partitions.COMMANDS,
     *payments.COMMANDS,
     *reference_data.COMMANDS,
     *roles.COMMANDS,
@@ -77,6 +80,7 @@ _COMMANDS: Final[tuple[OperatorCommand, ...]] = (
 DECLARED: Final[dict[int, OperatorCommand]] = {int(each.kind): each for each in _COMMANDS}
 """By kind. The state machine, the roles, the lists of proposals and the audit list read it."""
 assert len(DECLARED) == len(_COMMANDS), "an operator command is declared twice"
+assert DECLARED.keys() == REACHES.keys(), "each operator command needs a reach"
 
 
 def audience_of(command: Command) -> Audience:

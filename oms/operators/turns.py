@@ -11,7 +11,7 @@ Most commands pass all steps at once. They are no task, and have no TaskProgress
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
@@ -19,12 +19,13 @@ from oms.commands import Command, CommandKind
 from oms.events import CancelReason, Event, EventKind
 from oms.events.tasks import TaskStage
 from oms.handlers.accounts import RefusedError
-from oms.operators.approvals import check_length, with_approval
+from oms.operators.approvals import check_length, with_approval, without_approval
 from oms.operators.needs import needs_of
 from oms.operators.outcomes import result_of
 from oms.operators.table import DECLARED
 from oms.refusals import refusal_event, worded
 from oms.state.exchange_state import ExchangeState
+from oms.state.partitions import Purpose
 from oms.state.tasks import TASKS_MAX, LedgerUse, Needs, Task
 from oms.state.work import OF_A_TASK, Cursor, JobKind
 from oms.trading.dividend_orders import is_adjusting
@@ -34,6 +35,7 @@ from oms.trading.work import (
     Piece,
     has_needs,
     queue_job,
+    require,
     room_of_a_command,
     spend,
     step_of,
@@ -76,6 +78,27 @@ def in_turn(state: ExchangeState, command: Command) -> list[Event]:
     return [*events, _progress(tasks.add(task), TaskStage.CONTINUES)]
 
 
+def follow(
+    state: ExchangeState,
+    command: Command,
+    carry_out: Callable[[], list[Event]] | None = None,
+    *,
+    is_checked: bool = True,
+) -> list[Event]:
+    """Make a change that another partition has decided, by the handler of `command` or else by
+    `carry_out`. Raises NotNow if the command would have to wait, and RefusedError."""
+    declared, needs = DECLARED[command[0]], needs_of(state, command)
+    require(state, needs._replace(symbols=()) if needs.changes_market else needs)
+    if carry_out is None and is_checked and declared.check is not None:
+        declared.check(state, command)
+    handle = carry_out or (lambda: declared.handler(state, command))
+    events = without_approval(DECLARED, state, command, handle)
+    if not needs.changes_market and (left := _needs_left(state, needs)) is not None:
+        queue_job(state, JobKind.OPERATE, "", ())  # no operator's command may start a second sweep
+        events.append(_progress(state.tasks.add(Task("", "", "", left, ())), TaskStage.CONTINUES))
+    return events
+
+
 @step_of(JobKind.OPERATE)
 def _operate_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) -> Piece:
     """End the tasks whose work is done, and advance the first one that has its needs."""
@@ -100,8 +123,16 @@ def _operate_some(state: ExchangeState, subject: str, cursor: Cursor, room: int)
             if _excludes(task):
                 earlier[needs] = None
         if has_turn:
+            if task.command and _only_awaits_partitions(state):
+                return events, None
             break
     return events, () if tasks.open else None
+
+
+def _only_awaits_partitions(state: ExchangeState) -> bool:
+    """Whether the job can rest until the answers to a payout, or their deadline, start it again."""
+    is_asking = any(each.silent for each in state.partitions.wants[Purpose.PAYOUT].values())
+    return is_asking and not (state.work.waiting or state.cancels.waiting)
 
 
 def _excludes(task: Task) -> bool:

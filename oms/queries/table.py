@@ -11,6 +11,8 @@ from oms.operators import routing
 from oms.operators.fair_access import access_facts
 from oms.operators.identifiers import currency_on, identifiers_page
 from oms.operators.kyc import kyc_facts, kyc_page
+from oms.partitions.messages import messages_page, position_in
+from oms.partitions.queries import common_page, moved_page, part_facts, partition_facts, placed_page
 from oms.queries import instrument_names, orders
 from oms.queries.accounts import (
     account_facts,
@@ -100,6 +102,10 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "shown_sessions": shown_sessions,
     "children": routing.children_page,
     "venue_fills": routing.fills_page,
+    "partition": partition_facts,
+    "placed": placed_page,
+    "messages": messages_page,
+    "messages_read": position_in,
 }
 """The queries of gateways and readers. Each takes the state, and then the client's arguments."""
 
@@ -146,5 +152,8 @@ OPERATOR_QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "busts": orders.busts_among,
     "session": orders.session_facts,
     "account_sessions": orders.sessions_of_account,
+    "common": common_page,
+    "moved": moved_page,
+    "part": part_facts,
 }
 """The queries that only operators may ask."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections import defaultdict, deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import filterfalse, islice
 from typing import TYPE_CHECKING, Final
@@ -54,6 +54,7 @@ from oms.state.mark_rules import MarkRules
 from oms.state.names import NAMES_FREED, Names
 from oms.state.order_set import OrderSet
 from oms.state.order_state import Order, SpecialOrder
+from oms.state.partitions import Partitions, Topic
 from oms.state.payments import Payments
 from oms.state.price_protection import PriceProtection, Row
 from oms.state.proposals import Proposals
@@ -158,6 +159,7 @@ class ExchangeState:
     routing: Routing = field(default_factory=Routing)
     venue_fills: VenueFills = field(default_factory=VenueFills)
     lists: OrderLists = field(default_factory=OrderLists)
+    partitions: Partitions = field(default_factory=Partitions)
 
     # Not replicated:
     rules: Rules = CURRENT_RULES  # those under which the current commands were proposed
@@ -173,6 +175,7 @@ class ExchangeState:
     findings: Findings = ()  # of its survey (oms.operators.turns)
     roles: Mapping[str, tuple[str, tuple[str, ...]]] = field(default_factory=dict)
     """(role, sessions) by the name of a certificate. The cluster replicates them."""
+    on_grant: Callable[[str, str, tuple[str, ...]], None] | None = None  # see `grant`
     retired_names: deque[Names] = field(default_factory=deque)  # of past days, until they are freed
     store: Store | None = field(default_factory=_new_store)
     """The compiled core's books, names and orders. Without it they are Python objects."""
@@ -230,6 +233,8 @@ class ExchangeState:
         self.spellings["instrument"].add(instrument.symbol)
         listing.leaving = self.leaving.everywhere
         listing.is_plain = not listing.leaving
+        if self.partitions.peers:
+            self.partitions.post(Topic.LISTING, instrument.symbol)
         return listing
 
     def _new_containers(self, listing: Listing) -> Containers:
@@ -366,7 +371,7 @@ class ExchangeState:
         """Record the statuses that apply to a session."""
         account = session.account
         statuses = self.statuses.applying_to(account.firm, account.account, session.name)
-        statuses += self.kyc.restrictions(account.account)
+        statuses += self.kyc.restrictions(account.account) + self.partitions.restrictions()
         session.statuses = statuses + self.clearing.late_symbols(account.account)
         session.decide_whether_it_takes_orders()
 
@@ -375,6 +380,35 @@ class ExchangeState:
         for account in (*self.clearing.fails, *self.kyc.records):
             for name in self.sessions_of.get(account, ()):
                 self.note_status(self.sessions[name])
+
+    def note_partitions(self) -> None:
+        """Record in the sessions the calls in other partitions, and whether this one takes orders.
+        O(sessions), if it is one of several."""
+        peers = self.partitions.peers.values()
+        for account in (name for peer in peers for name in peer.called):
+            self.statuses.set_called(account, True)
+        for session in self.sessions.values() if peers else ():
+            self.note_status(session)
+
+    def start_comparing(self) -> None:
+        """Take no order and pay nothing out, until the other partitions state their totals."""
+        self.partitions.comparing = dict.fromkeys(self.partitions.peers)
+        self.note_partitions()
+
+    def end_comparing(self, other: int) -> None:
+        comparing = self.partitions.comparing
+        if other in comparing:
+            del comparing[other]
+            if not comparing:
+                self.note_partitions()
+
+    def grant(self, name: str, role: str, sessions: tuple[str, ...]) -> None:
+        """Give a certificate the role that it has at home. The cluster keeps the roles, if there is
+        one."""
+        if self.on_grant is None:
+            self.roles = {**self.roles, name: (role, sessions)}
+        else:
+            self.on_grant(name, role, sessions)
 
     def note_short_disks(self) -> None:
         """Record in each session whether a disk is nearly full. O(sessions)."""

@@ -80,6 +80,7 @@ from oms.state.margin_snapshot import (
 from oms.state.mark_rules import MarkRules
 from oms.state.marks import mark_rows, restore_marks
 from oms.state.order_parts import OrderLoader, indexes, order_parts
+from oms.state.partitions import Partitions
 from oms.state.parts import Part, batches, take
 from oms.state.payments import Payments
 from oms.state.price_protection import PriceProtection
@@ -177,6 +178,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "stop_edges": StopEdges,
     "debts": Debts,
     "signups": Signups,
+    "partitions": Partitions,
 }
 """Fields of ExchangeState that store themselves: `rows()` yields tuples of plain values, none while
 the field has its initial value, and the class takes these rows back (with lists for tuples)."""
@@ -296,6 +298,7 @@ def _restore(parts: Iterator[Part]) -> ExchangeState:
     state.receivables.attach(state.ledger)
     state.note_short_disks()
     state.note_fails_and_kyc()
+    state.note_partitions()
     state.note_fair_access()
     state.note_leaving()
     state.note_routing()

@@ -26,7 +26,7 @@ class Waiter(NamedTuple):
     """One waiting command, or with the command () the rest of one that has begun."""
 
     number: int
-    """Counts the commands in the order of the log. The rest of a command has 0."""
+    """Counts the commands in the order of the log. One that has begun has 0."""
     time_ns: int
     symbol: str
     """The instrument in whose line it stands; "" if it only waits for its session."""
@@ -117,6 +117,13 @@ class Waiting:
         if session not in self.queues:
             heappush(self._ready, (self._last_number, session))
         self._append(session, Waiter(self._last_number, time_ns, symbol, command))
+
+    def put_back(self, session: str, time_ns: int, line: str, command: Command) -> None:
+        """Let the command that has just run wait ahead of its session's others. `go_on` must
+        follow."""
+        waiter = Waiter(0, time_ns, line, command)
+        self.queues.setdefault(session, deque()).appendleft(waiter)
+        self._count(waiter, 1)
 
     def _append(self, session: str, waiter: Waiter) -> None:
         self.queues.setdefault(session, deque()).append(waiter)

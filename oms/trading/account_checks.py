@@ -24,6 +24,7 @@ from oms.state.sessions import Session
 from oms.state.trading_state import Listing
 from oms.trading.charges import late_text, refusal_of_fees
 from oms.trading.fails import refusal_by_fail
+from oms.trading.lacking_cash import note_refusal
 from oms.trading.late_cash import late_cash, late_for_purchase
 from oms.trading.margin_checks import credit_of, loss_of_order, need_of, refusal_of_margin
 from oms.trading.risk import Refusal, price_to_hold
@@ -44,6 +45,8 @@ def refusal_of_session(
         refusal = refusal_by_fail(state, session.guard.account, symbol, side, more)
     if refusal is None and session.is_short_of_disk and not lowers:
         return RejectReason.DISK_NEARLY_FULL, "", ""
+    if refusal is None and state.partitions.comparing and not lowers:
+        return RejectReason.EXCHANGE_WAS_AWAY, "", ""
     return refusal
 
 
@@ -122,7 +125,23 @@ def refusal_of_entry_by_account(
     if refusal is None:
         order.position = position
         order.held_price = price
+    elif state.partitions.attempt:
+        note_lack_of_entry(state, refusal, position, order, price, listing)
     return refusal
+
+
+def note_lack_of_entry(
+    state: ExchangeState,
+    refusal: Refusal,
+    position: Position,
+    order: Order,
+    price: int,
+    listing: Listing,
+) -> None:
+    """Raise CashLacking if a new order with this refusal may wait for another partition's cash."""
+    quantity = order.quantity
+    loss = loss_of_order(position, order, quantity, price, listing)
+    note_refusal(state, refusal, position, order.side, quantity, quantity * price, loss)
 
 
 def refusal_of_funds(
@@ -162,10 +181,14 @@ def refusal_of_replace_by_account(
     if more > 0 and rules.closing_passes_limits and not only_closes(position, changed.side, more):
         refusal = _refusal_of_count(account, 0)  # the order may have been let in to close
     refusal = refusal or refusal_of_more(state, position, changed.side, more, more_value)
-    if refusal is None and account.tracks_margin:
+    loss = 0
+    if account.tracks_margin:
         loss = loss_of_order(position, changed, quantity, price, listing)
         loss -= order.held_qty * position.loss_per_share(order.worst_price)
-        refusal = refusal_of_margin(position, changed.side, more, more_value, loss, rules)
+        change = changed.side, more, more_value, loss
+        refusal = refusal or refusal_of_margin(position, *change, rules)
+    if refusal is not None and state.partitions.attempt:
+        note_refusal(state, refusal, position, changed.side, more, more_value, loss)
     return refusal or refusal_of_mark(order, changed.side, more)
 
 

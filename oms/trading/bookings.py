@@ -144,7 +144,9 @@ def report_booking(
     head = state.bookings.last_number, account.name, int(reason)
     facts = *head, *moved, *balances, reference, note
     sessions = state.sessions_of.get(account.name, [])
-    if is_first:  # a stored FIX message would make the first logon of a session start with a gap
+    # A stored FIX message would make the first logon of a session start with a gap. A move between
+    # partitions does not change what the member has.
+    if is_first or reason == BookingReason.PARTITION_MOVE:
         sessions = [name for name in sessions if name == web_session(account.name)]
     copies = ((int(EventKind.BOOKING_REPORTED), session, *facts) for session in sessions)
     return [(int(EventKind.ACCOUNT_BOOKED), "", *facts), *copies]

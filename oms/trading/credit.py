@@ -21,6 +21,7 @@ from oms.version import Rules
 _CASH: Final = int(AccountType.CASH)
 _MARGIN: Final = int(AccountType.MARGIN)
 _HOUSE: Final = int(AccountType.HOUSE)
+_PLENTY: Final = 2**96
 
 
 def buying_power(state: ExchangeState, account: AccountState) -> int:
@@ -101,6 +102,18 @@ def settled_part(state: ExchangeState, account: AccountState, free: int, unsettl
     if free > means:
         means = max(means, free - credit_of_awaited_shares(state, account))
     return min(free, max(means - unsettled, 0))
+
+
+def surplus(state: ExchangeState, account: AccountState) -> int:
+    """The settled cash that the part of an account in one partition can spare. Below 0, it lacks so
+    much before it could spare any. Cash raises each bound of `withdrawable` by its amount, so this
+    is the result with plenty of cash, less that cash."""
+    account.pay(_PLENTY)
+    try:
+        free, unsettled = withdrawable(state, account), unsettled_cash(state, account)
+        return free and settled_part(state, account, free, unsettled) - _PLENTY
+    finally:
+        account.pay(-_PLENTY)
 
 
 def _own_cash(state: ExchangeState, account: AccountState) -> int:

@@ -15,6 +15,7 @@ from oms.accounts.limits import AccountType, stored
 from oms.events import CancelReason, Event, EventKind
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
+from oms.state.partitions import Topic
 from oms.state.work import Cursor, JobKind
 from oms.trading.cancels import cancel_open_orders
 from oms.trading.restatement import ACCOUNTS_PER_UNIT
@@ -33,7 +34,13 @@ def start_fee_day(state: ExchangeState) -> list[Event]:
         return []
     fees = state.ledger.fees
     fees.next_schedule = None
-    return put_in_force(state, schedule, {**fees.schedule.tiers, **schedule.tiers})
+    named = {**fees.schedule.tiers, **schedule.tiers}
+    if state.partitions.peers:  # another partition may have read the old schedule too late
+        state.partitions.share(Topic.RULES)
+        for name in named:
+            if fees.schedule.tier_of(name) != schedule.tier_of(name):
+                state.partitions.share(Topic.ACCOUNT, name)
+    return put_in_force(state, schedule, named)
 
 
 def put_in_force(state: ExchangeState, schedule: Schedule, named: Collection[str]) -> list[Event]:

@@ -19,6 +19,7 @@ from oms.accounts.statuses import Party
 from oms.accounts.sums import CHECKED_AFTERWARDS, DAY_LOSS, DaySums
 from oms.events import Event, EventKind
 from oms.state.exchange_state import ExchangeState
+from oms.state.partitions import stop_name
 from oms.state.sessions import Session
 from oms.state.waking import if_awake
 from oms.trading.cancels import continue_cancels, queue_halts
@@ -209,4 +210,7 @@ def raise_status(state: ExchangeState, party: Party, status: int) -> list[Event]
     if party.scope == Scope.ACCOUNT and whose in frozen:
         until_ns, after = frozen[whose]
         frozen[whose] = until_ns, max(after, status)
+    partitions, name = state.partitions, stop_name(party.scope, party.name, False)
+    if not party.symbol and partitions.peers and partitions.level_of(name) < status:
+        partitions.note_stop(name, status, state.last_time_ns)
     return put_status(state, party, status) if state.statuses.of(party) < status else []

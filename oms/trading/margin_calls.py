@@ -19,6 +19,7 @@ from oms.events import CancelReason, Event, EventKind
 from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
+from oms.state.partitions import Purpose, Topic
 from oms.state.protection_rules import SECOND_NS
 from oms.state.signups import BLOCK_NOTE
 from oms.state.work import Cursor, JobKind
@@ -26,10 +27,12 @@ from oms.trading.cancels import cancel_open_orders
 from oms.trading.credit import (
     buying_power,
     settled_part,
+    surplus,
     withdrawable,
     worth_at_the_close,
 )
 from oms.trading.exit_sizes import is_tied, without_exits
+from oms.trading.lacking_cash import ask_for_margin, lack_of_margin
 from oms.trading.late_cash import late_for_open_purchases, unpaid_debt
 from oms.trading.unsettled import unsettled_cash
 from oms.trading.work import CANCEL_UNITS, Piece, spend, start_job, step_of
@@ -43,8 +46,11 @@ _MARGIN: Final = int(AccountType.MARGIN)
 _ORDER_UNITS: Final = 2 * CANCEL_UNITS
 
 
-def review(state: ExchangeState, ledger: Ledger, account: AccountState) -> list[Event]:
-    """Start or end the call of an account that `AccountState.review` has marked."""
+def review(
+    state: ExchangeState, ledger: Ledger, account: AccountState, *, has_asked: bool = False
+) -> list[Event]:
+    """Start or end the call of an account that `AccountState.review` has marked. In a partition, a
+    margin call starts only when the part `has_asked` the others for cash."""
     account.needs_review = False
     if not state.rules.calls_accounts:
         return []
@@ -53,6 +59,13 @@ def review(state: ExchangeState, ledger: Ledger, account: AccountState) -> list[
     if reason == CallReason.MARGIN and name in calls.unconfirmed:
         return []
     calls.unconfirmed.discard(name)
+    partitions = state.partitions
+    if partitions.peers and reason == CallReason.MARGIN and not (account.is_called or has_asked):
+        if name not in partitions.wants[Purpose.CALL]:
+            amount = max(_amount_due(account), lack_of_margin(state, account))
+            partitions.want(Purpose.CALL, name, amount, state.last_time_ns)
+        account.is_in_doubt = False
+        return []
     account.is_in_doubt = reason > 0
     events: list[Event] = []
     if not reason:
@@ -69,9 +82,29 @@ def review(state: ExchangeState, ledger: Ledger, account: AccountState) -> list[
         calls.issued += not account.is_called
         _set_called(state, account, True)
         events += _to_all(state, EventKind.ACCOUNT_CALLED, name, *call_facts(state, account))
-    if _has_adding_orders(account) and not state.work.has(JobKind.CANCEL_ADDING_ORDERS, name):
-        events += start_job(state, JobKind.CANCEL_ADDING_ORDERS, name)
-    return events
+        if partitions.peers and not has_asked:
+            ask_for_margin(state, account, amount_of_call(state, account))
+    return events + _cancel_adding_orders(state, account)
+
+
+def _cancel_adding_orders(state: ExchangeState, account: AccountState) -> list[Event]:
+    job = JobKind.CANCEL_ADDING_ORDERS, account.name
+    return (
+        start_job(state, *job) if _has_adding_orders(account) and not state.work.has(*job) else []
+    )
+
+
+def follow_calls_elsewhere(state: ExchangeState, name: str) -> list[Event]:
+    """Restrict an account with a call in another partition as if it had one here, or end that."""
+    account = None if state.ledger is None else state.ledger.accounts.get(name)
+    _restrict(state, name, account is not None and account.is_called)
+    is_called = account is not None and state.statuses.is_called(name)
+    return _cancel_adding_orders(state, account) if account and is_called else []
+
+
+def amount_of_call(state: ExchangeState, account: AccountState) -> int:
+    """The cash that would end a call, or at least lower it."""
+    return max(_amount_due(account), debt_of(state, account.name))
 
 
 def debt_of(state: ExchangeState, name: str) -> int:
@@ -125,8 +158,15 @@ def _amount_due(account: AccountState) -> int:
 
 def _set_called(state: ExchangeState, account: AccountState, is_called: bool) -> None:
     account.is_called = is_called
-    state.statuses.set_called(account.name, is_called)
-    for name in state.sessions_of.get(account.name, ()):
+    _restrict(state, account.name, is_called)
+    if state.partitions.peers:
+        state.partitions.post(Topic.CASH, account.name)
+
+
+def _restrict(state: ExchangeState, account: str, is_called_here: bool) -> None:
+    is_called = is_called_here or state.partitions.is_called_elsewhere(account)
+    state.statuses.set_called(account, is_called)
+    for name in state.sessions_of.get(account, ()):
         state.note_status(state.sessions[name])
 
 
@@ -163,7 +203,7 @@ def _cancel_some(state: ExchangeState, name: str, cursor: Cursor, room: int) -> 
     """Cancel orders, newest first within a piece, until the rest only closes positions."""
     assert state.ledger is not None, "nobody counts"
     account = state.ledger.accounts[name]
-    if not account.is_called:
+    if not state.statuses.is_called(name):
         return [], None
     most = room // _ORDER_UNITS + 1
     orders = list(islice(_open_orders(state, name, *(cursor or (0, 0))), most))
@@ -206,6 +246,8 @@ def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]
     # Any other block may belong to an investigation, which the account must not learn of.
     is_play_money = state.bookings.blocks.get(account.name) == BLOCK_NOTE
     free = settled_part(state, account, withdrawable(state, account), unsettled)
+    if state.partitions.peers and not free:  # so that the sum over all parts is right
+        free = min(surplus(state, account), 0)
     return (
         clamped(account.maintenance if is_margin else 0),
         clamped(buying_power(state, account)),

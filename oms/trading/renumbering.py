@@ -52,6 +52,10 @@ def renumber(
     state.restores.restored_s = restored_s = max(previous_s + 1, clock_ms // 1_000)
     _use_up_codes(state, _ORIGIN_S + restored_s)
     note_restore(state, gap)
+    if (partitions := state.partitions).peers:
+        partitions.since_ns = max(partitions.since_ns + 1, (_ORIGIN_S * 1_000 + clock_ms) * 10**6)
+        partitions.version += 1  # the relays wake with the next command
+        state.start_comparing()
     of_all, of_session = int(EventKind.EXCHANGE_RESTORED), int(EventKind.SESSION_RESTORED)
     return [
         (of_all, "", is_rescue, gap[0], last_order_id, last_match_number),

@@ -20,6 +20,7 @@ from oms.local_time import local_date
 from oms.settlement_dates import as_number
 from oms.state.exchange_state import ExchangeState
 from oms.state.work import Cursor, JobKind
+from oms.trading.lacking_cash import ask_for_margin
 from oms.trading.work import Piece, room_left, spend, start_job, step_of
 
 POSITIONS_TOGETHER: Final = 5_000
@@ -174,6 +175,8 @@ def _look_at(state: ExchangeState, ledger: Ledger, account: AccountState, marked
     must not cause a call, so it waits for the next revaluation, except at the close (time 0)."""
     if account.account_type != _MARGIN or not state.rules.calls_accounts:
         return 0
+    if state.partitions.peers and ask_for_margin(state, account):
+        spend(state, CALL_UNITS // 2)
     unconfirmed = ledger.calls.unconfirmed
     is_short_of_margin = account.equity < account.maintenance
     if account.is_called:

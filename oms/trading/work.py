@@ -66,6 +66,18 @@ def has_needs(state: ExchangeState, needs: Needs) -> bool:
     return not any(listing is not None and listing.is_busy for listing in listings)
 
 
+class NotNow(Exception):
+    """Long work uses what a message needs. The relay brings the message again."""
+
+
+def require(state: ExchangeState, needs: Needs) -> None:
+    """Raise NotNow unless a message may do what a command with these needs does. It passes the
+    commands of operators that only wait, because a payout waits for messages."""
+    ahead = (each for each in state.tasks.open.values() if not each.command)
+    if not has_needs(state, needs) or any(needs.meets(each.needs) for each in ahead):
+        raise NotNow
+
+
 def spend(state: ExchangeState, units: int) -> None:
     """Count work against the budget of the current entry."""
     state.work.spend(state.last_time_ns, units)

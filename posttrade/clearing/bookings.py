@@ -21,7 +21,7 @@ _CONVERTING: Final = frozenset(
 _WITH_THE_BANK: Final = frozenset(
     BookingReason[name]
     for name in ("OPENING_CASH", "DEPOSIT", "WITHDRAWAL", "TRANSFER", "REVERSAL", "CORRECTION")
-)
+) | {BookingReason.PARTITION_MOVE}
 _OF_AN_INPUT: Final = frozenset(
     BookingReason[name] for name in ("BUY_IN", "SELL_OUT", "PENALTY", "ALLOCATION")
 )

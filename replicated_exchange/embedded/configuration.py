@@ -16,9 +16,10 @@ from cluster.identity import new_cluster_id
 from cluster.server.small_files import PRIVATE, write_file
 from exchange.config.file import CSV_LISTS, FILE_NAME, LISTS, TABLES, Config, load, resolved
 from exchange.config.keys import ConfigError
+from exchange.config.partitions import ports_of_partitions
 from exchange.config.text import default_text
 from exchange.config.text_file import read_text_file
-from exchange.new_folder import RETENTIONS, SAMPLE_PRICES, SPARES, new_config
+from exchange.new_folder import RETENTIONS, SAMPLE_PRICES, SPARES, new_config, partition_tables
 from exchange.output import listed
 from oms.price import format_price
 from replicated_exchange.embedded.ports import free_base_port
@@ -58,6 +59,7 @@ def write_configuration(
     settings: Mapping[str, Any],
     is_virtual: bool,
     spares: bool = False,
+    partitions: int | None = None,
 ) -> Config:
     """Write FOLDER/exchange.toml with free ports, and load it. Raises ValueError."""
     sample = tomllib.loads(default_text(config=new_config(with_pages=True, with_prices=True)))
@@ -78,9 +80,13 @@ def write_configuration(
             if source is None:
                 document |= _clients_of(resolved(_plain(document), folder))
         _update(document, settings)
+        tables = document.pop("partitions", ())
+        if partitions is not None or tables:
+            document |= _partitions(_plain(document), folder, partitions, tables)
         unshifted = resolved(_plain(document) | {"base_port": 0}, folder)
         own_ports = [one.port for each in unshifted.processes() for one in each.addresses.values()]
         own_ports += [one.port for one in unshifted.addresses.rerequest]
+        own_ports += ports_of_partitions(len(unshifted.partitions))
         if not document.get("base_port"):
             document["base_port"] = free_base_port(own_ports)
         write_file(folder / FILE_NAME, _toml(_plain(document)).encode(), PRIVATE)
@@ -91,6 +97,17 @@ def write_configuration(
     return config
 
 
+def _partitions(document: Document, folder: Path, count: int | None, given: Any) -> Document:
+    """The key `partitions`: `count` even ones, or the `given` tables with ports of their own."""
+    text = partition_tables(document, folder, len(given) if count is None else count)
+    tables = tomllib.loads(text).get("partitions", [])
+    if len(tables) == len(given):
+        tables = [
+            {**own, "addresses": each["addresses"]} for own, each in zip(given, tables, strict=True)
+        ]
+    return {"partitions": tables} if tables else {}
+
+
 def write_positions(config: Config, positions: object) -> Path:
     """Write the file for `exchange accounts import-positions`. Each share has cost its reference
     price. Raises ValueError."""
@@ -98,7 +115,8 @@ def write_positions(config: Config, positions: object) -> Path:
         isinstance(each, Mapping) for each in positions.values()
     ):
         raise ValueError('positions must be a dict such as {"ACC1": {"AAPL": 100}}')
-    prices = {each.symbol: format_price(each.reference_price) for each in config.instruments}
+    instruments = (config.whole or config).instruments
+    prices = {each.symbol: format_price(each.reference_price) for each in instruments}
     path = config.data_dir.with_name("positions.csv")
     with path.open("w", newline="") as file:
         rows = csv.writer(file)

@@ -74,6 +74,7 @@ class Exchange:
     {"trading_day.enabled": True}, and `config` is such a file. `traders` starts simulated traders:
     True, or the options of `exchange sim traders`. `folder` is an empty folder that keeps the data
     and logs afterwards. `spares` adds those of `exchange init --spares`; `provoke` then refuses.
+    `partitions` divides the instruments among so many matching engines.
 
     Raises ValueError for a wrong argument, and EmbeddedError if a service does not start.
     """
@@ -91,9 +92,12 @@ class Exchange:
         traders: bool | str = False,
         folder: str | Path | None = None,
         spares: bool = False,
+        partitions: int | None = None,
         **unknown: object,
     ) -> None:
         _check_arguments(unknown, start, seed, settings, traders)
+        if partitions is not None and type(partitions) is not int:
+            raise ValueError(f"partitions is {partitions!r}: give a number, such as 2")
         self._at_close = at_close = contextlib.ExitStack()
         self._traders: dict[str, Trader] = {}
         self._credentials: dict[str, Credentials] = {}
@@ -115,6 +119,7 @@ class Exchange:
                     settings=settings or {},
                     is_virtual=start is not None,
                     spares=spares,
+                    partitions=partitions,
                 )
 
             self._services = self._driver.run(_prepare(write, start, syncs=folder is not None))
@@ -164,14 +169,19 @@ class Exchange:
         scheme = "https" if self._config.operations.tls_certificate else "http"
         return f"{scheme}://{self._config.addresses.operations[0]}"
 
-    def address(self, key: str) -> Address:
+    def address(self, key: str, partition: int = 0) -> Address:
         """Any other address, by its key in [addresses], such as "itch" or "fix_market_data"."""
-        addresses = self._config.addresses
+        addresses = (config := self._partition(partition).config).addresses
         values = {name: getattr(addresses, name) for name in addresses.__dataclass_fields__}
         known = [name for name, value in values.items() if value and isinstance(value, tuple)]
         if key not in known:
             raise ValueError(f"there is no address {key!r}: the keys are {', '.join(known)}")
-        return self._config.addresses_of(key)[0]
+        return config.addresses_of(key)[0]
+
+    def _partition(self, number: int) -> Services:
+        if number not in range(count := len(self._services.partitions)):
+            raise ValueError(f"there is no partition {number!r}: give a number below {count}")
+        return self._services.partitions[number]
 
     @property
     def _config(self) -> Config:
@@ -248,39 +258,42 @@ class Exchange:
         ]
         return self.run(f"provoke {fault}", *filter(None, [session]), *words)
 
-    def events(self, last: int = 20) -> list[dict[str, Any]]:
+    def events(self, last: int = 20, partition: int = 0) -> list[dict[str, Any]]:
         """The last events of business and market, each with event_seq, time_ns and event. One node
         that runs is enough."""
         if not isinstance(last, int) or last < 1:
             raise ValueError(f"last is {last!r}: give a number of events, such as 20")
-        return self._driver.run(self._services.last_events(last))
+        return self._driver.run(self._partition(partition).last_events(last))
 
     # --- faults ---
 
     @property
     def services(self) -> list[str]:
         """The names of all services."""
-        return list(self._services.running)
+        return list(self._services.all_running())
 
     @property
     def running(self) -> list[str]:
         """The names of those that run."""
-        return [name for name, each in self._services.running.items() if each.runs]
+        return [name for name, each in self._services.all_running().items() if each.runs]
 
     @property
     def leader(self) -> str:
         """The name of the node that leads, such as "node-2". Waits for an election."""
-        node = self._driver.run(self._services.leading_node())
-        return NODE.numbered(NODE.name, node.node_id)
+        return self._leader_of(self._services)
+
+    def _leader_of(self, partition: Services) -> str:
+        node = self._driver.run(partition.leading_node())
+        return partition.config.full_name(NODE.numbered(NODE.name, node.node_id))
 
     def kill(self, name: str) -> None:
         """End a service as `kill -9` does. Its connections break, and its files stay as they
         are."""
         self._driver.run(self._services.kill(name))
 
-    def kill_leader(self) -> str:
+    def kill_leader(self, partition: int = 0) -> str:
         """Kill the node that leads, and return its name. The others elect a new leader."""
-        self.kill(name := self.leader)
+        self.kill(name := self._leader_of(self._partition(partition)))
         return name
 
     def restart(self, name: str) -> None:
@@ -291,7 +304,7 @@ class Exchange:
             if name in self.running:
                 await self._services.terminate(name)
             self._services.spawn(name)
-            if self._services.has_majority:
+            if self._services.partition_with(name).has_majority:
                 await self._services.until_ready(name)
 
         self._driver.run(restart())
@@ -383,7 +396,8 @@ class Exchange:
         self._is_closed = True
         kept = self._at_close.pop_all(), self._traders, self
         self._traders = {}
-        ports = {one.port for each in self._config.processes() for one in each.addresses.values()}
+        running = self._services.all_running().values()
+        ports = {one.port for each in running for one in each.process.addresses.values()}
         let_go(kept, self._services.loop.descriptors(), ports, self._config.data_dir)
 
     def __enter__(self) -> Self:

@@ -49,7 +49,7 @@ def own_log(config: Config, host: Host) -> Iterator[None]:
     """Write the lines of a host to its file meanwhile."""
     level: int = logging.getLevelNamesMapping()[config.log_level.upper()]
     formatter = JsonFormatter(host.name) if config.log_format == "json" else UtcFormatter()
-    path = log_path(config, host.name)
+    path = log_path(config, host.name.rpartition("/")[2])
     path.parent.mkdir(parents=True, exist_ok=True)
     file = LogFile(path)
 

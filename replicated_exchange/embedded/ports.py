@@ -36,7 +36,7 @@ LAST_NODE: Final = 8
 """Nodes that are added while the exchange runs continue the ports of the first three."""
 LOCK_PATH: Final = Path(tempfile.gettempdir()) / "exchange-ports"
 """Chosen on import, because a test may name another temporary folder."""
-RESERVED_MAX: Final = 600
+RESERVED_MAX: Final = 1_000
 """A process keeps only its latest reservations, so that a long run does not use up all ports."""
 TRIES: Final = 1_000
 

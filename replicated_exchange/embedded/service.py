@@ -34,7 +34,7 @@ class RunningService:
         self, loop: EmbeddedLoop, config: Config, process: Process, *, repeats: bool = True
     ) -> None:
         self.process = process
-        self.host = loop.new_host(process.name, repeats=repeats)
+        self.host = loop.new_host(config.full_name(process.name), repeats=repeats)
         self.service: Any = None
         """The object that the process table has made, once there is one."""
         self.has_started = False

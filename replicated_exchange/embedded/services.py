@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from datetime import UTC, time, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
@@ -13,8 +13,8 @@ from cluster import process_metrics, system
 from cluster.http import CONDITION_S
 from cluster.server.http_library import forget_servers
 from exchange import pairs, processes
-from exchange.config.file import Config, load
-from exchange.config.process_table import NODE, POST_TRADE, Process
+from exchange.config.file import Config
+from exchange.config.process_table import NODE, POST_TRADE, RELAY, Process
 from exchange.wiring.running import build_labels
 from oms.events import EventKind
 from oms.events.schema import as_json
@@ -45,7 +45,10 @@ class EmbeddedError(Exception):
 
 
 class Services:
-    """`on_host` sees the host of each service before that starts."""
+    """`on_host` sees the host of each service before that starts.
+
+    The methods that take the name of a service also take "partition-1/node-2". Those that concern
+    the nodes are about one partition, which is home unless the object is from `partitions`."""
 
     def __init__(self, config: Config, on_host: Callable[[Host], None] | None = None) -> None:
         loop = asyncio.get_running_loop()
@@ -58,6 +61,29 @@ class Services:
         self._commands: list[Command] = []
         # The same random values would give a gateway the incarnation that it has had before.
         self._repeats = not any(config.data_dir.glob("node-*"))
+        self.partitions = [self]
+        """By number. Only home has the others."""
+        self._add_partitions()
+
+    def _add_partitions(self) -> None:
+        others = () if self.config.partition else self.config.all_partitions()
+        self.partitions += [
+            Services(each, self._on_host) for each in others[len(self.partitions) :]
+        ]
+
+    def _find(self, name: str) -> tuple[Services, str]:
+        """The partition of a service, and its name there."""
+        folder, _, own = name.rpartition("/")
+        found = (e for e in self.partitions if folder and e.config.full_name(own) == name)
+        return next(((each, own) for each in found), (self, name))
+
+    def partition_with(self, name: str) -> Services:
+        return self._find(name)[0]
+
+    def all_running(self) -> dict[str, RunningService]:
+        """`running` of all partitions, by full names."""
+        named = ((each, row) for each in self.partitions for row in each.running.items())
+        return {each.config.full_name(name): service for each, (name, service) in named}
 
     # --- life ---
 
@@ -67,20 +93,25 @@ class Services:
         processes.check_no_unfinished_restore(self.config)
         if not process_metrics.page():
             process_metrics.describe(build_labels(), {})
-        names = [each.name for each in self.config.local_processes()]
-        nodes = [name for name in names if name.startswith(NODE.name)]
-        for name in nodes:
-            self.spawn(name, self.config)
-        if not self.config.sites.of_nodes:
-            await self.leading_node()
-        for name in names[len(nodes) :]:
-            self.spawn(name, self.config)
-        for name in names:
-            await self.until_ready(name)
+        self._add_partitions()
+        local = [(each, one) for each in self.partitions for one in each.config.local_processes()]
+        for each, process in local:
+            processes.check_data_dir(each.config)
+            if process.kind is NODE:
+                each.spawn(process.name, each.config)
+        for each in () if self.config.sites.of_nodes else self.partitions:
+            await each.leading_node()
+        for each, process in local:
+            if process.kind is not NODE:
+                each.spawn(process.name, each.config)
+        for each, process in local:
+            await each.until_ready(process.name)
 
     def spawn(self, name: str, config: Config | None = None) -> RunningService:
         """Start a service with the file as it is now, without waiting for it."""
-        config = config or load(self._source)
+        if (found := self._find(name))[0] is not self:
+            return found[0].spawn(found[1])
+        config = config or self.config.reloaded()
         if name in self.running and not self.running[name].ended.done():
             raise ValueError(f"{name} is running: kill or stop it first")
         known = {each.name: each for each in config.processes()}
@@ -94,6 +125,8 @@ class Services:
 
     async def until_ready(self, name: str) -> None:
         """Wait until a service serves, or is ready to take over. Raises EmbeddedError."""
+        if (found := self._find(name))[0] is not self:
+            return await found[0].until_ready(found[1])
         started = self.running[name]
         process = started.process
 
@@ -102,9 +135,9 @@ class Services:
                 raise EmbeddedError(self._ending_of(started)) from started.error
             reasons = await pairs.reasons_of(self.config, [process], lambda _: started.has_started)
             why = pairs.not_ready(reasons).get(name, "")
-            return why and f"{name} is not ready ({why})"
+            return why and f"{self.config.full_name(name)} is not ready ({why})"
 
-        await self._until_none(obstacle)
+        return await self._until_none(obstacle)
 
     async def kill(self, name: str, damage: Callable[[Image], None] | None = None) -> None:
         """End a service as SIGKILL does. `damage` may change the files that it leaves."""
@@ -129,12 +162,13 @@ class Services:
 
     def service(self, name: str) -> RunningService:
         """Raises ValueError unless a service of this name runs."""
-        names = [each for each, started in self.running.items() if started.runs]
+        running = self.running | self.all_running()
+        names = [each for each, started in running.items() if started.runs]
         if name not in names:
             raise ValueError(
                 f"{name!r} is not running; the running services are: {', '.join(names) or 'none'}"
             )
-        return self.running[name]
+        return running[name]
 
     async def stop(self) -> None:
         """End the commands, then the clients of the nodes, and then the nodes."""
@@ -143,24 +177,26 @@ class Services:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(PATIENCE_S):
                 await asyncio.gather(*(each.outcome() for each in self._commands))
-        for started in self.running.values():
+        running = self.all_running().values()
+        for started in running:
             self.loop.resume(started.host)
         for are_nodes in (False, True):
-            some = [e for e in self.running.values() if (e.process.kind is NODE) == are_nodes]
+            some = [e for e in running if (e.process.kind is NODE) == are_nodes]
             await asyncio.gather(*(each.stop() for each in some))
         forget_servers()
 
     def check(self) -> None:
         """Raise EmbeddedError if a service has ended with an error."""
-        for started in self.running.values():
-            if started.error is not None:
-                raise EmbeddedError(self._ending_of(started)) from started.error
+        for each in self.partitions:
+            for started in each.running.values():
+                if started.error is not None:
+                    raise EmbeddedError(each._ending_of(started)) from started.error
 
     def _ending_of(self, started: RunningService) -> str:
-        name = started.process.name
+        name, path = started.host.name, log_path(self.config, started.process.name)
         if started.error is None:
             return f"{name} has ended"
-        return f"{name} has failed: {started.error}. Its log is {log_path(self.config, name)}"
+        return f"{name} has failed: {started.error}. Its log is {path}"
 
     # --- commands ---
 
@@ -236,30 +272,70 @@ class Services:
         periodic view has reached the leader's last event. While simulated traders or other
         commands run, that is the last event at the time of the call. Raises EmbeddedError."""
         while True:
-            reached = await self.catch_up()
+            reached = await self._catch_up_all()
             await asyncio.sleep(_VIEWS_S)
             is_busy = any(not each.has_ended for each in self._commands)
-            if is_busy or await self.catch_up() <= reached + self._noise_since(reached):
+            now = {} if is_busy else await self._catch_up_all()
+            if all(
+                last <= reached.get(each, 0) + each._noise_since(reached.get(each, last))
+                for each, last in now.items()
+            ):
                 return
 
     def _noise_since(self, event_seq: int) -> int:
-        """The events that the clock alone causes: an auction call is indicated every second, and a
-        gateway with a spare records its heartbeats."""
+        """The events that the clock alone causes: an auction call is indicated every second, a
+        gateway with a spare records its heartbeats, and a part that lacks cash asks again."""
         if (leader := self.leader_now()) is None:
             return 0
         if any(each.indicated_ns for each in leader.state.listings.values()):
             return leader.events.next_event_seq - 1 - event_seq
         return sum(
-            event[0] == EventKind.SESSION_RECORDED and number > event_seq
+            event[0] in (EventKind.SESSION_RECORDED, EventKind.MESSAGES_DUE) and number > event_seq
             for batch in leader.events.read_from(max(event_seq + 1, leader.events.first_event_seq))
             for number, event in enumerate(batch.events, batch.first_event_seq)
         )
 
     async def catch_up(self) -> int:
-        """`settle` without the periodic views. Returns the event that all readers have reached."""
+        """`settle` without the periodic views. Returns the event that all readers have reached.
+        Of several partitions, it waits for those that have a majority, and for their relays."""
+        return (await self._catch_up_all()).get(self, 0)
+
+    async def _catch_up_all(self) -> dict[Services, int]:
         await asyncio.sleep(_FIRST_POLL_S)
-        await self.leading_node()
-        await self._until_none(self._unanswered)
+        working = [each for each in self.partitions if each.has_majority] or [self]
+        for each in working:
+            await each.leading_node()
+
+        async def unanswered() -> str:
+            for each in working:
+                if obstacle := await each._unanswered() or each._unrelayed(working):
+                    return obstacle
+            return ""
+
+        await self._until_none(unanswered)
+        return {each: await each._readers_caught_up() for each in working}
+
+    def _unrelayed(self, working: Sequence[Services]) -> str:
+        """Whether a relay of this partition has work, or an order waits for cash."""
+        leader = self.leader_now()
+        if leader is None or not leader.state.partitions.peers:
+            return ""
+        own = leader.state.partitions
+        if own.retries:
+            return "an order waits for cash"
+        has_relay = any(each.process.kind is RELAY for each in self._awake())
+        for node in filter(None, (e.leader_now() for e in working if has_relay and e is not self)):
+            theirs = node.state.partitions
+            read, posted = own.peers.get(theirs.number), theirs.peers.get(own.number)
+            if (
+                read
+                and posted
+                and (read.since_ns, read.taken) < (theirs.since_ns, posted.last_version)
+            ):
+                return f"partition {own.number} lacks messages of partition {theirs.number}"
+        return ""
+
+    async def _readers_caught_up(self) -> int:
         last = (await self.leading_node()).events.next_event_seq - 1
         await self._until_none(lambda: self._behind(last))
         for started in self._awake():
@@ -269,7 +345,7 @@ class Services:
 
     async def caught_up_if_possible(self) -> None:
         """`catch_up`, unless the exchange has a fault that prevents it."""
-        if self.has_majority:
+        if any(each.has_majority for each in self.partitions):
             with contextlib.suppress(EmbeddedError, TimeoutError):
                 async with asyncio.timeout(_COURTESY_S):
                     await self.catch_up()
@@ -321,7 +397,8 @@ class Services:
         tick_s = self.config.cluster.clock_tick_ms / 1_000
         await self.catch_up()
         while (now_ns := clock.time_ns()) < time_ns:
-            stop_ns = min(time_ns, await self._next_duty_ns(now_ns))
+            working = [each for each in self.partitions if each.has_majority] or [self]
+            stop_ns = min([time_ns, *[await each._next_duty_ns(now_ns) for each in working]])
             # Whole seconds, because the leader's timer is set for the next full second.
             clock.suspend(max(0, stop_ns - clock.time_ns() - 1) // _SECOND_NS * _SECOND_NS)
             await asyncio.sleep((stop_ns - clock.time_ns()) / 1e9)

@@ -1,0 +1,1 @@
+"""The relay, which brings a partition the messages of the others."""

@@ -1,0 +1,131 @@
+"""Carries the messages of one other partition. It does not read them, and keeps no position."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Annotated, Any, Final
+
+from cluster.client import ClusterClient, ConnectionState, EventBatch
+from cluster.errors import ClientRefused
+from oms.commands import Command, CommandKind, TakeMessages
+from oms.events import OF_THE_RELAY
+
+_LOOK_S: Final = 2.0
+"""A restore wakes no relay, so it also looks by itself."""
+_AGAIN_S: Final = 0.02
+_LONGEST_PAUSE_S: Final = 0.5
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class RelayCounters:
+    pages: Annotated[int, "Commands that the relay has submitted"] = 0
+    messages: Annotated[int, "Messages in these commands"] = 0
+
+
+class Carrier:
+    """`connect` makes a client of the source. `own` is that of the relay's partition, and `submit`
+    returns when that partition has applied a command."""
+
+    def __init__(
+        self,
+        numbers: tuple[int, int],
+        connect: Callable[..., ClusterClient],
+        own: ClusterClient,
+        submit: Callable[[Command], Awaitable[None]],
+        counters: RelayCounters,
+    ) -> None:
+        self.source, self._target = numbers
+        self._connect, self._own, self._submit, self._counters = connect, own, submit, counters
+        self._news = asyncio.Event()
+        self.is_level = False
+        """Whether the source has answered, and its last message has been taken."""
+        self._problem = ""
+
+    async def run(self) -> None:
+        """Carry until canceled. A restored source refuses its client, and gets a new one."""
+        while True:
+            client = self._connect(
+                on_batch=self._on_batch,
+                on_state=lambda state: self._news.set(),
+                owners=(OF_THE_RELAY,),
+                from_event_seq=0,
+            )
+            try:
+                await client.start()
+                await self._follow(client)
+            except ClientRefused:
+                self._note(f"it refuses this relay: {client.refusal}")
+            finally:
+                self.is_level = False
+                await client.close()
+            await asyncio.sleep(_LOOK_S)
+
+    def _on_batch(self, batch: EventBatch) -> None:
+        if batch.events:
+            self._news.set()
+
+    def _note(self, problem: str) -> None:
+        if problem != self._problem:
+            log = logger.warning if problem else logger.info
+            log("partition %d: %s", self.source, problem or "its messages arrive again")
+        self._problem = problem
+
+    async def _follow(self, client: ClusterClient) -> None:
+        position: Any = None
+        submitted: Any = None  # the last page that had nothing but its head
+        pause_s = _AGAIN_S
+        while client.state is not ConnectionState.REFUSED:
+            self._news.clear()
+            try:
+                position = position or await self._ask(self._own, "messages_read", self.source)
+                page = await self._ask(client, "messages", self._target, *position)
+                if page[-1] or page != submitted:
+                    before, position, self.is_level = position, None, False
+                    await self._deliver(page)
+                    submitted = None if page[-1] else page
+                    position = await self._ask(self._own, "messages_read", self.source)
+                    if position != before or not page[-1]:
+                        pause_s = _AGAIN_S
+                    else:  # long work keeps the partition from taking them
+                        await asyncio.sleep(pause_s)
+                        pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
+                    continue
+            except (TimeoutError, ValueError) as error:
+                self.is_level, position, wait_s = False, None, _LONGEST_PAUSE_S
+                self._note(str(error) or "a leader does not answer")
+            else:
+                self.is_level = TakeMessages(0, "", *page).is_last
+                wait_s = _LOOK_S if self.is_level else _AGAIN_S
+                self._note("")
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(wait_s):
+                    await self._news.wait()
+        raise ClientRefused(client.refusal)
+
+    async def _ask(self, client: ClusterClient, question: str, *values: int) -> Any:
+        if client.state is not ConnectionState.READY:
+            raise TimeoutError(f"{'this partition' if client is self._own else 'it'} has no leader")
+        answer = await client.query("node", (question, OF_THE_RELAY, *values))
+        if answer is None:
+            raise ValueError(
+                f"partitions {self._target} and {self.source} do not know each other yet: restart "
+                "the nodes of both with the present exchange.toml"
+            )
+        return answer
+
+    async def _deliver(self, page: Any) -> None:
+        command = TakeMessages(int(CommandKind.TAKE_MESSAGES), OF_THE_RELAY, *page)
+        if command.source != self.source:
+            raise ValueError(f"its addresses are those of partition {command.source}: correct them")
+        self._counters.pages += 1
+        self._counters.messages += len(command.messages)
+        await self._submit(tuple(command))
+
+    def wake(self) -> None:
+        self._news.set()

@@ -1,0 +1,141 @@
+"""The relay's process: its connections to all partitions, HTTP and metrics."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from prometheus_client import generate_latest
+
+from cluster import process_metrics, system
+from cluster.client import ClusterClient, ConnectionState, EventBatch
+from cluster.codec import Refusal
+from cluster.errors import Superseded
+from cluster.metrics import CONTENT_TYPE
+from cluster.server.failures import handle_failures, report_failure
+from cluster.server.http_library import web
+from cluster.server.http_server import HttpServer
+from cluster.settings import Address
+from gateway.metrics import GatewayMetrics, Gauge
+from gateway.relay.carrier import Carrier, RelayCounters
+from oms.commands import Command
+
+_FACTS_S: Final = 1.0
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, kw_only=True)
+class RelaySettings:
+    partition: int
+    connectors: Mapping[int, Callable[..., ClusterClient]]
+    """By partition: makes a client from the options of ClusterClient."""
+    http_bind: Address
+    http_names: tuple[str, ...] = ()
+
+
+class RelayServer:
+    """run() returns if the relay's own partition refuses it, as after a restore."""
+
+    def __init__(self, settings: RelaySettings) -> None:
+        self.settings = settings
+        own = settings.partition
+        self.cluster = settings.connectors[own](
+            on_batch=self._on_batch, on_state=self._on_state, from_event_seq=0
+        )
+        counters = RelayCounters()
+        self.carriers = [
+            Carrier((source, own), connect, self.cluster, self._submit, counters)
+            for source, connect in settings.connectors.items()
+            if source != own
+        ]
+        self._answers: deque[tuple[int, asyncio.Future[None]]] = deque()
+        """At most one for each carrier."""
+        self._tasks: list[asyncio.Task[None]] = []
+        self._stopped: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._metrics = GatewayMetrics("exchange_relay", self._has_leader)
+        behind = Gauge(
+            "Other partitions that do not answer, or whose messages have not all been taken",
+            lambda: sum(not each.is_level for each in self.carriers),
+        )
+        self._metrics.register(counters, {"partitions_behind": behind})
+        application = web.Application()
+        application.router.add_get("/healthz", self._healthz)
+        application.router.add_get("/readyz", self._readyz)
+        application.router.add_get("/metrics", self._serve_metrics)
+        self._http = HttpServer(application, settings.http_names)
+
+    async def start(self) -> None:
+        handle_failures(asyncio.get_running_loop(), self._stop)
+        await self._http.start(self.settings.http_bind)
+        await self.cluster.start()
+        for carrier in self.carriers:
+            self._tasks.append(task := asyncio.create_task(carrier.run()))
+            task.add_done_callback(report_failure)
+
+    async def run(self) -> None:
+        await self._stopped
+
+    async def close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self.cluster.close()
+        await self._http.close()
+
+    def _stop(self, error: BaseException | None = None) -> None:
+        if not self._stopped.done():
+            self._stopped.set_exception(error) if error else self._stopped.set_result(None)
+
+    async def _submit(self, command: Command) -> None:
+        answer: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._answers.append((self.cluster.submit(command), answer))
+        await answer
+
+    def _on_batch(self, batch: EventBatch) -> None:
+        while self._answers and self._answers[0][0] <= batch.answered:
+            if not (answer := self._answers.popleft()[1]).done():
+                answer.set_result(None)
+
+    def _on_state(self, state: ConnectionState) -> None:
+        logger.info("cluster: %s", state)
+        self._metrics.observe_leader(state is ConnectionState.READY, system.monotonic())
+        for carrier in self.carriers:
+            carrier.wake()
+        if state is ConnectionState.REFUSED and self._tasks:
+            is_replaced = self.cluster.refusal_code is Refusal.TAKEN_OVER
+            self._stop(Superseded(self.cluster.refusal) if is_replaced else None)
+
+    # --- HTTP ---
+
+    def _has_leader(self) -> bool:
+        return bool(self._tasks) and self.cluster.state is ConnectionState.READY
+
+    async def _obstacle(self) -> str:
+        """Another partition that is away is no fault of this process, unless its own partition
+        takes no orders for that reason."""
+        if not self._has_leader():
+            return f"cluster {self.cluster.state}"
+        try:
+            facts = await self.cluster.query("node", ("partition",), timeout_s=_FACTS_S)
+        except (TimeoutError, ValueError):
+            return "the leader does not answer"
+        if len(facts["peers"]) < len(self.carriers):
+            return "the nodes do not know all partitions: restart them with this exchange.toml"
+        others = " and ".join(map(str, facts["comparing"]))
+        return others and f"it compares the cash with partition {others}"
+
+    async def _healthz(self, request: web.Request) -> web.Response:
+        return web.Response(text="ok\n")
+
+    async def _readyz(self, request: web.Request) -> web.Response:
+        obstacle = await self._obstacle()
+        return web.Response(text=f"{obstacle or 'ready'}\n", status=503 if obstacle else 200)
+
+    async def _serve_metrics(self, request: web.Request) -> web.Response:
+        page = generate_latest(self._metrics.registry) + process_metrics.page()
+        return web.Response(body=page, headers={"Content-Type": CONTENT_TYPE})

@@ -1,0 +1,90 @@
+"""Operator commands for one of several partitions. See docs/reference/partitions.md."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from oms.accounts.limits import HIGHEST_VALUE
+from oms.audience import Audience
+from oms.commands import Command, CommandKind
+from oms.events import Event
+from oms.handlers.accounts import RefusedError
+from oms.operators.accounts import account_of
+from oms.operators.declaration import OperatorCommand
+from oms.operators.settings import Field, Setting, never_safer, settings_at
+from oms.price import format_exactly, money_text
+from oms.state.exchange_state import ExchangeState
+from oms.trading.moving_cash import ask_for_kept_cash
+
+KEEPS_MAX: Final = 1_000
+"""The leader looks at each of them every few seconds."""
+_KEPT: Final = Field("kept cash", never_safer, format_exactly)
+
+
+def _check_partitioned(state: ExchangeState) -> None:
+    if not state.partitions.peers:
+        raise RefusedError(
+            "this exchange has one partition: `exchange partitions add` adds another"
+        )
+
+
+def _check_keep(state: ExchangeState, command: Command) -> None:
+    _, name, amount = command
+    _check_partitioned(state)
+    keeps = state.partitions.keeps
+    if not 0 <= amount <= HIGHEST_VALUE:
+        raise RefusedError(f"the amount must be 0 to {format_exactly(HIGHEST_VALUE)}")
+    if amount and name not in keeps and len(keeps) >= KEEPS_MAX:
+        raise RefusedError(
+            f"{KEEPS_MAX:,} accounts keep cash in this partition, the most that are allowed: set "
+            "the amount of another one to 0 first"
+        )
+
+
+def _kept(state: ExchangeState, command: Command) -> Iterator[Setting]:
+    name = account_of(state, command[1]).name
+    return settings_at((2,), f"account {name}", [_KEPT], [state.partitions.keeps.get(name, 0)])
+
+
+def _keep_cash(state: ExchangeState, command: Command) -> list[Event]:
+    _, name, amount = command
+    state.partitions.keeps.pop(name, None)
+    if amount:
+        state.partitions.keeps[name] = amount
+        ask_for_kept_cash(state, account_of(state, name))
+    return []
+
+
+def _check_release(state: ExchangeState, command: Command) -> None:
+    _check_partitioned(state)
+    if not state.partitions.comparing:
+        raise RefusedError(f"partition {state.partitions.number} takes orders already")
+
+
+def _release(state: ExchangeState, command: Command) -> list[Event]:
+    for number in list(state.partitions.comparing):
+        state.end_comparing(number)
+    return []
+
+
+COMMANDS: Final = (
+    OperatorCommand(
+        kind=CommandKind.KEEP_CASH,
+        handler=_keep_cash,
+        text=lambda account, amount: f"partitions keep {account} {money_text(amount)}",
+        alone=True,
+        audience=Audience.ALL_ROLES,
+        check=_check_keep,
+        settings=_kept,
+    ),
+    OperatorCommand(
+        kind=CommandKind.RELEASE_PARTITION,
+        handler=_release,
+        text=lambda: "partitions release",
+        alone=False,
+        audience=Audience.ALL_ROLES,
+        check=_check_release,
+        is_idempotent=True,
+    ),
+)

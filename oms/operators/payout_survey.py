@@ -1,0 +1,131 @@
+"""Before cash or shares leave an account, its partition asks all others about their parts.
+
+The question is the survey of the operator's command. By its end the other parts have sent the cash
+that the payout needs, and have got the cash that they lack, so the usual checks judge a true part.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from typing import Final, NamedTuple
+
+from oms.accounts.entitlements import CASH_PER_UNIT
+from oms.accounts.ledger import AccountState, Ledger
+from oms.accounts.limits import HIGHEST_VALUE, AccountType
+from oms.commands import Command, CommandKind
+from oms.handlers.accounts import refuse_if
+from oms.handlers.bookings import halves_of
+from oms.price import format_amount, format_due, format_exactly
+from oms.state.exchange_state import ExchangeState
+from oms.state.partitions import Purpose, Standing
+from oms.state.tasks import Findings
+from oms.trading.credit import surplus
+from oms.trading.moving_cash import standing_of
+from oms.trading.payments import refusal_by_reference
+
+_UNITS: Final = 20
+_ASKED: Final = ("asked",)
+
+
+class _Payout(NamedTuple):
+    account: AccountState
+    cash: int
+    value: int  # with the shares, at their marks
+
+
+def _leaving(state: ExchangeState, command: Command) -> Iterator[tuple[str, str, int]]:
+    """Yield (account, symbol or "" for cash, amount) for all that a command may take out."""
+    match command:
+        case CommandKind.ADJUST_CASH, name, amount, *_:
+            yield name, "", -amount
+        case CommandKind.TRANSFER_ASSETS, name, _, amount, symbol, quantity, *_:
+            yield name, symbol, quantity if symbol else amount
+        case CommandKind.ADJUST_POSITIONS, rows, *_:
+            yield from ((name, symbol, -quantity) for name, symbol, quantity, _ in rows)
+        case CommandKind.REVERSE_BOOKING, number, force if not force:
+            for half in halves_of(state, number):
+                yield half.account, half.symbol, half.quantity or half.amount
+        case CommandKind.EXERCISE_RIGHTS, name, symbol, quantity:
+            if rights := state.recent_actions.rights.get(symbol):
+                shares = quantity // rights.old_shares * rights.new_shares
+                yield name, "", -(-shares * rights.price // CASH_PER_UNIT)
+
+
+def _payouts(state: ExchangeState, ledger: Ledger, command: Command) -> list[_Payout]:
+    cash, values = Counter[str](), Counter[str]()
+    for name, symbol, amount in _leaving(state, command):
+        if amount > 0 and name in state.accounts and (not symbol or symbol in ledger.securities):
+            cash[name] += 0 if symbol else amount
+            values[name] += amount * (ledger.securities[symbol].mark if symbol else 1)
+    return [
+        _Payout(ledger.accounts[name], min(cash[name], HIGHEST_VALUE), value)
+        for name, value in values.items()
+    ]
+
+
+def survey_payouts(
+    state: ExchangeState, command: Command, findings: Findings, room: int
+) -> tuple[Findings, int, bool]:
+    """The findings of a complete survey are () or the refusal."""
+    partitions, wants = state.partitions, state.partitions.wants[Purpose.PAYOUT]
+    if not partitions.peers or state.ledger is None or refusal_by_reference(state, command):
+        return (), 0, True
+    payouts = _payouts(state, state.ledger, command)
+    if payouts and partitions.comparing:
+        return (standing_of(state, None).problem,), 0, True
+    if payouts and not findings:
+        for account, cash, _ in payouts:
+            wants.pop(account.name, None)  # that of a proposal which was dropped meanwhile
+            lacking = max(cash - surplus(state, account), 0) if cash else 0
+            partitions.want(Purpose.PAYOUT, account.name, lacking, state.last_time_ns).payout = cash
+        return _ASKED, _UNITS * len(payouts), False
+    if any(want.silent for each in payouts if (want := wants.get(each.account.name))):
+        return _ASKED, 0, False
+    problems = [_refusal(state, each) for each in payouts]
+    return tuple(filter(None, problems))[:1], _UNITS * len(payouts), True
+
+
+def _refusal(state: ExchangeState, payout: _Payout) -> str:
+    """Each figure less the cash that has moved sums to that of the whole account, whenever each
+    part was read."""
+    account, name = payout.account, payout.account.name
+    want = state.partitions.wants[Purpose.PAYOUT].pop(name, None)
+    if want is None:
+        return (
+            f"not every partition has answered in time, so nothing can leave {name}: repeat the "
+            "command when `exchange partitions check` finds them all"
+        )
+    standings: list[Standing] = [each for _, each in want.standings]
+    if problem := next(filter(None, (each.problem for each in standings)), ""):
+        return problem
+    own = standing_of(state, account)
+    others = sum(each.surplus - each.moved for each in standings) - own.moved
+    may_owe = account.account_type == AccountType.HOUSE and not payout.cash
+    if others < 0 and own.surplus + others < payout.cash and not may_owe:
+        spare = f"has {format_exactly(max(own.surplus + others, 0))} to spare"
+        return (
+            f"{name} {spare}, because its parts in other partitions lack {format_due(-others)} for "
+            "margin, for the gains of the day or for proceeds that have not settled: wait for the "
+            "settlement, or deposit that"
+        )
+    worth = own.firm_worth + sum(each.firm_worth for each in standings)
+    if worth < payout.value and any(each.firm_has_debts for each in standings):
+        return (
+            f"accounts of firm {account.firm.name} have debts in another partition, and all are "
+            f"worth {format_amount(worth)} together: {format_exactly(payout.value)} cannot leave. "
+            "`exchange risk calls` lists the debts"
+        )
+    return ""
+
+
+def after_survey(
+    check: Callable[[ExchangeState, Command], object],
+) -> Callable[[ExchangeState, Command], object]:
+    """The check of a payout that `survey_payouts` has preceded."""
+
+    def check_both(state: ExchangeState, command: Command) -> object:
+        refuse_if(next(iter(state.findings), ""))
+        return check(state, command)
+
+    return check_both

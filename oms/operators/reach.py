@@ -1,0 +1,256 @@
+"""Which partition carries out an operator's command, and what the others must then learn."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from enum import StrEnum
+from typing import Any, Final
+
+from oms import commands as c
+from oms.accounts.limits import Scope
+from oms.accounts.statuses import Party
+from oms.commands import HOME, Command, CommandKind, ExecutedSide
+from oms.events import Event, EventKind, TradingState
+from oms.handlers.accounts import RefusedError
+from oms.state.exchange_state import ExchangeState
+from oms.state.partitions import MARKET, Topic, stop_name
+from oms.state.waking import if_awake
+from oms.trading.moving_cash import book_unbooked
+
+RESUMED: Final = 0
+LEVELS: Final[dict[int, int]] = {int(each): 1 + each for each in TradingState} | {
+    TradingState.HALTED: 100,
+    TradingState.EMERGENCY_CLOSED: 101,
+}
+"""The level of each trading state in the stop MARKET."""
+HALT_LEVEL: Final = LEVELS[TradingState.HALTED]
+
+
+class Reach(StrEnum):
+    """Where a command is given on an exchange with several partitions."""
+
+    LOCAL = "local"
+    """In the partition of its instrument, of its number, or of the operator's choice."""
+    EACH = "each"
+    """In every partition, each of which approves it."""
+    HOME = "home"
+    """At home, which alone has its subject."""
+    COMMON = "common"
+    """At home. The others follow its effect, and cannot refuse."""
+    STOP = "stop"
+    """Anywhere, if it makes a status stricter or halts the market. The others follow. Only home
+    ends a stop."""
+    NOWHERE = "nowhere"
+
+
+_KINDS: Final[dict[Reach, str]] = {
+    Reach.LOCAL: """
+        ADJUST_POSITIONS LOCATE_SHARES ANNOUNCE_DIVIDEND LEND_SHARES BUY_IN SELL_OUT
+        COLLECT_PENALTIES NOTE_CLEARING APPLY_CORPORATE_ACTION EXERCISE_RIGHTS SPLIT_SHARES
+        CONVERT_SHARES BUST_TRADE BUST_TRADES CORRECT_DIVIDEND WITHDRAW_ANNOUNCEMENT
+        SET_ACCESS_RULES PROVOKE SET_MARGIN_RATES SET_MARK CHANGE_NODES CHANGE_INSTRUMENTS
+        SET_SECURITIES RESOLVE_CHILD CORRECT_FILL NOTE_SURVEILLANCE WORK_CASE REVERSE_BOOKING
+        APPROVE_CHANGE KEEP_CASH RELEASE_PARTITION
+    """,
+    Reach.EACH: "EXPECT_LEDGER SET_PROTECTION SET_ROUTING SET_IDENTIFIERS",
+    Reach.HOME: """
+        ADJUST_CASH TRANSFER_ASSETS SET_KYC_RULES NOTE_PERSONAL_DATA NOTE_IDENTITIES ADD_INDEX
+        CHANGE_INDEX REMOVE_INDEX SET_SIGNUP_RULES ADD_INVITATIONS REVOKE_INVITATION
+    """,
+    Reach.COMMON: """
+        START_LEDGER SET_ACCOUNT_TYPES SET_CLEARING_RULES SET_CLEARING_MEMBER SET_FEES MOVE_ACCOUNT
+        REMOVE_SESSIONS SET_KYC_STATES SET_LIMITS PROTECT_QUOTES SET_MARGIN_RULES SET_ACCOUNT_MARGIN
+        SET_TIME_ZONE SET_PRICE_RULES SET_MARK_RULES SET_PAYMENT_LIMIT ADD_REFERENCE_DATA
+        CHANGE_ACCOUNTS GRANT_ROLE BLOCK_PAYOUTS SET_APPROVALS END_DAY POSTPONE_PHASES SETTLE
+        ADD_USER ADD_USER_KEY SET_PASSWORD RESET_FACTOR LINK_USER SET_RATE_CLASS SET_USER_ROLE
+        REVOKE_USER REVOKE_USER_KEY SET_USER_ADDRESS
+    """,
+    Reach.STOP: "SET_STATUS SET_STATUS_AS_FIRM SET_TRADING_STATE RESUME_TRADING",
+    Reach.NOWHERE: "ADD_TEAMS CHANGE_ROUND REMOVE_TEAM SET_ROUND_TIMER",
+}
+REACHES: Final[dict[int, Reach]] = {
+    CommandKind[name]: reach for reach, names in _KINDS.items() for name in names.split()
+}
+"""By kind, for a command that names no instrument. One that does is local."""
+
+_TABLES: Final[dict[int, dict[int, int]]] = {
+    CommandKind.ADJUST_POSITIONS: {1: 1},
+    CommandKind.BUST_TRADES: {1: ExecutedSide._fields.index("symbol")},
+    CommandKind.SET_CLEARING_RULES: {1: 0, 5: 0},
+    CommandKind.SET_PROTECTION: {2: 0},
+    CommandKind.ADD_REFERENCE_DATA: {1: 0},
+    CommandKind.CHANGE_INSTRUMENTS: {1: 0},
+    CommandKind.SET_ACCESS_RULES: {1: 0},
+    CommandKind.SET_MARGIN_RATES: {1: 0},
+    CommandKind.SET_SECURITIES: {1: 0},
+}
+"""By kind: the fields that are tables about instruments, each with the column of the symbol."""
+_PARTLY_COMMON: Final = (CommandKind.SET_CLEARING_RULES, CommandKind.ADD_REFERENCE_DATA)
+_ACTIONS: Final = (CommandKind.END_DAY, CommandKind.POSTPONE_PHASES, CommandKind.SETTLE)
+_STATUSES: Final = (CommandKind.SET_STATUS, CommandKind.SET_STATUS_AS_FIRM)
+
+
+def _fields_of(command: Command) -> dict[str, Any]:
+    names = getattr(c, CommandKind(command[0]).name.title().replace("_", ""))._fields
+    return dict(zip(names, command, strict=False))
+
+
+def symbols_in(command: Command) -> list[str]:
+    """The instruments that an operator's command names."""
+    fields, tables = _fields_of(command), _TABLES.get(command[0], {})
+    in_rows = (row[column] for place, column in tables.items() for row in command[place])
+    return [each for each in (*map(fields.get, ("symbol", "into", "asset")), *in_rows) if each]
+
+
+def _with_rows(command: Command, keeps: Callable[[str], bool]) -> Command:
+    fields = list(command)
+    for place, column in _TABLES[command[0]].items():
+        fields[place] = tuple(row for row in command[place] if keeps(row[column]))
+    return tuple(fields)
+
+
+def _only_instruments(command: Command) -> Command:
+    """A command of _PARTLY_COMMON without its common fields."""
+    rows = _with_rows(command, bool)
+    if command[0] == CommandKind.ADD_REFERENCE_DATA:
+        return *rows[:2], (), ()
+    return c.SetClearingRules(command[0], rows[1], penalty_rates=rows[5])
+
+
+def _has_common_fields(command: Command) -> bool:
+    rest = _with_rows(command, lambda symbol: not symbol)[1:]
+    if command[0] == CommandKind.ADD_REFERENCE_DATA:
+        return any(rest)
+    return rest != c.SetClearingRules(command[0])[1:]
+
+
+def reach_of(command: Command) -> Reach:
+    reach = REACHES[command[0]]
+    is_common = command[0] in _PARTLY_COMMON and _has_common_fields(command)
+    is_local = reach != Reach.EACH and not is_common and symbols_in(command)
+    return Reach.LOCAL if is_local else reach
+
+
+def divided(command: Command, partition_of: Callable[[str], int], count: int) -> dict[int, Command]:
+    """The commands that an operator's command becomes, by partition. It is empty for a local one
+    that names no instrument, and has only home for a stop."""
+    reach, symbols = reach_of(command), symbols_in(command)
+    numbers = {*map(partition_of, symbols), *([] if reach == Reach.LOCAL else [HOME])}
+    numbers = set(range(count)) if reach == Reach.EACH else numbers
+    if command[0] not in _TABLES:
+        return dict.fromkeys([partition_of(symbols[0])] if symbols else sorted(numbers), command)
+
+    def part(number: int) -> Command:
+        rows = _with_rows(command, lambda each: (partition_of(each) if each else HOME) == number)
+        return _only_instruments(rows) if command[0] in _PARTLY_COMMON and number != HOME else rows
+
+    return {number: part(number) for number in sorted(numbers)}
+
+
+# --- in the state machine -------------------------------------------------------------------------
+
+
+def _is_stop(state: ExchangeState, command: Command) -> bool:
+    if command[0] in _STATUSES:
+        now = state.statuses.of(Party(*command[1:4]), by_firm=command[0] != CommandKind.SET_STATUS)
+        return bool(command[4] and command[4] >= now)
+    return market_level(command) >= HALT_LEVEL
+
+
+def market_level(command: Command) -> int:
+    return (
+        LEVELS.get(command[2], RESUMED) if command[0] == CommandKind.SET_TRADING_STATE else RESUMED
+    )
+
+
+def check_reach(state: ExchangeState, command: Command) -> None:
+    """Raise RefusedError if this partition may not carry out an operator's command."""
+    partitions, reach = state.partitions, reach_of(command)
+    if reach == Reach.NOWHERE:
+        raise RefusedError(
+            "a competition values all teams at one moment, which partitions do not share: run it "
+            "on an exchange with one partition"
+        )
+    for symbol in symbols_in(command):
+        if (number := partitions.elsewhere.get(symbol)) is not None:
+            raise RefusedError(
+                f"{symbol} belongs to partition {number}, and this is partition "
+                f"{partitions.number}: one command concerns only instruments of one partition, and "
+                "an instrument cannot move"
+            )
+    if partitions.is_home or reach in (Reach.LOCAL, Reach.EACH):
+        return
+    if reach != Reach.STOP or not _is_stop(state, command):
+        raise RefusedError(
+            f"partition {partitions.number} takes this from partition {HOME}, which owns members, "
+            "cash and common rules, and ends stops: give the command without --partition"
+        )
+
+
+def pass_on(state: ExchangeState, command: Command, events: list[Event]) -> list[Event]:
+    """Post what the other partitions must learn of a command that has had these events. Return
+    further events. The leader of each partition gives the commands that name no operator."""
+    partitions, reach, now_ns = state.partitions, reach_of(command), state.last_time_ns
+    if command[0] in _STATUSES and reach == Reach.STOP:
+        by_firm = command[0] != CommandKind.SET_STATUS
+        partitions.note_stop(stop_name(command[1], command[2], by_firm), command[4], now_ns)
+    elif reach == Reach.STOP and state.operator:
+        partitions.note_stop(MARKET, market_level(command), now_ns)
+    elif command[0] == CommandKind.SET_TRADING_STATE and market_level(command) >= HALT_LEVEL:
+        partitions.halted_ns.update(dict.fromkeys(symbols_in(command), now_ns))
+    elif command[0] in _ACTIONS and state.operator:
+        dates = [each[2] for each in events if each[0] == EventKind.SETTLEMENT_ORDERED]
+        name = CommandKind(command[0]).name
+        partitions.actions[name] = now_ns, *(dates or c.as_tuples(command[1:]))
+        partitions.share(Topic.ACTION, name)
+    elif reach == Reach.COMMON and command[0] not in _ACTIONS:
+        partitions.share(Topic.RULES)
+        if command[0] == CommandKind.GRANT_ROLE:
+            partitions.share(Topic.ROLE, command[1])
+        if command[0] == CommandKind.MOVE_ACCOUNT:
+            note_present_stops(state, partitions.stops)
+        return share_members(state, command, events)
+    return []
+
+
+def share_members(state: ExchangeState, *values: Any) -> list[Event]:
+    """Post each account, firm and user that is named anywhere in these commands and events. One too
+    many costs a message without effect, and no command can forget one."""
+    partitions, events = state.partitions, list[Event]()
+    for name in dict.fromkeys(_texts_in(values)) if partitions.peers else ():
+        session = if_awake(state.sessions, name)
+        for account in (name, *([session.account.account] if session else ())):
+            if account in state.accounts:
+                partitions.share(Topic.ACCOUNT, account)
+                events += book_unbooked(state, account)
+        if name in state.accounts_of or (state.ledger and if_awake(state.ledger.firms, name)):
+            partitions.share(Topic.FIRM, name)
+        if state.users.get(name) is not None:
+            partitions.share(Topic.USER, name)
+    return events
+
+
+def _texts_in(values: Iterable[Any]) -> Iterator[str]:
+    for value in values:
+        if isinstance(value, str):
+            yield value
+        elif isinstance(value, tuple | list):
+            yield from _texts_in(value)
+
+
+def party_of(name: str) -> tuple[Party, bool]:
+    """The inverse of `stop_name`. Raises ValueError."""
+    scope, by_firm, who = name.split(" ", 2)
+    return Party(int(scope), who, ""), by_firm == "1"
+
+
+def note_present_stops(state: ExchangeState, names: Iterable[str]) -> None:
+    """Record the statuses that differ from their stops, apart from the pauses of market makers."""
+    partitions, frozen = state.partitions, state.ledger.frozen if state.ledger else {}
+    for name in [each for each in names if each != MARKET]:
+        party, by_firm = party_of(name)
+        status = state.statuses.of(party, by_firm=by_firm)
+        if name == stop_name(Scope.ACCOUNT, party.name, False) and (party.name, "") in frozen:
+            status = frozen[party.name, ""][1]
+        if status != partitions.level_of(name):
+            partitions.note_stop(name, status, state.last_time_ns)

@@ -1,0 +1,120 @@
+"""The messages about the cash of an account. oms/trading/moving_cash.py has the rules."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from oms.accounts.ledger import AccountState
+from oms.accounts.limits import stored
+from oms.events import Event
+from oms.partitions.topics import SOME_ACCOUNTS, Messages, Number, Total
+from oms.state.exchange_state import ExchangeState
+from oms.state.partitions import Link, Purpose, Standing, Topic, Want
+from oms.trading.credit import surplus
+from oms.trading.margin_calls import follow_calls_elsewhere
+from oms.trading.moving_cash import (
+    book_again,
+    end_request,
+    give,
+    part_of,
+    receive,
+    standing_of,
+    wake_payout,
+)
+from oms.trading.work import require
+
+PAYOUT_ROUNDS: Final = 3
+"""A payout asks again if the answers show that it needs more, and that a part has more."""
+
+
+class Cash(NamedTuple):
+    """What one part of an account tells another."""
+
+    sent: Total
+    received: Total
+    answered: Number  # the latest request of the other part that `sent` includes
+    requests: tuple[tuple[int, Number, Number], ...]  # (Purpose, number, amount)
+    is_called: bool
+    standing: Standing | None  # while the other part asks for a payout
+
+
+def _read(state: ExchangeState, target: int, name: str) -> Cash:
+    link, account = state.partitions.peers[target].links.get(name, Link()), part_of(state, name)
+    wants = ((purpose, each.get(name)) for purpose, each in state.partitions.wants.items())
+    requests = tuple((purpose, want.number, max(want.amount, 0)) for purpose, want in wants if want)
+    standing = standing_of(state, account) if link.pays_out else None
+    is_called = account is not None and account.is_called
+    return Cash(
+        stored(link.sent), stored(link.received), link.answered, requests, is_called, standing
+    )
+
+
+def _take(state: ExchangeState, source: int, name: str, cash: Cash) -> Iterator[Event]:
+    partitions = state.partitions
+    peer, totals = partitions.peers[source], (int(cash.sent), int(cash.received))
+    link = peer.links.get(name, Link())
+    requests = [each for each in cash.requests if each[1] > link.answered]
+    if requests or totals[1] > link.sent or name in partitions.wants[Purpose.PAYOUT]:
+        require(state, SOME_ACCOUNTS)
+    account = part_of(state, name)
+    if account is None:
+        peer.unbooked[name] = totals
+    else:
+        yield from book_again(state, account, source, totals[1])
+        for purpose, _, amount in requests:  # before the arrival, which an order may wait for
+            yield from give(state, account, source, purpose, amount)
+    if requests:
+        pays_out = any(each[0] == Purpose.PAYOUT for each in cash.requests)
+        answered = max(each[1] for each in requests)
+        link = peer.links.get(name, Link())
+        peer.links[name] = link._replace(answered=answered, pays_out=pays_out)
+        partitions.post(Topic.CASH, name, [source])
+    if account is not None:
+        yield from receive(state, account, source, totals[0])
+        yield from _note_answer(state, account, source, cash)
+    if cash.is_called != (name in peer.called):
+        peer.called.pop(name) if name in peer.called else peer.called.setdefault(name)
+        yield from follow_calls_elsewhere(state, name)
+
+
+def _note_answer(
+    state: ExchangeState, account: AccountState, source: int, cash: Cash
+) -> Iterator[Event]:
+    for purpose, wants in state.partitions.wants.items():
+        if (want := wants.get(account.name)) is None:
+            continue
+        is_answer = source in want.silent and cash.answered >= want.number
+        if purpose != Purpose.PAYOUT:
+            want.silent = _without(want.silent, source) if is_answer else want.silent
+            if not (want.silent and want.amount):
+                yield from end_request(state, purpose, account.name)
+        elif is_answer and cash.standing is not None:
+            want.silent = _without(want.silent, source)
+            want.standings += ((source, cash.standing),)
+            if not want.silent:
+                yield from _cover_shortfalls(state, account, want)
+
+
+def _without(numbers: tuple[int, ...], number: int) -> tuple[int, ...]:
+    return tuple(each for each in numbers if each != number)
+
+
+def _cover_shortfalls(state: ExchangeState, account: AccountState, want: Want) -> Iterator[Event]:
+    """All parts have answered a payout. Fetch more if that helps; otherwise give those that lack
+    cash what this part can spare, and let the payout be judged."""
+    standings = [(number, each) for number, each in want.standings if not each.problem]
+    lacking = sum(max(-each.surplus, 0) for _, each in standings)
+    lacking += want.payout - surplus(state, account)
+    is_open = len(standings) == len(want.standings)
+    has_more = any(each.surplus > 0 for _, each in standings)
+    if is_open and has_more and lacking > 0 and want.rounds < PAYOUT_ROUNDS:
+        want.amount, want.rounds, want.standings = 0, want.rounds + 1, ()
+        state.partitions.want(Purpose.PAYOUT, account.name, lacking, state.last_time_ns)
+        return
+    for number, each in standings if is_open else ():
+        yield from give(state, account, number, Purpose.PAYOUT, max(-each.surplus, 0))
+    wake_payout(state)
+
+
+CASH: Final = Messages(Topic.CASH, Cash, _read, _take)

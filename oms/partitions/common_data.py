@@ -1,0 +1,376 @@
+"""The common data of an exchange: what home states, and how another partition follows it.
+
+The same messages bring a change, fill a new partition, and repair one that was restored. A
+partition compares each value with its own, and carries out the command that has the difference. It
+cannot refuse: a part that misfits its new account type gets a call.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final, NamedTuple, TypeAlias
+
+from oms.accounts.fee_rates import RateRow, Schedule, row_problem
+from oms.accounts.fees import Fees
+from oms.accounts.ledger import Ledger
+from oms.accounts.limits import NO_LIMITS, AccountType, Limits, Scope, Setter
+from oms.accounts.margin import ONE_RATE, MarginRules, OwnMargin
+from oms.commands import Command, SetClearingRules
+from oms.commands import CommandKind as Kind
+from oms.events import Event, EventKind
+from oms.events.kyc import KycState
+from oms.handlers import accounts, kyc, members
+from oms.operators.turns import follow
+from oms.partitions.topics import SOME_ACCOUNTS, Messages, Number
+from oms.state.clearing import Member, Switches
+from oms.state.exchange_state import ExchangeState
+from oms.state.partitions import Topic
+from oms.state.reference_data import Account
+from oms.state.users import User
+from oms.state.waking import add_customer
+from oms.trading.cancels import continue_cancels
+from oms.trading.fee_changes import changes_of, put_in_force
+from oms.trading.moving_cash import book_unbooked
+from oms.trading.records import define_accounts
+from oms.trading.work import require, spend
+
+_TIERS_PER_UNIT: Final = 50
+
+_AllLimits: TypeAlias = tuple[Limits, Limits, Limits]
+"""Of each Setter."""
+
+
+class CommonRules(NamedTuple):
+    revalue_ns: Number | None  # None without a ledger
+    approvals: Number
+    time_zone: str
+    payment_limit: Number
+    mark_value: Number
+    price_rules: tuple[Number, Number]
+    margin_rules: MarginRules
+    switches: Switches
+    holidays: tuple[Number, ...]
+    weekend: tuple[Number, ...]
+    cycles: tuple[tuple[Number, Number], ...]
+    penalty_rate: Number | None
+    fee_rates: tuple[tuple[RateRow, ...], tuple[RateRow, ...]]  # of today, and of the next day
+
+
+class CommonFirm(NamedTuple):
+    revalue_ns: Number | None  # each message works alone, so it may have to start the ledger
+    limits: _AllLimits
+
+
+class CommonAccount(NamedTuple):
+    revalue_ns: Number | None
+    account: Account
+    is_customer: bool
+    account_type: int
+    own_margin: OwnMargin
+    limits: _AllLimits
+    kyc: tuple[int, int]  # the state, and the state that the member sees
+    fee_tiers: tuple[str, str]
+    clearing: Member
+    block: str | None
+    quote_rules: tuple[Number, ...]
+    sessions: tuple[tuple[str, bool], ...]  # with whether each is removed
+
+
+class CommonUser(NamedTuple):
+    """It has no credentials. The other partitions need it for the roles of the operations page."""
+
+    account: str
+    role: int
+    generation: Number
+    firm: str
+    holder: str  # see Proposals.holders
+
+
+def _revalue_ns(state: ExchangeState) -> int | None:
+    return None if state.ledger is None else state.ledger.revalue_ns
+
+
+def _schedules(state: ExchangeState) -> tuple[Schedule, Schedule]:
+    fees = Fees() if state.ledger is None else state.ledger.fees
+    return fees.schedule, fees.next_schedule or fees.schedule
+
+
+def _limits_of(state: ExchangeState, scope: int, name: str) -> _AllLimits:
+    by_setter = {} if state.ledger is None else state.ledger.limits.get((int(scope), name), {})
+    first, second, third = (by_setter.get(setter, NO_LIMITS) for setter in Setter)
+    return first, second, third
+
+
+def _ledger(state: ExchangeState, revalue_ns: int | None) -> Iterator[Event]:
+    if state.ledger is None and revalue_ns is not None:
+        command = int(Kind.START_LEDGER), revalue_ns, ()
+        yield from follow(state, command, lambda: accounts.open_ledger(state, command))
+
+
+def _follow_if(state: ExchangeState, differs: bool, *command: object) -> list[Event]:
+    return follow(state, command) if differs else []
+
+
+def _follow_limits(
+    state: ExchangeState, scope: int, name: str, all_limits: _AllLimits
+) -> Iterator[Event]:
+    for setter, ours, limits in zip(
+        Setter, _limits_of(state, scope, name), all_limits, strict=True
+    ):
+        command = int(Kind.SET_LIMITS), int(setter), int(scope), name, tuple(limits)
+        yield from _follow_if(state, ours != limits, *command)
+
+
+def _follow_fees(
+    state: ExchangeState, today: Schedule, tomorrow: Schedule, *named: str
+) -> list[Event]:
+    """Home has checked the schedules as a whole, and they arrive in pieces."""
+
+    def change() -> list[Event]:
+        assert state.ledger is not None, "fees need a ledger"
+        spend(state, (len(today.tiers) + len(tomorrow.tiers)) // _TIERS_PER_UNIT)
+        before = _schedules(state)[1]
+        events = put_in_force(state, today, named) if today != state.ledger.fees.schedule else []
+        state.ledger.fees.next_schedule = None if tomorrow == today else tomorrow
+        return events + changes_of(before, tomorrow, named, is_in_force=False)
+
+    return follow(state, (int(Kind.SET_FEES), (), (), (), True), change)
+
+
+# --- rules ----------------------------------------------------------------------------------------
+
+
+def read_rules(state: ExchangeState, target: int = 0, name: str = "") -> CommonRules:
+    clearing, marks, (today, tomorrow) = state.clearing, state.mark_rules, _schedules(state)
+    return CommonRules(
+        _revalue_ns(state),
+        state.proposals.approvals,
+        state.dates.wanted_zone or state.dates.zone,
+        state.payments.limit,
+        marks.min_value,
+        (marks.quote_s, marks.credit_step_bps),
+        ONE_RATE if state.ledger is None else state.ledger.margin_rules,
+        clearing.switches,
+        tuple(sorted(clearing.calendar.holidays)),
+        tuple(sorted(clearing.calendar.weekend)),
+        tuple(sorted(clearing.cycles.get("", {}).items())),
+        clearing.penalty_rates.get(""),
+        (tuple(sorted(today.rate_rows())), tuple(sorted(tomorrow.rate_rows()))),
+    )
+
+
+def _take_rules(
+    state: ExchangeState, source: int, name: str, rules: CommonRules
+) -> Iterator[Event]:
+    yield from _ledger(state, rules.revalue_ns)
+    ours = read_rules(state)
+    for field, kind, *values in (
+        ("approvals", Kind.SET_APPROVALS, rules.approvals),
+        ("time_zone", Kind.SET_TIME_ZONE, rules.time_zone or ours.time_zone),
+        ("payment_limit", Kind.SET_PAYMENT_LIMIT, rules.payment_limit),
+        ("mark_value", Kind.SET_MARK_RULES, rules.mark_value),
+        ("price_rules", Kind.SET_PRICE_RULES, *rules.price_rules),
+        ("margin_rules", Kind.SET_MARGIN_RULES, *rules.margin_rules),
+    ):
+        differs = getattr(ours, str(field)) != getattr(rules, str(field))
+        yield from _follow_if(state, differs, kind, *values)
+    command = _clearing_change(ours, rules)
+    if command != SetClearingRules(command[0]):
+        yield from follow(state, command, is_checked=False)
+    if ours.fee_rates != rules.fee_rates and state.ledger is not None:
+        if problem := next(filter(None, map(row_problem, sum(rules.fee_rates, ()))), ""):
+            raise ValueError(problem)
+        today, tomorrow = (
+            replace(Schedule().changed((), rates, ()), tiers=schedule.tiers)
+            for schedule, rates in zip(_schedules(state), rules.fee_rates, strict=True)
+        )
+        yield from _follow_fees(state, today, tomorrow)
+
+
+def _clearing_change(ours: CommonRules, rules: CommonRules) -> Command:
+    has_rate = rules.penalty_rate not in (None, ours.penalty_rate)
+    command = SetClearingRules(
+        int(Kind.SET_CLEARING_RULES),
+        tuple(("", *each) for each in rules.cycles if each not in ours.cycles),
+        tuple(sorted({*rules.holidays} - {*ours.holidays})),
+        tuple(sorted({*ours.holidays} - {*rules.holidays})),
+        None if ours.weekend == rules.weekend else rules.weekend,
+        (("", rules.penalty_rate or 0),) if has_rate else (),
+    )
+    return command if ours.switches == rules.switches else (*command[:-3], *rules.switches)
+
+
+# --- firms and accounts ---------------------------------------------------------------------------
+
+
+def read_firm(state: ExchangeState, target: int, name: str) -> CommonFirm:
+    return CommonFirm(_revalue_ns(state), _limits_of(state, Scope.FIRM, name))
+
+
+def _take_firm(state: ExchangeState, source: int, name: str, firm: CommonFirm) -> Iterator[Event]:
+    yield from _ledger(state, firm.revalue_ns)
+    if state.ledger is not None and firm.limits != _limits_of(state, Scope.FIRM, name):
+        if name not in state.ledger.firms:
+            state.ledger.firm_named(name)  # its accounts may follow later
+        yield from _follow_limits(state, Scope.FIRM, name, firm.limits)
+
+
+def read_account(state: ExchangeState, target: int, name: str) -> CommonAccount:
+    part = None if state.ledger is None else state.ledger.accounts[name]
+    guard, record = part and part.quotes.get(""), state.kyc.of(name)
+    today, tomorrow = _schedules(state)
+    sessions = sorted(state.sessions_of.get(name, ()))
+    return CommonAccount(
+        _revalue_ns(state),
+        state.accounts[name],
+        name in state.customers.accounts,
+        int(AccountType.HOUSE if part is None else part.account_type),
+        (part and part.own_margin) or OwnMargin(),
+        _limits_of(state, Scope.ACCOUNT, name),
+        (record.state, record.shown),
+        (today.tier_of(name), tomorrow.tier_of(name)),
+        state.clearing.members.get(name, Member()),
+        state.bookings.blocks.get(name),
+        tuple(guard.rules) if guard else (),
+        tuple((each, state.sessions[each].is_removed) for each in sessions),
+    )
+
+
+def _take_account(
+    state: ExchangeState, source: int, name: str, common: CommonAccount
+) -> Iterator[Event]:
+    account, is_new = common.account, name not in state.accounts
+    is_kyc = all(each in tuple(KycState) for each in common.kyc)
+    if account.account != name or common.account_type not in tuple(AccountType) or not is_kyc:
+        raise ValueError(f"{common} is no account {name}")
+    require(state, SOME_ACCOUNTS)
+    yield from _ledger(state, common.revalue_ns)
+    if is_new:
+        command = (
+            int(Kind.ADD_REFERENCE_DATA),
+            (),
+            (account,),
+            (),
+            ((name, common.account_type, 0),),
+        )
+        yield from follow(state, command, is_checked=False)
+        accounts.find("account", name, state.accounts)
+    ours = read_account(state, source, name)
+    if ours.account.firm != account.firm:
+        move = int(Kind.MOVE_ACCOUNT), name, account.firm, True
+        yield from follow(state, move, lambda: members.carry_out_move(state, name, account.firm))
+    limits = ((name, *account[2:]),)
+    yield from _follow_if(state, ours.account[2:] != account[2:], Kind.CHANGE_ACCOUNTS, limits)
+    if ours.kyc != common.kyc:
+        record = state.kyc.of(name).with_state(common.kyc[0], state.last_time_ns)
+        yield from kyc.put_record(state, name, record._replace(shown=common.kyc[1]))
+        yield from continue_cancels(state)
+    member = Kind.SET_CLEARING_MEMBER, name, *common.clearing
+    yield from _follow_if(state, ours.clearing != common.clearing, *member)
+    if state.ledger is not None:
+        yield from _take_part(state, state.ledger, ours, common)
+    yield from _take_sessions(state, ours, common)
+    yield from book_unbooked(state, name)
+    if is_new and common.is_customer:
+        add_customer(state, name)
+
+
+def _take_part(
+    state: ExchangeState, ledger: Ledger, ours: CommonAccount, common: CommonAccount
+) -> Iterator[Event]:
+    name = common.account.account
+    part = ledger.accounts[name]
+    if ours.account_type != common.account_type:
+        part.set_type(common.account_type)
+        part.review()
+        yield from define_accounts(state, [name])
+    if ours.own_margin != common.own_margin and not common.own_margin.problems():
+        ledger.set_own_margin(part, common.own_margin)
+        part.review()
+        yield int(EventKind.ACCOUNT_MARGIN_SET), "", name, *common.own_margin
+    yield from _follow_limits(state, Scope.ACCOUNT, name, common.limits)
+    block = Kind.BLOCK_PAYOUTS, name, common.block is not None, common.block or ""
+    yield from _follow_if(state, ours.block != common.block, *block)
+    quotes = Kind.PROTECT_QUOTES, name, "", common.quote_rules
+    yield from _follow_if(state, ours.quote_rules != common.quote_rules, *quotes)
+    if ours.fee_tiers != common.fee_tiers:
+        today, tomorrow = (
+            schedule.changed((), (), [(name, tier)])
+            for schedule, tier in zip(_schedules(state), common.fee_tiers, strict=True)
+        )
+        yield from _follow_fees(state, today, tomorrow, name)
+
+
+def _take_sessions(
+    state: ExchangeState, ours: CommonAccount, common: CommonAccount
+) -> Iterator[Event]:
+    name, known = common.account.account, dict(ours.sessions)
+    changed = [(each, removed) for each, removed in common.sessions if known.get(each) != removed]
+    if added := tuple((each, name) for each, removed in changed if not (removed and each in known)):
+        yield from follow(state, (int(Kind.ADD_REFERENCE_DATA), (), (), added), is_checked=False)
+    removed = tuple(each for each, removed in changed if removed)
+    yield from _follow_if(state, bool(removed), Kind.REMOVE_SESSIONS, removed)
+
+
+# --- users and roles ------------------------------------------------------------------------------
+
+
+def read_user(state: ExchangeState, target: int, name: str) -> CommonUser:
+    user = state.users.get(name)
+    assert user is not None, f"there is no user {name}"
+    holder = state.proposals.holders.get(name, "")
+    return CommonUser(user.account, user.role, user.generation, user.firm, holder)
+
+
+def _take_user(state: ExchangeState, source: int, name: str, user: CommonUser) -> list[Event]:
+    """A user who loses a role loses the proposals of this partition, as at home."""
+    before, holders = state.users.get(name), state.proposals.holders
+
+    def put() -> list[Event]:
+        state.users.put(User(name, *user[:3], "", (), firm=user.firm))
+        holders.update({name: user.holder}) if user.holder else holders.pop(name, None)
+        return []
+
+    if before is None or before.role == user.role:
+        return put()
+    return follow(state, (int(Kind.REVOKE_USER), name), put)
+
+
+_Role: TypeAlias = tuple[str, tuple[str, ...]]
+
+
+def read_role(state: ExchangeState, target: int, name: str) -> _Role:
+    role, sessions = state.roles.get(name, ("nobody", ()))
+    return str(role), tuple(sessions)
+
+
+def _take_role(state: ExchangeState, source: int, name: str, role: _Role) -> list[Event]:
+    if read_role(state, source, name) == role:
+        return []
+    events = follow(state, (int(Kind.GRANT_ROLE), name, *role), is_checked=False)
+    state.grant(name, *role)
+    return events
+
+
+COMMON: Final = (
+    Messages(Topic.RULES, CommonRules, read_rules, _take_rules, is_of_home=True),
+    Messages(Topic.FIRM, CommonFirm, read_firm, _take_firm, is_of_home=True),
+    Messages(Topic.ACCOUNT, CommonAccount, read_account, _take_account, is_of_home=True),
+    Messages(Topic.USER, CommonUser, read_user, _take_user, is_of_home=True),
+    Messages(Topic.ROLE, _Role, read_role, _take_role, is_of_home=True),
+)
+
+
+def common_names(state: ExchangeState, topic: int) -> Iterator[str]:
+    """The names that this partition has in a topic of COMMON."""
+    match topic:
+        case Topic.RULES:
+            return iter([""])
+        case Topic.FIRM:
+            return iter(state.accounts_of)
+        case Topic.ACCOUNT:
+            return iter(state.accounts)
+        case Topic.USER:
+            return iter(state.users.names)
+    return iter(state.roles)

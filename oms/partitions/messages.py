@@ -1,0 +1,164 @@
+"""How messages leave one partition and enter another, and how an exchange gets its partitions.
+
+A relay asks the source for the next page of its outbox, and submits that page to the target. The
+target keeps its position, so the relay has no state of its own.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from oms.commands import HOME, PARTITIONS_MAX, Command, TakeMessages
+from oms.events import OF_THE_RELAY, Event, TradingState
+from oms.handlers.accounts import RefusedError
+from oms.operators.reach import LEVELS, note_present_stops
+from oms.partitions.cash import CASH
+from oms.partitions.common_data import COMMON, common_names
+from oms.partitions.stops import ACTIONS, LISTINGS, STOPS
+from oms.partitions.topics import Messages
+from oms.state.exchange_state import ExchangeState
+from oms.state.partitions import MARKET, Partitions, Peer, Topic, stop_name
+from oms.trading.kill_switch import watch_limits
+from oms.trading.margin_calls import follow_calls_elsewhere
+from oms.trading.work import NotNow, room_of_a_command, spend
+
+TOPICS: Final[dict[int, Messages[Any]]] = {
+    int(each.topic): each for each in (CASH, STOPS, LISTINGS, ACTIONS, *COMMON)
+}
+MESSAGES_TOGETHER: Final = 100
+_PAGE_BYTES: Final = 1 << 18
+_MESSAGE_UNITS: Final = 30
+_JUST_RESTORED_S: Final = 600
+_ORIGIN_S: Final = 1_735_689_600
+"""The start of 2025, from which `restored_s` counts."""
+
+
+def set_partitions(state: ExchangeState, command: Command) -> list[Event]:
+    """O(accounts + users + instruments) for each further partition."""
+    _, number, count, is_new = command
+    partitions, now_ns = state.partitions, state.last_time_ns
+    is_valid = 0 <= number < count <= PARTITIONS_MAX
+    if not is_valid or (partitions.peers and number != partitions.number):
+        return []
+    added = [each for each in range(count) if each != number and each not in partitions.peers]
+    if not added:
+        return []
+    is_first = not partitions.peers
+    partitions.peers.update({each: Peer() for each in added})
+    if is_first:
+        partitions.number, partitions.founded_ns, partitions.since_ns = number, now_ns, now_ns
+        # A new log may replace a lost one, and a backup may be older than the partitions.
+        if is_new or now_ns // 10**9 - _ORIGIN_S - state.restores.restored_s < _JUST_RESTORED_S:
+            state.start_comparing()
+        _note_first_stops(state, is_new)
+    for name in partitions.stops:
+        partitions.post(Topic.STOP, name, added)
+    for symbol in state.listings:
+        partitions.post(Topic.LISTING, symbol, added)
+    for messages in COMMON if partitions.is_home else ():
+        for name in common_names(state, messages.topic):
+            partitions.post(messages.topic, name, added)
+    return []
+
+
+def _note_first_stops(state: ExchangeState, is_new: bool) -> None:
+    """The stops of an exchange that becomes home hold for its further partitions, too."""
+    note_present_stops(state, [stop_name(*party) for party in state.statuses.parties()])
+    held = {
+        each.held[0] if each.held and each.is_held else None for each in state.listings.values()
+    }
+    for halt in (TradingState.HALTED, TradingState.EMERGENCY_CLOSED):
+        if held == {halt} and not is_new:
+            state.partitions.note_stop(MARKET, LEVELS[halt], state.last_time_ns)
+
+
+def position_in(state: ExchangeState, session: str, source: int) -> tuple[int, int] | None:
+    """A query: the history and the version up to which this partition has read the source's outbox.
+    None while it does not know that partition."""
+    peer = state.partitions.peers.get(source)
+    return None if peer is None else (peer.since_ns, peer.taken)
+
+
+def messages_page(
+    state: ExchangeState, session: str, target: int, since_ns: int, after: int
+) -> tuple[Any, ...] | None:
+    """A query: the fields of the next TakeMessages from `source` on, for a target at this position.
+    None while this partition does not know the target."""
+    partitions, peer = state.partitions, state.partitions.peers.get(target)
+    if session != OF_THE_RELAY:
+        raise ValueError(f"the messages between partitions are for the session {OF_THE_RELAY}")
+    if peer is None:
+        return None
+    after = after if since_ns == partitions.since_ns else 0
+    messages, size = list[tuple[int, int, str, bytes]](), 0
+    for version in peer.outbox.irange(after, inclusive=(False, True)):
+        if len(messages) == MESSAGES_TOGETHER or size > _PAGE_BYTES:
+            break
+        topic, name = peer.outbox[version]
+        messages.append((version, topic, name, value := TOPICS[topic].packed(state, target, name)))
+        size += len(value)
+    is_last = (messages[-1][0] if messages else after) >= peer.last_version
+    head = partitions.number, partitions.since_ns, peer.since_ns, after
+    return *head, is_last and not _is_founding(state), tuple(messages)
+
+
+def _is_founding(state: ExchangeState) -> bool:
+    """Whether some of the leader's first commands still wait. They could undo a message."""
+    return any(each.command and not each.operator for each in state.tasks.open.values())
+
+
+def take_messages(state: ExchangeState, command: Command) -> list[Event]:
+    """Take as many messages as the entry has room for. The relay brings the rest again."""
+    page, partitions = TakeMessages(*command), state.partitions
+    peer = partitions.peers.get(page.source)
+    if page.session != OF_THE_RELAY or peer is None or page.since_ns < peer.since_ns:
+        return []
+    events: list[Event] = []
+    if page.since_ns > peer.since_ns:
+        events += _follow_history(state, partitions, peer, page.since_ns)
+    # A page behind the position was read for the part of this log that a restore has lost.
+    if page.after > peer.taken or _is_founding(state):
+        return events
+    room = room_of_a_command(state)
+    for version, topic, name, value in page.messages:
+        if version > peer.taken:
+            if state.work.recent >= room or not _take(
+                state, page.source, topic, name, value, events
+            ):
+                return events
+            peer.taken = version
+    if page.is_last and page.known_since_ns == partitions.since_ns:
+        state.end_comparing(page.source)
+    return events
+
+
+def _follow_history(
+    state: ExchangeState, partitions: Partitions, peer: Peer, since_ns: int
+) -> list[Event]:
+    """Read a partition from its start again, and let it know that its lost history is dropped."""
+    called, peer.called, peer.unbooked = peer.called, {}, {}
+    peer.since_ns, peer.taken = since_ns, 0
+    partitions.version += 1
+    return [event for name in called for event in follow_calls_elsewhere(state, name)]
+
+
+def _take(
+    state: ExchangeState, source: int, topic: int, name: str, value: bytes, events: list[Event]
+) -> bool:
+    """Add the events of one message, and return whether it is done. One that no partition sends is
+    passed over, and `exchange partitions check` shows what differs."""
+    spend(state, _MESSAGE_UNITS)
+    messages = TOPICS.get(topic)
+    if messages is None or (messages.is_of_home and source != HOME):
+        return True
+    try:
+        for event in messages.take(state, source, name, messages.unpacked(value)):
+            events.append(event)
+    except NotNow:
+        return False
+    except (RefusedError, ValueError):
+        pass
+    finally:
+        if state.ledger is not None:
+            events += watch_limits(state)
+    return True

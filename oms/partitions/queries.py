@@ -1,0 +1,78 @@
+"""What gateways and operators read about the partitions."""
+
+from __future__ import annotations
+
+from itertools import chain, islice
+from typing import Any, Final
+
+from oms.partitions.common_data import common_names
+from oms.partitions.messages import TOPICS
+from oms.state.exchange_state import ExchangeState
+from oms.state.partitions import Link, Topic
+
+ROWS_PER_PAGE: Final = 500
+
+
+def partition_facts(state: ExchangeState) -> dict[str, Any]:
+    """This partition, and how far it and each other have read each other's messages. Partition B
+    has all of A if `read` of A at B is A's `since_ns` and at least A's `posted` for B."""
+    partitions = state.partitions
+    peers = [
+        {"number": number, "posted": peer.last_version, "read": (peer.since_ns, peer.taken)}
+        for number, peer in partitions.peers.items()
+    ]
+    return {
+        "number": partitions.number,
+        "since_ns": partitions.since_ns,
+        "comparing": list(partitions.comparing),
+        "peers": peers,
+    }
+
+
+def partition_warnings(state: ExchangeState) -> list[str]:
+    partitions = state.partitions
+    if not partitions.comparing:
+        return []
+    return [
+        f"partition {partitions.number} takes no orders and pays nothing out, until it has "
+        f"compared its cash with partition {' and '.join(map(str, partitions.comparing))}: start "
+        "all nodes and relays, or see `exchange partitions release --help`"
+    ]
+
+
+def placed_page(state: ExchangeState, first: int = 0) -> dict[str, Any]:
+    """Rows of (symbol, partition) of all instruments that this partition knows of. A symbol that
+    appears twice belongs to the partition of its later row."""
+    partitions = state.partitions
+    own = ((symbol, partitions.number) for symbol in state.listings)
+    rows = islice(chain(own, partitions.elsewhere.items()), first, first + 10 * ROWS_PER_PAGE)
+    return {"placed": list(rows), "total": len(state.listings) + len(partitions.elsewhere)}
+
+
+def common_page(state: ExchangeState, topic: int, first: int = 0) -> dict[str, Any]:
+    """Rows of (name, value) of this partition's own copy of a topic of the common data."""
+    messages = TOPICS.get(topic)
+    if messages is None or topic < Topic.RULES or topic > Topic.ROLE:
+        raise ValueError(f"{topic} is no topic of the common data")
+    names = list(islice(common_names(state, topic), first, first + ROWS_PER_PAGE + 1))
+    rows = [(name, messages.read(state, 0, name)) for name in names[:ROWS_PER_PAGE]]
+    return {"common": rows, "total": first + len(names)}
+
+
+def moved_page(state: ExchangeState, other: int, first: int = 0) -> dict[str, Any]:
+    """Rows of (account, sent, received): the cash that has ever moved to and from another
+    partition. The totals are texts, because they may pass 64 bits."""
+    peer = state.partitions.peers.get(other)
+    if peer is None:
+        raise ValueError(f"this partition does not know partition {other}")
+    links = islice(peer.links.items(), first, first + 10 * ROWS_PER_PAGE)
+    rows = [(name, str(link.sent), str(link.received)) for name, link in links]
+    return {"moved": rows, "total": len(peer.links)}
+
+
+def part_facts(state: ExchangeState, account: str) -> dict[str, Any]:
+    """What this partition keeps of an account's cash, and the net cash from each other one."""
+    partitions = state.partitions
+    links = ((number, peer.links.get(account, Link())) for number, peer in partitions.peers.items())
+    moved = [(number, link.received - link.sent) for number, link in links]
+    return {"keeps": partitions.keeps.get(account, 0), "moved": moved}

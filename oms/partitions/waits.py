@@ -1,0 +1,98 @@
+"""An order that lacks cash waits once for the other parts of its account.
+
+Its own handler finds the lack, so nodes with and without the compiled core agree on what waits. The
+handler has then used the order's names. The second attempt may use these again, and is final.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from operator import attrgetter
+from typing import Any, Final, cast
+
+from oms.commands import CHANNEL_BITS, HIGHEST_CHANNEL, Command, CommandKind, as_tuples
+from oms.events import Event
+from oms.state.exchange_state import ExchangeState
+from oms.state.names import NAMES_NO_ORDER, Names, number_name
+from oms.state.order_state import Order
+from oms.state.partitions import Attempt, CashLacking, Purpose, line_of
+from oms.state.sessions import Session
+from oms.trading.work import spend
+
+_MAY_WAIT: Final = frozenset(
+    {
+        *(CommandKind.ENTER_ORDER, CommandKind.ENTER_NUMBERED_ORDER, CommandKind.CHANGE_ORDER),
+        *(CommandKind.ENTER_NOTIONAL_ORDER, CommandKind.ENTER_LINKED_ORDERS),
+        *(CommandKind.REPLACE_ORDER, CommandKind.REPLACE_NUMBERED_ORDER),
+        CommandKind.CLOSE_POSITION,
+    }
+)
+_WAIT_UNITS: Final = 30
+_ALLOWANCE: Final = ("free_ns", "last_order", "repeats", "repeated_ns")
+_allowance_of: Final = attrgetter(*_ALLOWANCE)
+
+
+class _UsedNames:
+    """The names of a session, during a command whose first attempt has used its own."""
+
+    def __init__(self, names: Names) -> None:
+        self._names = names
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._names, name)
+
+    def use(self, name: str) -> _UsedNames:
+        self._names.use(name)  # a new day has new names
+        return self
+
+    def __setitem__(self, name: str, target: Order | int) -> None:
+        self._names.bind(name, target)
+
+    def use_number(self, channel: int, number: int, target: Order | int) -> bool:
+        self._names.bind(number_name(channel, number), target)
+        return True
+
+
+def carry_out(
+    state: ExchangeState, handler: Callable[[ExchangeState, Command], list[Event]], command: Command
+) -> list[Event]:
+    """Call the handler of a command in a partition. If its order has to wait, put it at the head of
+    its session's queue."""
+    session = state.sessions.get(command[1]) if command[0] in _MAY_WAIT else None
+    if session is None or session.guard is None:
+        return handler(state, command)
+    partitions, names, allowance = state.partitions, session.names, _allowance_of(session.guard)
+    try:
+        partitions.attempt = Attempt.FIRST
+        if session.name in partitions.retries:
+            del partitions.retries[session.name]
+            partitions.attempt = Attempt.LAST
+            _offer_names_again(state, session, command)
+        return handler(state, command)
+    except CashLacking as lacking:
+        for name, value in zip(_ALLOWANCE, allowance, strict=True):
+            setattr(session.guard, name, value)
+        _wait(state, session, command, lacking.amount)
+        return []
+    finally:
+        partitions.attempt, session.names = Attempt.NONE, names
+
+
+def _wait(state: ExchangeState, session: Session, command: Command, amount: int) -> None:
+    if command[0] == CommandKind.ENTER_NUMBERED_ORDER:
+        session.names.bind(number_name(command[2] & HIGHEST_CHANNEL, command[3]), NAMES_NO_ORDER)
+    account, now_ns = session.account.account, state.last_time_ns
+    state.partitions.retries[session.name] = None
+    state.partitions.want(Purpose.ORDER, account, amount, now_ns)
+    state.waiting.put_back(session.name, now_ns, line_of(account), as_tuples(command))
+    spend(state, _WAIT_UNITS)  # so the dispatcher looks at the session's queue
+
+
+def _offer_names_again(state: ExchangeState, session: Session, command: Command) -> None:
+    if command[0] == CommandKind.REPLACE_NUMBERED_ORDER:
+        return  # it uses its number only with its answer
+    session.names = cast(Names, _UsedNames(session.names))
+    if command[0] == CommandKind.ENTER_NUMBERED_ORDER:
+        _, _, channel, number, *_ = command
+        if channel >> CHANNEL_BITS == state.days_before:
+            session.last_numbers[channel & HIGHEST_CHANNEL] = number - 1

@@ -1,0 +1,296 @@
+"""What a partition knows about the others, and what it has to tell them. All of it is empty on an
+exchange with one partition. See docs/internals/partitions.md."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import astuple, dataclass, field
+from enum import IntEnum
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from sortedcontainers import SortedDict
+
+from oms.accounts.limits import Status, stored
+from oms.commands import HOME, as_tuples
+from oms.state.big_dict import BigDict
+
+MARKET: Final = "market"
+"""Among the names of stops: the trading state of all instruments."""
+_SECOND_NS: Final = 10**9
+_CASH_LINE: Final = "cash "
+
+
+class Topic(IntEnum):
+    """The subject of a message between partitions. The numbers are part of the log."""
+
+    CASH = 1
+    STOP = 2
+    LISTING = 3
+    ACTION = 4
+    RULES = 5
+    ACCOUNT = 6
+    FIRM = 7
+    USER = 8
+    ROLE = 9
+
+
+class Purpose(IntEnum):
+    """Why a part asks for cash. The numbers are part of the log."""
+
+    ORDER = 1
+    KEEP = 2
+    MARGIN = 3
+    CALL = 4  # the last request before a margin call
+    PAYOUT = 5
+
+
+WAIT_NS: Final[dict[int, int]] = {
+    Purpose.ORDER: _SECOND_NS // 5,
+    Purpose.KEEP: 5 * _SECOND_NS,
+    Purpose.MARGIN: 5 * _SECOND_NS,
+    Purpose.CALL: 5 * _SECOND_NS,
+    Purpose.PAYOUT: 2 * _SECOND_NS,
+}
+
+
+class Attempt(IntEnum):
+    """Whether the current command is an order that may wait for cash, or has waited."""
+
+    NONE = 0
+    FIRST = 1
+    LAST = 2
+
+
+class CashLacking(Exception):
+    """An order must wait for cash. Its handler has only used its names and its rate allowance."""
+
+    def __init__(self, amount: int) -> None:
+        self.amount = amount
+
+
+class Standing(NamedTuple):
+    """A part's answer to the question whether its account may pay out."""
+
+    surplus: int = 0  # the settled cash that it can spare; below 0 it lacks so much
+    moved: int = 0  # all cash that it has received from other parts, less all that it has sent
+    firm_worth: int = 0  # of the parts of all accounts of the firm
+    firm_has_debts: bool = False
+    problem: str = ""  # why nothing may leave
+
+
+@dataclass(slots=True)
+class Want:
+    """An open request for cash. `amount` falls as cash arrives."""
+
+    number: int
+    amount: int
+    deadline_ns: int
+    silent: tuple[int, ...]  # the partitions that have yet to answer
+    payout: int = 0  # these three: only for Purpose.PAYOUT
+    rounds: int = 0
+    standings: tuple[tuple[int, Standing], ...] = ()
+
+
+class Link(NamedTuple):
+    """The cash of one account that has ever moved to and from one other partition."""
+
+    sent: int = 0
+    received: int = 0
+    answered: int = 0  # the number of its latest request
+    pays_out: bool = False  # one of its requests is for a payout
+
+
+Stops: TypeAlias = dict[int, tuple[int, int]]
+"""By partition: the time and the level of the latest stop that it has set. A stop that home has
+ended keeps its time, and has level 0."""
+
+
+@dataclass(slots=True)
+class Peer:
+    """Another partition."""
+
+    since_ns: int = 0  # the start of its history: its first entry, or its latest restore
+    taken: int = 0  # the version up to which its outbox has been read
+    links: BigDict[str, Link] = field(default_factory=BigDict)
+    unbooked: dict[str, tuple[int, int]] = field(default_factory=dict)
+    """Its totals (sent, received) for accounts that this partition does not have yet."""
+    called: dict[str, None] = field(default_factory=dict)  # the accounts with a call there
+    outbox: SortedDict[int, tuple[int, str]] = field(default_factory=SortedDict)
+    """By version: the topics and names whose present values it must read. Each appears once."""
+    versions: BigDict[tuple[int, str], int] = field(default_factory=BigDict)
+
+    def post(self, version: int, topic: int, name: str) -> None:
+        self.outbox.pop(self.versions.get((topic, name), 0), None)
+        self.outbox[version], self.versions[topic, name] = (topic, name), version
+
+    @property
+    def last_version(self) -> int:
+        return int(self.outbox.peekitem()[0]) if self.outbox else 0
+
+
+def line_of(account: str) -> str:
+    """The line (oms.state.waiting) of the orders that wait for an account's cash."""
+    return _CASH_LINE + account
+
+
+def stop_name(scope: int, name: str, by_firm: bool) -> str:
+    """The name of the status that the exchange, or a firm, gives a party in all instruments."""
+    return f"{int(scope)} {int(by_firm)} {name}"
+
+
+_HEAD: Final = (
+    *("number", "founded_ns", "since_ns", "version", "announced", "asked_ns", "duty_ns", "cursor"),
+)
+_TABLES: Final = (
+    *("comparing", "elsewhere", "keeps", "retries", "refused_until_ns", "actions", "halted_ns"),
+)
+
+
+class Partitions:
+    """`peers` is empty while the exchange has one partition."""
+
+    __slots__ = (*_HEAD, *_TABLES, "attempt", "peers", "stops", "wants")
+
+    def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
+        """Start alone, or restore from the result of `rows`."""
+        self.number = HOME
+        self.founded_ns = self.since_ns = 0  # when it became a partition; see Peer.since_ns
+        self.version = self.announced = 0  # of the last message, and of the last MessagesDue
+        self.asked_ns = 0  # the number of the latest request for cash
+        self.duty_ns = self.cursor = 0  # when and where the periodic requests continue
+        self.peers: dict[int, Peer] = {}
+        self.comparing: dict[int, None] = {}
+        """The partitions whose totals it must read before it takes orders or pays out."""
+        self.elsewhere: dict[str, int] = {}  # the partitions of the instruments of others
+        self.keeps: dict[str, int] = {}  # by account: see KeepCash
+        self.wants: dict[int, dict[str, Want]] = {int(each): {} for each in Purpose}
+        """By purpose and account, the earliest deadline first."""
+        self.retries: dict[str, None] = {}  # the sessions whose next order has waited for cash
+        self.refused_until_ns: dict[str, int] = {}  # by account: no order waits until then
+        self.stops: dict[str, Stops] = {}
+        self.actions: dict[str, tuple[Any, ...]] = {}
+        """By kind: the latest command of home that all partitions carry out, with its time."""
+        self.halted_ns: dict[str, int] = {}  # when operators have halted single instruments
+        self.attempt = Attempt.NONE  # only within a command
+        for name, *values in rows:
+            self._restore(name, as_tuples(values))
+
+    def _restore(self, name: str, values: tuple[Any, ...]) -> None:
+        match name, values:
+            case "head", _:
+                for key, value in zip(_HEAD, values, strict=True):
+                    setattr(self, key, value)
+            case "peer", (number, since_ns, taken):
+                self.peers[number] = Peer(since_ns, taken)
+            case "link", (number, account, sent, received, *rest):
+                self.peers[number].links[account] = Link(int(sent), int(received), *rest)
+            case "unbooked", (number, account, sent, received):
+                self.peers[number].unbooked[account] = int(sent), int(received)
+            case "called", (number, account):
+                self.peers[number].called[account] = None
+            case "outbox", (number, *message):
+                self.peers[number].post(*message)
+            case "want", (purpose, account, *fields):
+                self.wants[purpose][account] = want = Want(*fields)
+                want.standings = tuple((peer, Standing(*each)) for peer, each in want.standings)
+            case "stop", (subject, number, *stop):
+                self.stops.setdefault(subject, {})[number] = stop[0], stop[1]
+            case _:
+                assert name in _TABLES, f"the partitions have no table {name}"
+                getattr(self, name)[values[0]] = values[1]
+
+    def rows(self) -> Iterator[tuple[Any, ...]]:
+        if not self.peers:
+            return
+        yield "head", *(getattr(self, key) for key in _HEAD)
+        for number, peer in self.peers.items():
+            yield "peer", number, peer.since_ns, peer.taken
+            for account, link in peer.links.items():
+                yield "link", number, account, *map(stored, link[:2]), *link[2:]
+            for account, totals in peer.unbooked.items():
+                yield "unbooked", number, account, *map(stored, totals)
+            yield from (("called", number, account) for account in peer.called)
+            yield from (("outbox", number, at, *key) for at, key in peer.outbox.items())
+        for purpose, wants in self.wants.items():
+            for account, want in wants.items():
+                yield "want", purpose, account, *as_tuples(astuple(want))
+        for subject, stops in self.stops.items():
+            yield from (("stop", subject, number, *stop) for number, stop in stops.items())
+        for name in _TABLES:
+            yield from ((name, *row) for row in getattr(self, name).items())
+
+    @property
+    def is_home(self) -> bool:
+        return self.number == HOME
+
+    # --- messages ---------------------------------------------------------------------------------
+
+    def post(self, topic: Topic, name: str = "", to: Iterable[int] | None = None) -> None:
+        """Have some other partitions, or all, read the present value of a name."""
+        for number in self.peers if to is None else to:
+            self.version += 1
+            self.peers[number].post(self.version, int(topic), name)
+
+    def share(self, topic: Topic, name: str = "") -> None:
+        """The same for common data, which only home posts."""
+        if self.is_home:
+            self.post(topic, name)
+
+    def note_stop(self, name: str, level: int, now_ns: int) -> None:
+        """Record the level that this partition has given a party or the market. At home it replaces
+        all that are known here."""
+        if not self.peers:
+            return
+        stops = self.stops.setdefault(name, {})
+        if self.is_home:
+            stops.update({number: (time_ns, 0) for number, (time_ns, _) in stops.items()})
+        stops[self.number] = max(now_ns, stops.get(self.number, (0, 0))[0] + 1), level
+        self.post(Topic.STOP, name)
+
+    def level_of(self, name: str) -> int:
+        """The strictest stop of a party or of the market that has not ended."""
+        return max((level for _, level in self.stops.get(name, {}).values()), default=0)
+
+    def restrictions(self) -> tuple[dict[str, int], ...]:
+        """The entry of Session.statuses that sends all orders through refusal_of_session."""
+        return ({"": int(Status.SUSPENDED)},) if self.comparing else ()
+
+    # --- cash -------------------------------------------------------------------------------------
+
+    def want(self, purpose: Purpose, account: str, amount: int, now_ns: int) -> Want:
+        """Ask all other parts of an account for cash. An open request grows by the amount, and
+        keeps its deadline. Its number rises with the time, so it also does after a restore."""
+        wants = self.wants[purpose]
+        want = wants.setdefault(account, Want(0, 0, now_ns + WAIT_NS[purpose], ()))
+        self.asked_ns = want.number = max(now_ns, self.asked_ns + 1)
+        want.amount, want.silent = min(want.amount + amount, 2**62), tuple(self.peers)
+        self.post(Topic.CASH, account)
+        return want
+
+    def note_lack(self, account: str, amount: int, now_ns: int) -> None:
+        """An order is about to be rejected for lack of cash or credit. Raises CashLacking if it may
+        wait for the other parts instead."""
+        refused = self.refused_until_ns
+        if self.attempt == Attempt.FIRST and now_ns >= refused.get(account, 0):
+            raise CashLacking(amount)
+        if self.attempt == Attempt.LAST:
+            while (oldest := next(iter(refused), "")) and refused[oldest] <= now_ns:
+                del refused[oldest]
+            refused.pop(account, None)
+            refused[account] = now_ns + _SECOND_NS
+
+    def holds_line(self, line: str) -> bool:
+        """Whether a line is that of an account whose orders still wait for cash."""
+        return line.startswith(_CASH_LINE) and line[len(_CASH_LINE) :] in self.wants[Purpose.ORDER]
+
+    def next_deadline_ns(self) -> int | None:
+        firsts = (next(iter(wants.values())) for wants in self.wants.values() if wants)
+        return min((each.deadline_ns for each in firsts), default=None)
+
+    def moved(self, account: str) -> int:
+        """All cash that an account's part has received from the others, less all that it sent."""
+        links = filter(None, (peer.links.get(account) for peer in self.peers.values()))
+        return sum(link.received - link.sent for link in links)
+
+    def is_called_elsewhere(self, account: str) -> bool:
+        return any(account in peer.called for peer in self.peers.values())

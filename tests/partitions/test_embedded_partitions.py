@@ -1,0 +1,26 @@
+"""The nodes and relays of several partitions, on the embedded exchange."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster import admin
+from exchange.config.settings import client_tls, node_addresses
+from oms.commands import CommandKind as Kind
+from tests.support.embedded import embedded_exchange
+
+pytestmark = pytest.mark.embedded
+
+
+async def test_an_order_gets_the_cash_of_home_through_the_relays(tmp_path):
+    async with embedded_exchange(tmp_path, partitions=2, with_pages=True) as exchange:
+        await exchange.verb("accounts", "type", "ACC1", "cash")
+        await exchange.catch_up()
+        other = exchange.partitions[1]
+        order = Kind.ENTER_ORDER, "CLIENT1", 1, "", "A", "NVDA", 1, 2, 0, 30, 100_0000
+        await admin.submit(node_addresses(other.config), order, tls=client_tls(other.config))
+        await exchange.settle()
+        part = other.leader_now().state.ledger.accounts["ACC1"]
+        assert (part.cash, part.held_buys) == (500_000_0000, 3_000_0000)
+        await exchange.verb("accounts", "withdraw", "ACC1", "997000")
+        assert part.cash == 3_000_0000

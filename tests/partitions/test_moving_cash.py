@@ -1,0 +1,269 @@
+"""Cash follows demand between the parts of an account (docs/reference/partitions.md)."""
+
+from __future__ import annotations
+
+import pytest
+
+from oms.accounts.limits import Limits, Scope, Setter
+from oms.commands import CommandKind as Kind
+from oms.events import RejectReason
+from tests.support.partitioned import BUY, SELL, UNIT, Partitioned, names
+
+FILLED = ["OrderAccepted", "OrderExecuted"]
+
+
+def withdraw(exchange, account, amount):
+    return exchange.operate(0, Kind.ADJUST_CASH, account, -amount * UNIT)
+
+
+def set_limits(exchange, account, **limits):
+    command = Kind.SET_LIMITS, Setter.EXCHANGE, Scope.ACCOUNT, account, Limits(**limits)
+    assert exchange.operate(0, *command) == ""
+
+
+def move_price(exchange, symbol, price):
+    """Let the mark follow, and two revaluations pass."""
+    number = exchange.partition_of(symbol)
+    assert exchange.operate(number, Kind.SET_MARK, symbol, price * UNIT, True, relays=False) == ""
+
+
+def test_home_gives_half_and_a_repeated_message_changes_nothing():
+    exchange = Partitioned({"ANN": ("cash", 10_000)})
+    exchange.order("MM", "NVDA", SELL, 30, 100)
+    assert names(exchange.order("ANN", "NVDA", BUY, 30, 100, relays=False)) == []
+    exchange.carry(1, 0)
+    assert exchange.cash("ANN") == [5_000, 0]
+    page = exchange.page(0, 1)
+    assert names(e for e in exchange.apply(1, page) if e.owner == "ANN") == FILLED
+    assert exchange.apply(1, page) == []
+    assert exchange.cash("ANN") == [5_000, 2_000]
+    exchange.check()
+
+
+def test_an_order_that_its_part_can_pay_for_posts_no_message():
+    exchange = Partitioned({"ANN": ("cash", 10_000)})
+    exchange.trade("ANN", "NVDA", BUY, 10, 100)
+    version = exchange.state(1).partitions.version
+    exchange.down = {0}
+    assert exchange.trade("ANN", "NVDA", BUY, 40, 100) == FILLED
+    assert exchange.state(1).partitions.version == version
+
+
+def test_the_second_verdict_is_final_and_holds_for_a_second():
+    exchange = Partitioned({"ANN": ("cash", 10_000)})
+    exchange.down = {0}
+    assert names(exchange.order("ANN", "NVDA", BUY, 10, 100, name="A")) == []
+    exchange.advance(0.199)
+    assert exchange.state(1).waiting.count == 1
+    exchange.advance(0.002)
+    (rejected,) = (each for each in exchange.logs[1] if type(each).__name__ == "OrderRejected")
+    assert (rejected.cl_ord_id, rejected.reason) == ("A", RejectReason.BUYING_POWER)
+    assert names(exchange.order("ANN", "NVDA", BUY, 10, 100)) == ["OrderRejected"]
+    exchange.down = set()
+    exchange.advance(1)
+    assert exchange.order("ANN", "NVDA", BUY, 10, 100, name="A")[0].reason == (
+        RejectReason.DUPLICATE_CL_ORD_ID
+    )
+    assert names(exchange.order("ANN", "NVDA", BUY, 10, 100)) == ["OrderAccepted"]
+
+
+def test_a_waiting_order_uses_its_rate_allowance_once():
+    exchange = Partitioned({"ANN": ("cash", 10_000)})
+    set_limits(exchange, "ANN", max_orders_per_s=1, max_repeats=1)
+    assert names(exchange.order("ANN", "NVDA", BUY, 10, 100)) == ["OrderAccepted"]
+    assert exchange.order("ANN", "NVDA", BUY, 1, 100)[0].reason == RejectReason.ORDER_RATE_LIMIT
+
+
+LEG = "", "NVDA"
+WAITING = {
+    "numbered": (5, "ANN", 0, 7, "NVDA", BUY, 2, 0, 80, 99 * UNIT, 0, 0, "", b""),
+    "stop": (1, "ANN", 9, "", "S", "NVDA", BUY, 4, 0, 70, 110 * UNIT, (105 * UNIT,)),
+    "notional": (181, "ANN", 9, "N", "NVDA", BUY, 2, 0, 8_000 * UNIT, 99 * UNIT, None, b"", 0),
+    "replace": (2, "ANN", 9, "R", "1", "NVDA", BUY, 2, 0, 80, 99 * UNIT),
+    "numbered replace": (6, "ANN", 0, 1, 7, 0, 80, 99 * UNIT, 2, 0, "", b""),
+    "bracket": (
+        *(180, "ANN", 9, "L", 1),
+        (
+            ("L1", *LEG, BUY, 2, 0, 80, 99 * UNIT, (), b""),
+            ("L2", *LEG, SELL, 2, 0, 80, 110 * UNIT, (), b""),
+            ("L3", *LEG, SELL, 3, 0, 80, 0, (95 * UNIT,), b""),
+        ),
+        *(0, True),
+    ),
+}
+
+
+@pytest.mark.parametrize("request_name", WAITING)
+def test_each_kind_of_request_waits_once_and_is_answered_as_on_one_exchange(request_name):
+    answers = []
+    for count in (1, 2):
+        exchange = Partitioned({"ANN": ("cash", 10_000)}, count)
+        number = exchange.partition_of("NVDA")
+        exchange.apply(number, (5, "ANN", 0, 1, "NVDA", BUY, 2, 0, 1, 99 * UNIT, 0, 0, "", b""))
+        exchange.relay()
+        first = len(exchange.logs[number])
+        exchange.apply(number, WAITING[request_name])
+        assert exchange.state(number).waiting.count == count - 1
+        exchange.reload(number, exchange.backup(number))
+        exchange.relay()
+        exchange.check()
+        answers.append(names(e for e in exchange.logs[number][first:] if e.owner == "ANN"))
+    assert answers[0] == answers[1]
+    assert {"OrderAccepted", "OrderReplaced"} & {*answers[1]}
+
+
+def test_of_two_parts_that_lack_cash_at_once_one_gets_it():
+    exchange = Partitioned({"ANN": ("cash", 10_000)})
+    exchange.trade("ANN", "NVDA", BUY, 1, 100)
+    exchange.order("ANN", "AAPL", BUY, 70, 100, relays=False)
+    exchange.order("ANN", "NVDA", BUY, 70, 100, relays=False)
+    pages = exchange.page(1, 0), exchange.page(0, 1)
+    for number, page in enumerate(pages):
+        exchange.apply(number, page)
+    exchange.relay()
+    assert [exchange.part(n, "ANN").held_buys // UNIT for n in (0, 1)] == [7_000, 0]
+
+
+def test_kept_cash_is_fetched_and_only_margin_and_payouts_take_it():
+    exchange = Partitioned({"ANN": ("cash", 10_000)})
+    assert exchange.operate(1, Kind.KEEP_CASH, "ANN", 6_000 * UNIT) == ""
+    assert exchange.cash("ANN") == [4_000, 6_000]
+    assert names(exchange.order("ANN", "AAPL", BUY, 50, 100)) == ["OrderRejected"]
+    exchange.trade("ANN", "NVDA", BUY, 10, 100)
+    exchange.advance(2)
+    assert exchange.cash("ANN") == [2_000, 7_000]
+    assert withdraw(exchange, "ANN", 9_000) == ""
+
+
+# --- the four wrong results of plain transfers ---
+
+
+def test_proceeds_that_have_moved_cannot_be_withdrawn_before_they_settle():
+    exchange = Partitioned({"ANN": ("cash", 0)}, clearing={"settled_cash": True})
+    assert exchange.operate(1, Kind.ADJUST_POSITIONS, (("ANN", "NVDA", 6, 600 * UNIT),)) == ""
+    assert exchange.trade("ANN", "NVDA", SELL, 6, 100) == FILLED
+    assert names(exchange.order("ANN", "AAPL", BUY, 6, 100, name="B")) == ["OrderAccepted"]
+    exchange.apply(0, (Kind.CANCEL_ORDER, "ANN", 9, "C", "B", "AAPL", BUY))
+    assert exchange.cash("ANN") == [600, 0]
+    assert "cannot be withdrawn" in withdraw(exchange, "ANN", 1)
+    assert exchange.operate(0, Kind.END_DAY) == ""
+    assert exchange.operate(0, Kind.SETTLE, 20270302) == ""
+    assert withdraw(exchange, "ANN", 600) == ""
+
+
+def margin_parts(count):
+    """Parts of 5,000 each, one of which has bought 100 shares at 100."""
+    exchange = Partitioned({"ANN": ("margin", 10_000)}, count)
+    assert exchange.trade("ANN", "NVDA", BUY, 100, 100) == FILLED
+    assert count == 1 or exchange.cash("ANN") == [5_000, -5_000]
+    return exchange
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_a_payout_first_covers_the_margin_of_another_part(count):
+    exchange = margin_parts(count)
+    move_price(exchange, "NVDA", 80)
+    assert withdraw(exchange, "ANN", 4_001)
+    assert withdraw(exchange, "ANN", 4_000) == ""
+
+
+def test_a_healthy_account_fetches_cash_and_is_not_called():
+    exchange = margin_parts(2)
+    move_price(exchange, "NVDA", 60)
+    exchange.relay()
+    exchange.advance(6)
+    assert exchange.part(1, "ANN").equity >= 3_000 * UNIT
+    assert "AccountCalled" not in names(exchange.logs[1])
+
+
+def test_spare_cash_excludes_the_credit_that_a_sector_limit_needs():
+    exchange = Partitioned({"ANN": ("cash", 10_000)})
+    for number, symbol in enumerate(("AAPL", "NVDA")):
+        row = symbol, "tech", None, None, None
+        assert exchange.operate(number, Kind.SET_SECURITIES, (row,)) == ""
+    set_limits(exchange, "ANN", max_sector_bps=3_000)
+    assert exchange.trade("ANN", "AAPL", BUY, 30, 100) == FILLED
+    assert names(exchange.order("ANN", "NVDA", BUY, 21, 100)) == ["OrderRejected"]
+    assert exchange.cash("ANN") == [7_000, 0]
+
+
+# --- calls and payouts ---
+
+
+def test_a_call_waits_five_seconds_and_then_restricts_every_part():
+    exchange = Partitioned({"ANN": ("margin", 10_000)}, 3)
+    exchange.trade("ANN", "NVDA", BUY, 180, 100)
+    exchange.order("ANN", "AAPL", BUY, 10, 90)
+    exchange.down = {2}
+    move_price(exchange, "NVDA", 50)
+    exchange.advance(4.9)
+    assert not exchange.part(1, "ANN").is_called
+    exchange.advance(0.2)
+    assert exchange.part(1, "ANN").is_called
+    assert exchange.part(0, "ANN").held_buys == 0
+    assert exchange.order("ANN", "AAPL", BUY, 1, 90)[0].reason == RejectReason.STATUS_REDUCING
+    exchange.check()
+    assert exchange.operate(0, Kind.ADJUST_CASH, "ANN", 20_000 * UNIT) == ""
+    for _ in range(3):
+        exchange.advance(2.5)
+    assert names(exchange.order("ANN", "AAPL", BUY, 1, 90)) == ["OrderAccepted"]
+
+
+def test_a_payout_fetches_from_all_parts_and_is_refused_while_one_is_silent():
+    exchange = Partitioned({"ANN": ("cash", 10_000)}, 3)
+    for symbol in ("NVDA", "TSLA"):
+        exchange.trade("ANN", symbol, BUY, 10, 100)
+    exchange.down = {2}
+    assert "not every partition has answered" in withdraw(exchange, "ANN", 1)
+    exchange.down = set()
+    assert withdraw(exchange, "ANN", 8_001)
+    assert withdraw(exchange, "ANN", 8_000) == ""
+    assert exchange.cash("ANN") == [0, 0, 0]
+
+
+def test_a_debt_of_the_firm_in_another_partition_holds_payouts():
+    exchange = Partitioned({"ANN": ("cash", 1_000, "F"), "BOB": ("house", 0, "F")})
+    exchange.trade("BOB", "NVDA", BUY, 10, 100)
+    exchange.trade("BOB", "NVDA", SELL, 10, 40)
+    assert "debts in another partition" in withdraw(exchange, "ANN", 401)
+    assert withdraw(exchange, "ANN", 400) == ""
+
+
+# --- restores ---
+
+
+def test_a_restored_giver_books_again_before_it_takes_orders_or_pays_out():
+    exchange = Partitioned({"ANN": ("cash", 10_000)})
+    backup = exchange.backup(0)
+    exchange.trade("ANN", "NVDA", BUY, 30, 100)
+    exchange.restore(0, backup)
+    assert exchange.order("ANN", "AAPL", BUY, 1, 100, relays=False)[0].reason == (
+        RejectReason.EXCHANGE_WAS_AWAY
+    )
+    assert "has yet to compare" in exchange.operate(0, Kind.ADJUST_CASH, "ANN", -1, relays=False)
+    exchange.check()
+    exchange.relay()
+    assert exchange.cash("ANN") == [5_000, 2_000]
+    assert names(exchange.order("ANN", "AAPL", BUY, 1, 100)) == ["OrderAccepted"]
+
+
+def test_a_message_of_a_lost_history_is_dropped():
+    exchange = Partitioned({"ANN": ("cash", 10_000)})
+    backup = exchange.backup(0)
+    exchange.order("ANN", "NVDA", BUY, 30, 100, relays=False)
+    exchange.carry(1, 0)
+    lost = exchange.page(0, 1)
+    exchange.advance(1, relays=False)
+    exchange.restore(0, backup)
+    exchange.relay()
+    exchange.apply(1, lost)
+    assert exchange.cash("ANN") == [10_000, 0]
+
+
+def test_an_operator_releases_a_partition_that_cannot_compare():
+    exchange = Partitioned({"ANN": ("cash", 10_000)})
+    assert "takes orders already" in exchange.operate(0, Kind.RELEASE_PARTITION)
+    exchange.down = {1}
+    exchange.restore(0, exchange.backup(0))
+    assert exchange.operate(0, Kind.RELEASE_PARTITION) == ""
+    assert names(exchange.order("ANN", "AAPL", BUY, 1, 100)) == ["OrderAccepted"]
