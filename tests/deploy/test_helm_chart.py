@@ -16,7 +16,7 @@ from services.monitors import check
 
 from deploy.configuration import MONITORING
 from exchange.config.file import load
-from exchange.config.process_table import LISTENERS, PROCESSES, WITNESS
+from exchange.config.process_table import LISTENERS, PROCESSES, RELAY, WITNESS
 from exchange.config.settings import certificate_names
 from exchange.monitoring.files import RULES, targets, watched
 from exchange.new_folder import write_exchange_folder
@@ -64,8 +64,8 @@ def test_the_pods_get_the_users_file_with_other_places(tmp_path: Path, text: str
     (tmp_path / "exchange.toml").write_bytes(base64.b64decode(encoded))
     given, found = load(tmp_path / "given.toml"), load(tmp_path / "exchange.toml")
 
-    assert {each.kind for each in found.processes()} == set(PROCESSES) - {WITNESS}
-    for kind in set(PROCESSES) - {WITNESS}:  # the chart has one site
+    assert {each.kind for each in found.processes()} == set(PROCESSES) - {WITNESS, RELAY}
+    for kind in set(PROCESSES) - {WITNESS, RELAY}:  # the chart has one site
         assert all(found.addresses_of(key) for key in kind.optional_ports), kind
         assert {bool(found.addresses_of(key)) for key in kind.spare_ports} <= {spares == "true"}
     assert found.addresses.feed_receivers == given.addresses.feed_receivers != ()
