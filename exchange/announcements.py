@@ -52,10 +52,12 @@ def as_sentences(config: Config, event: Event, *, is_detached: bool = False) -> 
     elif event["event"] != "ready":
         tell(_SENTENCES[event["event"]].format_map(event))
     else:
+        started = [config.of_partition(each["partition"]) for each in event.get("partitions", ())]
         places = dict.fromkeys(  # several gateways may share a public URL
-            (f"{title} spare" if process.is_spare else title, _address(config, process))
+            (f"{title} spare" if process.is_spare else title, _place(partition, process))
             for kind, title in _TITLES.items()
-            for process in config.processes(kind)
+            for partition in started or [config]
+            for process in partition.processes(kind)
         )
         steps = [("Check it", command("status"))]
         if config.processes(WEB):
@@ -63,7 +65,9 @@ def as_sentences(config: Config, event: Event, *, is_detached: bool = False) -> 
             steps.insert(0, ("Add a trader", command(f"users add ann{account}")))
         steps.append(("Stop it", command("down") if is_detached else "Ctrl-C"))
         late = f" Still starting: {joined(event['not_ready'])}." if event["not_ready"] else ""
-        tell(f"The exchange is ready.{late}")
+        is_whole = len(started) == len(config.partitions)
+        subject = "The exchange" if is_whole else f"Partition {config.partition}"
+        tell(f"{subject} is ready.{late}")
         for title, value in places:
             tell(f"  {title:<17}{value}")
         tell("Next:" if is_detached else "Next, in another terminal:")
@@ -76,6 +80,12 @@ def ending(code: int) -> str:
     if -code in signal.valid_signals() and -code < signal.SIGRTMIN:
         return f"was ended by {signal.Signals(-code).name}"
     return f"ended with exit code {code}"
+
+
+def _place(config: Config, process: Process) -> str:
+    is_common = process.kind is not OUCH and not config.partition
+    label = "" if is_common or not config.partitions else f" (partition {config.partition})"
+    return _address(config, process) + label
 
 
 def _address(config: Config, process: Process) -> str:

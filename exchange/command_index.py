@@ -97,6 +97,7 @@ OLD_NAMES: Final = {
     "posttrade": "run posttrade",
     "operations": "run operations",
     "witness": "run witness",
+    "relay": "run relay",
     "process": "run process",
     "healthcheck": "run healthcheck",
     "sites": "site",

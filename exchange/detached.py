@@ -102,7 +102,8 @@ def _events(log: LogReader) -> Iterator[Event]:
 
 
 def _explain_wait(config: Config, names: Sequence[str]) -> None:
-    for each in config.processes():
-        if each.name in names:
-            reason = system.run(readiness(each.http, has_https=has_https(config, each)))
-            say(f"waiting for {each.name}: {reason or 'it is almost ready'}")
+    for partition in config.all_partitions():
+        for each in partition.processes():
+            if (name := partition.full_name(each.name)) in names:
+                reason = system.run(readiness(each.http, has_https=has_https(partition, each)))
+                say(f"waiting for {name}: {reason or 'it is almost ready'}")

@@ -87,6 +87,11 @@ def supervisor_pid(config: Config) -> int | None:
     return None
 
 
+def chosen_partitions(config: Config, named: int | None) -> list[Config]:
+    """The partitions that a command starts, stops or shows: all, or that of --partition."""
+    return config.all_partitions() if named is None else [config]
+
+
 def own_pids(config: Config) -> dict[str, int]:
     """The processes that work on this data folder, by name."""
     found = {each.name: running_pid(config, each.name) for each in config.processes()}

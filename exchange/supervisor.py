@@ -9,7 +9,7 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from cluster.admin import Unreachable, ask_follower
 from cluster.build import run_module
@@ -20,7 +20,7 @@ from exchange.announcements import Event, as_json, ending
 from exchange.config.differences import DIFFERS, differences, zone_warning
 from exchange.config.file import Config, is_loopback, with_learned
 from exchange.config.keys import ConfigError
-from exchange.config.process_table import NODE, PROCESSES, WEB, Process
+from exchange.config.process_table import FIX, NODE, PROCESSES, RELAY, WEB, Process
 from exchange.config.settings import client_tls, node_addresses
 from exchange.config.shared_keys import with_present_gateways
 from exchange.config.sites import check_here
@@ -56,8 +56,38 @@ def next_pause_s(last_pause_s: float, ran_s: float) -> float:
     return min(LONGEST_PAUSE_S, max(FIRST_PAUSE_S, 2 * last_pause_s))
 
 
+class Together:
+    """The state that the supervisors of several partitions share."""
+
+    def __init__(self, count: int) -> None:
+        self.stop = asyncio.Event()
+        self.next_step = asyncio.Barrier(count)
+        self._open: set[int] = set()
+
+    def all_open_with(self, partition: int) -> bool:
+        """Note that a partition takes orders. Returns whether all of them do."""
+        self._open.add(partition)
+        return len(self._open) == self.next_step.parties
+
+
+def take_signals(stop: asyncio.Event, supervisors: Sequence[Supervisor]) -> None:
+    """Let signals set `stop`, or have the children reopen their logs."""
+
+    def reopen_logs() -> None:
+        for each in supervisors:
+            each.reopen_logs()
+
+    loop = asyncio.get_running_loop()
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT):
+        loop.add_signal_handler(number, stop.set)
+    # On a terminal, SIGHUP means that it was closed; elsewhere, that logs were rotated.
+    if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
+        loop.add_signal_handler(signal.SIGHUP, stop.set if os.isatty(0) else reopen_logs)
+    loop.add_signal_handler(signal.SIGUSR1, reopen_logs)
+
+
 class Supervisor:
-    """Starts the processes, reports their events and stops them in order."""
+    """Starts the processes of one partition, reports their events and stops them in order."""
 
     def __init__(
         self,
@@ -66,6 +96,7 @@ class Supervisor:
         has_traders: bool = False,
         restarts: bool = False,
         emit: Callable[[Event], None] = as_json,
+        together: Together | None = None,
     ) -> None:
         """`has_traders`: simulated traders start when orders are accepted, and stop first.
         `restarts`: once orders have been accepted, a process that ends is started again."""
@@ -82,21 +113,19 @@ class Supervisor:
         self._rolling = asyncio.Lock()
         self._node_program = ""
         """The program onto which a node was last rolled. New processes get it, too."""
-        self._stop = asyncio.Event()
+        self._together = together or Together(1)
+        self._stop = self._together.stop
         self._ended_early: tuple[str, int] | None = None
         self._is_folder_gone: Callable[[], bool] = lambda: False
 
     async def run(self, is_folder_gone: Callable[[], bool] = lambda: False) -> int:
         """Run until SIGTERM or SIGINT, or until the data folder is gone; returns the exit code."""
+        take_signals(self._stop, [self])
+        return await self.supervise(is_folder_gone)
+
+    async def supervise(self, is_folder_gone: Callable[[], bool]) -> int:
+        """The same for a caller that handles the signals."""
         self._is_folder_gone = is_folder_gone
-        loop = asyncio.get_running_loop()
-        for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT):
-            loop.add_signal_handler(number, self._stop.set)
-        # On a terminal, SIGHUP means that it was closed; elsewhere, that logs were rotated.
-        if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
-            closed = self._stop.set if os.isatty(0) else self._reopen_logs
-            loop.add_signal_handler(signal.SIGHUP, closed)
-        loop.add_signal_handler(signal.SIGUSR1, self._reopen_logs)
         guarding = asyncio.create_task(self._stop_without_folder())
         try:
             for process in self._processes:
@@ -238,7 +267,7 @@ class Supervisor:
             start_new_session=True,
         )
 
-    def _reopen_logs(self) -> None:
+    def reopen_logs(self) -> None:
         for child in self._children.values():
             if child.returncode is None:
                 child.send_signal(signal.SIGHUP)
@@ -294,7 +323,7 @@ class Supervisor:
                     try:
                         await self._start(node.name, line, environment_of(config.tuning, node))
                     except OSError as error:
-                        print(f"{node.name} cannot be started: {error}", file=sys.stderr)
+                        self._say(f"{node.name} cannot be started: {error}")
                         continue
                     pid = self._children[node.name].pid
                     self._emit({"event": "added", "process": node.name, "pid": pid})
@@ -313,7 +342,7 @@ class Supervisor:
             try:
                 await self._spawn(name, line, environment)
             except OSError as error:
-                print(f"{name} cannot be started again: {error}", file=sys.stderr)
+                self._say(f"{name} cannot be started again: {error}")
                 pause_s = next_pause_s(pause_s, 0.0)
                 continue
             if not self._stop.is_set():
@@ -334,14 +363,15 @@ class Supervisor:
     async def _until_stopped(self) -> int:
         """Report when orders are accepted and when each late process is ready. There is no time
         limit: a node may have a long log to replay while the others already work."""
-        order_entry = [each for each in self._processes if each.kind.takes_orders]
+        # A relay is ready when its partition has the members and the cash of the others.
+        order_entry = [one for one in self._processes if one.kind.takes_orders or one.kind is RELAY]
         started_s = told_s = time.monotonic()
         while True:
             reasons = await self._reasons()
             waits = [*pairs.not_ready(reasons)]
             is_open = all(pairs.is_served(self._config, each, reasons) for each in order_entry)
             leader = await self._leader() if is_open else None
-            if leader is not None:
+            if leader is not None and self._together.all_open_with(self._config.partition):
                 break
             if self._stop.is_set():
                 return 0
@@ -359,11 +389,13 @@ class Supervisor:
             if self._ended_early is not None and not self._was_ready:
                 name, code = self._ended_early
                 await self._wait_for_lost_events()
-                print(f"{name} ended with code {code} before orders were accepted", file=sys.stderr)
+                self._say(f"{name} ended with code {code} before orders were accepted")
                 return code if code > 0 else EXIT_UNREACHABLE
-            if time.monotonic() - told_s > _PROGRESS_S:
+            if leader is None and time.monotonic() - told_s > _PROGRESS_S:
                 told_s = time.monotonic()
-                print(f"waiting for {', '.join(waits) or 'a leader'}", file=sys.stderr)
+                self._say(f"waiting for {', '.join(waits) or 'a leader'}")
+                if reason := reasons.get(RELAY.name):
+                    self._say(f"{RELAY.name}: {reason}")
                 await self._explain_wait()
             await self._stopped_within(LATE_POLL_S if self._was_ready else READY_POLL_S)
         self._was_ready = True
@@ -389,7 +421,10 @@ class Supervisor:
         nodes = {each.number: each.http for each in self._processes if each.kind is NODE}
         reasons = (status.get("waits_for") for status in (await node_statuses(nodes)).values())
         for sentence in dict.fromkeys(filter(None, reasons)):
-            print(sentence, file=sys.stderr)
+            self._say(sentence)
+
+    def _say(self, sentence: str) -> None:
+        print(self._config.labelled(sentence), file=sys.stderr, flush=True)
 
     async def _stands_by(self, waits: list[str]) -> bool:
         """Whether the nodes of this site have caught up with the other site, which takes orders."""
@@ -427,17 +462,19 @@ class Supervisor:
         with contextlib.suppress(Unreachable):
             held = await configuration(addresses, self._config.by_name("accounts"), tls=tls)
             for sentence in [] if held is None else differences(self._config, held):
-                print(f"{DIFFERS}: {sentence}", file=sys.stderr, flush=True)
+                self._say(f"{DIFFERS}: {sentence}")
             changes = TradeDateFacts(*await ask_follower(addresses, "calendar", tls=tls)).changes
             zone = ZoneChange(*changes[-1]).zone if changes else ""
             if held is not None and (sentence := zone_warning(self._config, zone)):
-                print(f"warning: {sentence}", file=sys.stderr, flush=True)
+                self._say(f"warning: {sentence}")
 
     def _announce(self, leader: int, not_ready: list[str], seconds: float) -> None:
         addresses = self._config.addresses
         shown = [kind.ports[0] for kind in PROCESSES if kind.takes_orders]
         shown += ["operations"] if addresses.operations else []
         shown += ["fix_spare"] if addresses.fix_spare else []
+        if self._config.partition:  # it has the addresses of a FIX gateway before it needs one
+            shown = [key for key in shown if key == "ouch" or self._config.processes(FIX)]
         facts = {
             "leader": leader,
             "not_ready": not_ready,
@@ -456,8 +493,10 @@ class Supervisor:
         await self._rolling.acquire()  # a restart that is under way ends first, and none follows
         if TRADERS in self._children:
             await self._end(TRADERS)  # they cancel their orders
+        await self._together.next_step.wait()  # the traders use all partitions
         nodes = set(filter(is_node_name, self._children))
         await asyncio.gather(*(self._end(name) for name in self._children if name not in nodes))
+        await self._together.next_step.wait()  # so do the common gateways
         await asyncio.gather(*(self._end(name) for name in self._children if name in nodes))
         await asyncio.gather(*self._watchers.values(), return_exceptions=True)
 
@@ -469,7 +508,7 @@ class Supervisor:
             drain_s = self._config.web.drain_s if name.startswith(WEB.name) else 0
             await asyncio.wait_for(child.wait(), STOP_TIMEOUT_S + drain_s)
         if child.returncode is None:
-            print(f"{name}: still running after SIGTERM; sending SIGKILL", file=sys.stderr)
+            self._say(f"{name}: still running after SIGTERM; sending SIGKILL")
             child.kill()
             await child.wait()
 

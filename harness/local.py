@@ -22,6 +22,7 @@ from exchange.config import file as configuration
 from exchange.config.file import Config
 from exchange.config.keys import toml_text
 from exchange.config.partitions import ports_of_partitions
+from exchange.config.process_table import Process
 from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import leader_of, node_statuses
 from exchange.new_folder import SPARES, write_exchange_folder
@@ -121,10 +122,20 @@ class WatchedExchange:
         """HTTP address of each node."""
         return self.config.node_addresses("node_http")
 
+    def partition(self, number: int) -> WatchedExchange:
+        """One partition. The other methods look at the nodes of home."""
+        watched = WatchedExchange()
+        watched.config = self.config.of_partition(number)
+        return watched
+
     def log_tails(self, lines: int = 5) -> str:
         """The last lines of every log, for an error message."""
         tails = []
-        for path in sorted((self.config.data_dir / "log").glob("*.log")):
+        for path in sorted(
+            path
+            for each in self.config.all_partitions()
+            for path in (each.data_dir / "log").glob("*.log")
+        ):
             tail = path.read_text(errors="replace").splitlines()[-lines:]
             tails.append(f"--- {path}\n" + "\n".join(tail))
         return "\n".join(tails)
@@ -283,8 +294,16 @@ class LocalExchange(WatchedExchange):
                 all_ready.set()
 
     def pid(self, name: str) -> int | None:
-        """Pid of a process by its name (node-1, gateway-fix, marketdata); None when it is down."""
-        return running_pid(self.config, name)
+        """Pid of a process by its name (node-1, partition-1/relay); None when it is down."""
+        return running_pid(*self.config.named(name))
+
+    def _found(self, name: str) -> tuple[Config, Process]:
+        config, own_name = self.config.named(name)
+        return config, find_process(config, own_name)
+
+    def _names(self) -> list[str]:
+        partitions = self.config.all_partitions()
+        return [each.full_name(one.name) for each in partitions for one in each.processes()]
 
     def signal(self, name: str, number: signal.Signals) -> None:
         """Send a signal to a process. Raises LocalExchangeError when it is not running."""
@@ -309,12 +328,12 @@ class LocalExchange(WatchedExchange):
 
     def command_line(self, name: str) -> list[str]:
         """How a process is started one by one."""
-        line = command_line(self.config, find_process(self.config, name), supervised=True)
+        line = command_line(*self._found(name), supervised=True)
         return [*self._command(), *line[len(run_module("exchange")) :]]
 
     async def spawn(self, name: str) -> asyncio.subprocess.Process:
         """Start a process, as an operator would, without waiting for it."""
-        process = find_process(self.config, name)
+        _, process = self._found(name)
         options: dict[str, Any] = {"env": environment_of(self.config.tuning, process)}
         options |= self._surroundings()
         child = await asyncio.create_subprocess_exec(
@@ -357,16 +376,16 @@ class LocalExchange(WatchedExchange):
 
     async def stop(self) -> int:
         """Stop everything; returns the exit code of `exchange up`."""
-        for process in self.config.processes():
-            pid = self.pid(process.name)
+        for name in self._names():
+            pid = self.pid(name)
             if pid is not None:  # a stopped process would not handle SIGTERM
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGCONT)
         if TRADERS in self._children:
             await _end(self._children[TRADERS])  # they cancel their orders
         children = self._children.items()
-        await asyncio.gather(*(_end(c) for name, c in children if not name.startswith("node-")))
-        nodes = [child for name, child in children if name.startswith("node-")]
+        nodes = [child for name, child in children if name.rpartition("/")[2].startswith("node-")]
+        await asyncio.gather(*(_end(child) for _, child in children if child not in nodes))
         await asyncio.gather(*map(_end, nodes if self.up is None else [self.up, *nodes]))
         if self._reader is not None:
             with contextlib.suppress(asyncio.CancelledError):
@@ -397,19 +416,21 @@ class SeparateExchange(LocalExchange):
     async def start(self) -> dict[str, Any]:
         """Start every process; returns a ready line like that of `exchange up`. Raises
         LocalExchangeError."""
-        processes = self.config.processes()
-        children = {process.name: await self.spawn(process.name) for process in processes}
+        children = {name: await self.spawn(name) for name in self._names()}
+
+        async def is_ready(config: Config) -> bool:
+            reasons = await pairs.reasons_of(
+                config,
+                config.processes(),
+                lambda name: has_started(config, name, children[config.full_name(name)].pid),
+            )
+            return not pairs.not_ready(reasons)
 
         async def all_ready() -> bool:
             for name, child in children.items():
                 if child.returncode is not None:
                     raise LocalExchangeError(f"{name} ended with code {child.returncode}")
-            reasons = await pairs.reasons_of(
-                self.config,
-                processes,
-                lambda name: has_started(self.config, name, children[name].pid),
-            )
-            return not pairs.not_ready(reasons)
+            return all([await is_ready(each) for each in self.config.all_partitions()])
 
         await wait_for(all_ready, "every process is ready", READY_TIMEOUT_S, poll_s=0.05)
         pids = {name: child.pid for name, child in children.items()}
@@ -510,10 +531,17 @@ async def local_exchange(
     program: Path | None = None,
     with_pages: bool = False,
     python_path: Path | None = None,
+    partitions: int = 1,
 ) -> AsyncIterator[LocalExchange]:
     """A running exchange in `folder`, stopped at the end whatever happens."""
     exchange = new_local_exchange(
-        folder, changes, tls=tls, more=more, program=program, with_pages=with_pages
+        folder,
+        changes,
+        tls=tls,
+        more=more,
+        program=program,
+        with_pages=with_pages,
+        partitions=partitions,
     )
     exchange.python_path = python_path
     try:

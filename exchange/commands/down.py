@@ -33,12 +33,23 @@ def down(config: Config, timeout_s: int) -> None:
 
     Exits with 0 also if nothing runs. To stop only the trading, use `exchange market close`.
     """
-    for each in config.processes():
-        if (pid := embedding_pid(config, each.name)) is not None:
-            raise Failed(f"this exchange runs inside another program (pid {pid}); stop it there")
-    if (pid := lifecycle.supervisor_pid(config)) == 0:
-        raise Failed("this exchange runs in a container; stop that, as with `docker compose down`")
-    stopped = lifecycle.own_pids(config)
+    partitions = lifecycle.chosen_partitions(config, options.named_partition())
+    for each in partitions:
+        for process in each.processes():
+            if (pid := embedding_pid(each, process.name)) is not None:
+                problem = f"this exchange runs inside another program (pid {pid})"
+                raise Failed(f"{problem}; stop it there")
+    supervisors = _supervisors(partitions)
+
+    def running(*, with_nodes: bool = True) -> dict[str, int]:
+        return {
+            each.full_name(name): pid
+            for each in partitions
+            for name, pid in lifecycle.own_pids(each).items()
+            if with_nodes or not is_node_name(name)
+        }
+
+    stopped = running()
 
     def stop(pids: dict[str, int]) -> None:
         stopped.update(pids)
@@ -47,10 +58,33 @@ def down(config: Config, timeout_s: int) -> None:
             logs = f"{program()} logs{config_words(config)}"
             raise Failed(f"still running {timeout_s} s after SIGTERM: {names}; see `{logs}`")
 
-    stop({} if pid is None else {"up": pid})
-    stop({name: pid for name, pid in lifecycle.own_pids(config).items() if not is_node_name(name)})
-    stop(lifecycle.own_pids(config))
-    sentence = "The exchange has stopped. Its data is kept."
+    stop(supervisors)
+    stop(running(with_nodes=False))
+    stop(running())
+    is_whole = len(partitions) >= len(config.partitions)
+    subject = "The exchange" if is_whole else f"Partition {config.partition}"
+    sentence = f"{subject} has stopped. Its data is kept."
     if not stopped:
         sentence = f"Nothing to stop: no process on this machine uses {config.data_dir}."
     report({"stopped": stopped, "data_dir": str(config.data_dir)}, sentence)
+
+
+def _supervisors(partitions: list[Config]) -> dict[str, int]:
+    """The pid of each `exchange up` that runs these partitions. Raises ExitWith if one of them
+    cannot be stopped from here, or if it also runs another partition."""
+    chosen = {each.partition for each in partitions}
+    everywhere = partitions[0].all_partitions()
+    pids = {each.partition: lifecycle.supervisor_pid(each) for each in everywhere}
+    names: dict[int, str] = {}
+    for each in partitions:
+        if (pid := pids[each.partition]) == 0:
+            problem = "this exchange runs in a container"
+            raise Failed(f"{problem}; stop that, as with `docker compose down`")
+        if pid is not None:
+            names.setdefault(pid, each.full_name("up"))
+    if others := [number for number, pid in pids.items() if pid in names and number not in chosen]:
+        raise Failed(
+            f"the same `exchange up` also runs partition {joined(others)}: stop all without "
+            "--partition. To stop partitions one by one, start each with `exchange up --partition`"
+        )
+    return {name: pid for pid, name in names.items()}

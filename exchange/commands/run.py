@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import sys
 from functools import partial
@@ -88,22 +89,30 @@ def up(
     reports "standby" and waits.
     """
     from exchange import announcements, lifecycle
+    from exchange.joint_supervisor import JointSupervisor
     from exchange.supervisor import Supervisor
 
     if supervised is not None:
         end_with_parent(supervised)
-    own = config.local_processes() if config.sites.of_nodes else config.processes()
-    pids = {process.name: running_pid(config, process.name) for process in own}
+    named = options.named_partition()
+    partitions = lifecycle.chosen_partitions(config, named)
+    pids = {
+        each.full_name(process.name): running_pid(each, process.name)
+        for each in partitions
+        for process in (each.local_processes() if each.sites.of_nodes else each.processes())
+    }
     if running := [f"{name} (pid {pid})" for name, pid in pids.items() if pid is not None]:
         raise _already_running(config, running)
-    check_data_dir(config)
     is_for_people = not as_json and (detach or sys.stdout.isatty())
-    if is_for_people or detach:
-        _check_ports(config)
+    for each in partitions:
+        check_data_dir(each)
+        if is_for_people or detach:
+            _check_ports(each)
     if traders:
         _check_traders(config)
     if detach:
         flags = [*["--traders"] * traders, *["--restart"] * restart]
+        flags += [] if named is None else ["--partition", str(named)]
         event = _start_detached(config, flags, timeout_s)
         if as_json:
             announcements.as_json(event)
@@ -119,19 +128,22 @@ def up(
             f"password. To configure one: {program()} init my-exchange && {program()} up "
             "my-exchange"
         )
-    unwise = warnings(config)
+    unwise = dict.fromkeys(sentence for each in partitions for sentence in warnings(each))
     for sentence in unwise if supervised is None else ():  # a program finds them in the logs
         say(f"warning: {sentence}")
     emit = announcements.as_log_line if in_background else announcements.as_json
-    supervisor = Supervisor(
-        config,
+    make = (
+        partial(JointSupervisor, partitions) if config.partitions else partial(Supervisor, config)
+    )
+    supervisor = make(
         has_traders=traders,
         restarts=restart,
         emit=partial(announcements.as_sentences, config) if is_for_people else emit,
     )
     try:
-        with lifecycle.only_supervisor(config) as is_folder_gone:
-            return system.run(supervisor.run(is_folder_gone))
+        with contextlib.ExitStack() as locks:
+            tests = [locks.enter_context(lifecycle.only_supervisor(each)) for each in partitions]
+            return system.run(supervisor.run(lambda: any(is_gone() for is_gone in tests)))
     except lifecycle.AlreadyUp:
         raise _already_running(config, ["another `exchange up`"]) from None
 
@@ -153,7 +165,7 @@ def _check_ports(config: Config) -> None:
 
     if taken := taken_ports(config):
         shift = f"base_port = {_other_base_port(config)}"
-        names = [f"{port.bind.port} (for {port.process})" for port in taken]
+        names = [f"{port.bind.port} (for {config.full_name(port.process)})" for port in taken]
         holder = f"{found}. " if (found := first_holder(taken)) else ""
         raise ExitWith(
             EXIT_USAGE,
@@ -180,6 +192,8 @@ def _start_detached(config: Config, flags: list[str], timeout_s: int) -> dict[st
 
 def _check_traders(config: Config) -> None:
     """Refuse before anything starts, if the traders would refuse afterwards."""
+    if config.partition:
+        raise ExitWith(EXIT_USAGE, "start it without --traders: they run with partition 0")
     guard = guard_of(config, takes_two_operators=config.operators.approvals > 1)
     if guard and not any(users_at(config.data_dir / one.name) for one in config.processes(OUCH)):
         raise ExitWith(EXIT_USAGE, f"start it without --traders: {guard}")
@@ -194,6 +208,7 @@ def process(name: str, config: Config) -> None:
     NAME is that of its log, such as node-1, gateway-fix or gateway-ouch-2. The process keeps the
     pid of this command, and has the environment that `exchange up` would give it.
     """
+    config, name = config.named(name)
     if is_node_name(name) and (number := int(name.removeprefix("node-"))) not in config.node_ids:
         config = learn_nodes(config, number)
     try:

@@ -209,6 +209,16 @@ class Config:
         """The name of one of its processes among those of all partitions: partition-1/node-2."""
         return f"{FOLDER_PREFIX}{self.partition}/{process}" if self.partition else process
 
+    def named(self, full_name: str) -> tuple[Config, str]:
+        """The partition of a process and its name there. A plain name means this partition. Raises
+        ConfigError if the file lacks the partition."""
+        found = re.fullmatch(f"{FOLDER_PREFIX}([0-9]{{1,3}})/(.*)", full_name)
+        return (self.of_partition(int(found[1])), found[2]) if found else (self, full_name)
+
+    def labelled(self, sentence: str) -> str:
+        """A sentence about this partition, which names it if there are several."""
+        return f"partition {self.partition}: {sentence}" if self.partitions else sentence
+
     def reloaded(self) -> Config:
         """The same partition as its file has it now. Raises ConfigError."""
         return self if self.source is None else load(self.source).of_partition(self.partition)
