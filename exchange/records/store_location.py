@@ -14,7 +14,8 @@ from posttrade.store.database import Location
 def store_location(config: Config, fence: Fence | None = None) -> Location:
     """The argument of posttrade.store.connect.read_store."""
     path, store = config.records_dir / "store" / "store.db", config.store
-    return Location(path, store.postgres, store.password_file, configured_exchange(config), fence)
+    own = configured_exchange(config), fence, config.partition, len(config.partitions)
+    return Location(path, store.postgres, store.password_file, *own)
 
 
 def alerts_path(config: Config) -> Path:

@@ -21,7 +21,7 @@ _CONVERTING: Final = frozenset(
 _WITH_THE_BANK: Final = frozenset(
     BookingReason[name]
     for name in ("OPENING_CASH", "DEPOSIT", "WITHDRAWAL", "TRANSFER", "REVERSAL", "CORRECTION")
-) | {BookingReason.PARTITION_MOVE}
+)
 _OF_AN_INPUT: Final = frozenset(
     BookingReason[name] for name in ("BUY_IN", "SELL_OUT", "PENALTY", "ALLOCATION")
 )
@@ -40,6 +40,11 @@ def take_booking(state: State, booked: AccountBooked) -> None:
         return
     code = Code.BOOKING + reason
     ledger.link(booked.number)
+    if reason == BookingReason.PARTITION_MOVE:
+        transit = ledger.book(Kind.TRANSIT, CASH, "", booked.reference)
+        ledger.move(code, account, transit, ledger.book(Kind.HELD, CASH), booked.amount)
+        collect_from(state, account)
+        return
     if reason == BookingReason.OPENING_CASH:
         state.members.put(state.member(account)._replace(is_opened=True))
     payer = Kind.BANK if reason in _WITH_THE_BANK else Kind.ISSUER

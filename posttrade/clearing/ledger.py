@@ -35,6 +35,7 @@ class Kind(IntEnum):
     ISSUER = 21
     CCP = 22
     FEES = 23
+    TRANSIT = 24  # sent to the partition `serial`, less what has come from there
 
 
 class Code(IntEnum):

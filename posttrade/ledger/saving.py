@@ -30,13 +30,22 @@ def prepare(database: Database) -> None:
         for statement in schema.creation(database.dialect):
             database.execute(statement)
         save_position(database, LedgerPosition())
-        return
     missing = [table for table in schema.ADDED if not database.has_table(table.name)]
     for table in missing:
         for statement in create_table(table, database.dialect):
             database.execute(statement)
-    for statement in schema.renewal(database.dialect) if missing else ():
-        database.execute(statement)
+    is_divided = database.location.partitions > 0
+    if missing or (is_divided and not _names_transit(database)):
+        for statement in schema.renewal(database.dialect, is_divided):
+            database.execute(statement)
+
+
+def _names_transit(database: Database) -> bool:
+    """Replacing a view waits for its readers, so it is done only once."""
+    query = "SELECT sql FROM sqlite_master WHERE name = 'clearing_balances_view'"
+    if database.location.postgres:
+        query = "SELECT pg_get_viewdef('clearing_balances_view')"
+    return "transit" in (database.one(query) or ("",))[0]
 
 
 def save_position(database: Database, position: LedgerPosition) -> None:

@@ -108,6 +108,7 @@ KIND_NAMES: Final = {int(kind): kind.name.lower() for kind in Kind}
 CODE_NAMES: Final = {int(code): code.name.lower() for code in Code if code is not Code.BOOKING} | {
     Code.BOOKING + reason: f"booking_{reason.name.lower()}" for reason in BookingReason
 }
+MOVE: Final = Code.BOOKING + BookingReason.PARTITION_MOVE
 
 
 def halves(condition: str) -> str:
@@ -133,7 +134,9 @@ def _named(column: str, names: dict[int, str]) -> str:
     return f"CASE {column} {cases} ELSE CAST({column} AS TEXT) END"
 
 
-def _views(dialect: Dialect) -> dict[str, str]:
+def _views(dialect: Dialect, is_divided: bool = False) -> dict[str, str]:
+    kinds = {kind: name for kind, name in KIND_NAMES.items() if is_divided or kind != Kind.TRANSIT}
+    codes = {code: name for code, name in CODE_NAMES.items() if is_divided or code != MOVE}
     book = "kind, asset, symbol, serial, account"
     saved = {name: f"(SELECT {name} FROM {POSITION.name})" for name in LedgerPosition._fields}
     unsaved = (
@@ -155,13 +158,13 @@ def _views(dialect: Dialect) -> dict[str, str]:
             "HAVING sum(amount) <> 0"
         ),
         "clearing_transfers_view": (
-            f"SELECT day, event_seq, number, link, {_named('code', CODE_NAMES)} AS code, account, "
-            f"{asset}, {_named('debit_kind', KIND_NAMES)} AS debit, "
-            f"{_named('credit_kind', KIND_NAMES)} AS credit, {decimal}, reference "
+            f"SELECT day, event_seq, number, link, {_named('code', codes)} AS code, account, "
+            f"{asset}, {_named('debit_kind', kinds)} AS debit, "
+            f"{_named('credit_kind', kinds)} AS credit, {decimal}, reference "
             "FROM clearing_transfers"
         ),
         "clearing_balances_view": (
-            f"SELECT account, {asset}, {_named('kind', KIND_NAMES)} AS book, symbol, serial, "
+            f"SELECT account, {asset}, {_named('kind', kinds)} AS book, symbol, serial, "
             f"{decimal} FROM clearing_balances"
         ),
     }
@@ -175,13 +178,18 @@ def creation(dialect: Dialect) -> Iterator[str]:
         yield f"CREATE VIEW {name} AS {query}"
 
 
-def renewal(dialect: Dialect) -> Iterator[str]:
-    """The statements that teach the views of an earlier release the names of this one."""
-    for name, query in _views(dialect).items():
+def renewal(dialect: Dialect, is_divided: bool = False) -> Iterator[str]:
+    """The statements that teach the views of an earlier release the names of this one, and
+    those of a divided exchange."""
+    for name, query in _views(dialect, is_divided).items():
         if dialect is Dialect.POSTGRES:
             yield f"CREATE OR REPLACE VIEW {name} AS {query}"
         else:
             yield from (f"DROP VIEW IF EXISTS {name}", f"CREATE VIEW {name} AS {query}")
+
+
+def view_names() -> list[str]:
+    return list(_views(Dialect.POSTGRES))
 
 
 def removal(dialect: Dialect) -> Iterator[str]:

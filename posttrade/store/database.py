@@ -39,9 +39,13 @@ class Location(NamedTuple):
     """A store of another exchange is refused. "": any store is accepted."""
     fence: Fence | None = None
     """In PostgreSQL, a writer with a fence ends all writing of those with lower tokens."""
+    partition: int = 0
+    partitions: int = 0
+    """The exchange's number of partitions, or 0 if it is not divided."""
 
     def __str__(self) -> str:
-        return f"the store {self.postgres or self.path}"
+        whose = f" of partition {self.partition}" * bool(self.postgres and self.partitions)
+        return f"the store {self.postgres or self.path}{whose}"
 
 
 class StoreState(NamedTuple):

@@ -31,7 +31,8 @@ def prepare(database: Database, time_zone: str) -> StoreState:
     if state is None or version < VERSION:
         state = state or StoreState(VERSION, database.location.exchange_id, time_zone)
         save_state(database, state := state._replace(version=VERSION))
-    codes = code_rows(has_gaps=database.one("SELECT 1 FROM gaps LIMIT 1") is not None)
+    has_gaps = database.one("SELECT 1 FROM gaps LIMIT 1") is not None
+    codes = code_rows(has_gaps=has_gaps, is_divided=database.location.partitions > 0)
     if sorted(database.rows("SELECT * FROM codes")) != sorted(codes):
         database.execute("DELETE FROM codes")
         database.insert(tables.CODES, codes)

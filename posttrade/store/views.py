@@ -56,9 +56,13 @@ _MOVEMENTS: Final = f"""
     UNION ALL SELECT event_seq, day, time_ns, account, symbol, quantity, amount FROM bookings"""
 
 
-def code_rows(*, has_gaps: bool = False) -> list[Row]:
+def code_rows(*, has_gaps: bool = False, is_divided: bool = False) -> list[Row]:
     """The rows of the table `codes`."""
     rows = [(field, int(one), one.name.lower()) for field, kind in _CODES.items() for one in kind]
+    if not is_divided:
+        rows = [
+            row for row in rows if row[:2] != ("booking_reason", e.BookingReason.PARTITION_MOVE)
+        ]
     return [*rows, *[("ord_status", tables.UNKNOWN_STATUS, "unknown")] * has_gaps]
 
 
