@@ -18,7 +18,8 @@ class AccountReported(NamedTuple):
     `unsettled` is the part of the cash that has not settled, or -1 if unsettled cash may be
     withdrawn. `own_margin` is () for an account with the rates of the exchange. Otherwise it has
     the initial, maintenance and short rate in an instrument without rates of its own, and the
-    minimum equity.
+    minimum equity. Only a partition states `moved`: the cash that this part of the account has ever
+    received from the others, less all that it has sent.
 
     `positions` are rows of (symbol, quantity, cost, paid, mark, shares of open buy orders, of open
     sell orders, traded today). `remaining` more follow in later events.
@@ -49,6 +50,7 @@ class AccountReported(NamedTuple):
     call: tuple[int, ...] = ()
     unsettled: int = -1
     own_margin: tuple[int, ...] = ()
+    moved: int = 0
 
 
 class AccountDescribed(NamedTuple):

@@ -243,6 +243,8 @@ def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]
     optional: list[Any] = [clamped(unsettled)] if state.clearing.switches.settled_cash else []
     if is_margin and account.own_margin is not None:
         optional = [*(optional or [-1]), tuple(rates.of_account)]
+    if state.partitions.peers:
+        optional += [*(-1, ())[len(optional) :], clamped(state.partitions.moved(account.name))]
     # Any other block may belong to an investigation, which the account must not learn of.
     is_play_money = state.bookings.blocks.get(account.name) == BLOCK_NOTE
     free = settled_part(state, account, withdrawable(state, account), unsettled)
