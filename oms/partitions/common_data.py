@@ -307,6 +307,11 @@ def _take_sessions(
 ) -> Iterator[Event]:
     name, known = common.account.account, dict(ours.sessions)
     changed = [(each, removed) for each, removed in common.sessions if known.get(each) != removed]
+    # A restored home may give a name to a second account. Here that session must not trade.
+    misplaced = {each for each, _ in changed if each in state.sessions and each not in known}
+    changed = [(each, removed) for each, removed in changed if each not in misplaced]
+    stopped = tuple(each for each in sorted(misplaced) if not state.sessions[each].is_removed)
+    yield from _follow_if(state, bool(stopped), Kind.REMOVE_SESSIONS, stopped)
     if added := tuple((each, name) for each, removed in changed if not (removed and each in known)):
         yield from follow(state, (int(Kind.ADD_REFERENCE_DATA), (), (), added), is_checked=False)
     removed = tuple(each for each, removed in changed if removed)

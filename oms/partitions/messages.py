@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from oms.commands import HOME, PARTITIONS_MAX, Command, TakeMessages
+from oms.commands import HOME, PARTITIONS_MAX, Command
 from oms.events import OF_THE_RELAY, Event, TradingState
 from oms.handlers.accounts import RefusedError
 from oms.operators.reach import LEVELS, note_present_stops
@@ -109,26 +109,25 @@ def _is_founding(state: ExchangeState) -> bool:
 
 def take_messages(state: ExchangeState, command: Command) -> list[Event]:
     """Take as many messages as the entry has room for. The relay brings the rest again."""
-    page, partitions = TakeMessages(*command), state.partitions
-    peer = partitions.peers.get(page.source)
-    if page.session != OF_THE_RELAY or peer is None or page.since_ns < peer.since_ns:
+    _, session, source, since_ns, known_since_ns, after, is_last, messages = command
+    partitions = state.partitions
+    peer = partitions.peers.get(source)
+    if session != OF_THE_RELAY or peer is None or since_ns < peer.since_ns:
         return []
     events: list[Event] = []
-    if page.since_ns > peer.since_ns:
-        events += _follow_history(state, partitions, peer, page.since_ns)
+    if since_ns > peer.since_ns:
+        events += _follow_history(state, partitions, peer, since_ns)
     # A page behind the position was read for the part of this log that a restore has lost.
-    if page.after > peer.taken or _is_founding(state):
+    if after > peer.taken or _is_founding(state):
         return events
     room = room_of_a_command(state)
-    for version, topic, name, value in page.messages:
+    for version, topic, name, value in messages:
         if version > peer.taken:
-            if state.work.recent >= room or not _take(
-                state, page.source, topic, name, value, events
-            ):
+            if state.work.recent >= room or not _take(state, source, topic, name, value, events):
                 return events
             peer.taken = version
-    if page.is_last and page.known_since_ns == partitions.since_ns:
-        state.end_comparing(page.source)
+    if is_last and known_since_ns == partitions.since_ns:
+        state.end_comparing(source)
     return events
 
 

@@ -189,6 +189,7 @@ def test_only_what_nodes_say_themselves_cannot_be_submitted():
         CommandKind.RELEASE_ORDERS,
         CommandKind.SCHEDULE_TRADING_DAY,
         CommandKind.STATE_OPENING,
+        CommandKind.SET_PARTITIONS,
         CommandKind.GRANT_ROLE,
     }
     assert set(submissions._COMMAND_CLASSES) == set(CommandKind) - own

@@ -23,6 +23,7 @@ from oms import commands as oms_commands
 from oms.commands import CommandKind
 from oms.events import EventKind
 from oms.events.clearing import OF_THE_LEDGER
+from oms.events.partitions import OF_THE_RELAY
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
 
 GRANTS: Final = {
@@ -199,6 +200,10 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.USE_PASSKEY: "gateway",
     CommandKind.RENAME_PASSKEY: "gateway",
     CommandKind.REMOVE_PASSKEY: "gateway",
+    CommandKind.KEEP_CASH: "operator",
+    CommandKind.RELEASE_PARTITION: "operator",
+    CommandKind.TAKE_MESSAGES: "gateway",  # without effect under any session but OF_THE_RELAY
+    CommandKind.SET_PARTITIONS: None,
     GRANT: "operator",
     MARK_STATE: "operator",
     CommandKind.GRANT_ROLE: None,
@@ -235,6 +240,13 @@ MAY_ASK: Final = {
     "session_accounts": WITH_A_ROLE | {"node"},  # the same
     "children": WITH_A_ROLE | {"node"},  # with values, only a router
     "venue_fills": WITH_A_ROLE | {"node"},  # the same
+    "messages": WITH_A_ROLE | {"node"},  # with values, only a relay
+    "messages_read": WITH_A_ROLE | {"node"},
+    "partition": WITH_A_ROLE | {"node"},
+    "placed": WITH_A_ROLE | {"node"},
+    "common": {"operator", "page"},
+    "moved": {"operator", "page"},
+    "part": {"operator", "page"},
     "live_instruments": WITH_A_ROLE | {"node"},
     "hours": WITH_A_ROLE | {"node"},
     "listings": WITH_A_ROLE | {"node"},
@@ -434,6 +446,14 @@ def test_only_the_gateway_itself_leaves_records_for_its_spare(name: str, who: st
 def test_only_a_web_gateway_reports_kyc_results() -> None:
     reported = command(CommandKind.REPORT_KYC, TO_WEB_GATEWAYS)
     assert [who for who in CREDENTIALS if submits(who, [reported])] == ["web"]
+
+
+def test_no_gateway_but_a_relay_brings_cash(monkeypatch) -> None:
+    brought = command(CommandKind.TAKE_MESSAGES, OF_THE_RELAY)
+    monkeypatch.setitem(GRANTS, "fix-1", Grant(Role.GATEWAY, ("*",)))
+    assert [who for who in CREDENTIALS if submits(who, [brought])] == []
+    monkeypatch.setitem(GRANTS, "fix-1", Grant(Role.GATEWAY, (OF_THE_RELAY,)))
+    assert [who for who in CREDENTIALS if submits(who, [brought])] == ["gateway"]
 
 
 def test_only_the_recorder_states_fails() -> None:

@@ -104,6 +104,7 @@ OF_A_SESSION: Final = {
     EventKind.SESSION_CLOSED,
     EventKind.SESSION_REFUSED,
     EventKind.SESSION_RECORDED,  # of one FIX gateway
+    EventKind.MESSAGES_DUE,  # of the relays
     EventKind.SESSION_WAITS,
     EventKind.SESSION_CONTINUES,
     EventKind.SESSION_REMOVED,

@@ -11,7 +11,7 @@ from support.web_lab import WebLab
 
 from cluster.server.http_library import aiohttp
 from exchange.backups.manifest import read_manifest
-from exchange.config.process_table import PROCESSES, WITNESS
+from exchange.config.process_table import PROCESSES, RELAY, WITNESS
 from exchange.data_files import KINDS, Backup, kind_of, unknown_files
 from harness.local import WITH_FIX_SPARES, WITH_ROUTER
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
@@ -66,7 +66,8 @@ async def test_each_file_has_a_kind_and_the_backup_has_each_kind_that_it_should(
     options = {"with_pages": True, "more": DROP_COPY}
     async with embedded_exchange(tmp_path, FEATURES, **options) as exchange:
         data = exchange.config.data_dir
-        assert {process.kind for process in exchange.config.processes()} == {*PROCESSES} - {WITNESS}
+        kinds = {process.kind for process in exchange.config.processes()}
+        assert kinds == {*PROCESSES} - {WITNESS, RELAY}  # a relay has no files
         await use_everything(exchange)
         assert list(unknown_files(data)) == [], "each file needs a row in exchange/data_files.py"
         done = await exchange.command("backup", str(tmp_path / "backup"))

@@ -102,6 +102,7 @@ def test_a_client_is_told_of_everything_but_what_the_gateway_or_another_protocol
         "SESSION_REFUSED",
         "SESSION_RECORDED",
         "SESSION_WAITS",
+        "MESSAGES_DUE",
         "SESSION_CONTINUES",
         "SESSION_REMOVED",
         "SESSION_RESTORED",

@@ -377,6 +377,7 @@ DESCRIPTIONS = {
     EventKind.SESSION_RECORDED: lambda owner, _, is_last, data: (
         f"{owner} records {len(data)} bytes"
     ),
+    EventKind.MESSAGES_DUE: lambda owner, *_: f"{owner} has messages",
     EventKind.SESSION_WAITS: lambda owner: f"{owner} waits",
     EventKind.SESSION_CONTINUES: lambda owner: f"{owner} continues",
     EventKind.SESSION_REFUSED: lambda owner, gateway, reason: (

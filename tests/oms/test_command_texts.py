@@ -182,6 +182,8 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
     CommandKind.SET_USER_ADDRESS: (("ann", "", 2, True), "users signup address ann --new-key"),
     CommandKind.REVOKE_USER: (("ann",), "users revoke ann"),
     CommandKind.REVOKE_USER_KEY: (("K1",), "users revoke --key K1"),
+    CommandKind.KEEP_CASH: (("A1", 5_000_0000), "partitions keep A1 5000.00"),
+    CommandKind.RELEASE_PARTITION: ((), "partitions release"),
 }
 
 

@@ -17,8 +17,10 @@ from oms.commands import CommandKind as Kind
 from oms.commands import as_tuples
 from oms.events import OF_THE_RELAY
 from oms.events.table import decode
+from oms.partitions.common_data import COMMON, common_names
 from oms.partitions.messages import messages_page, position_in
 from oms.state_machine import ExchangeStateMachine
+from oms.trading.credit import withdrawable
 from oms.trading.renumbering import count_from, renumber
 
 START_NS = 1_803_913_200 * 10**9
@@ -80,6 +82,9 @@ class Partitioned:
     def cash(self, account):
         """Of each part, in currency."""
         return [self.part(number, account).cash / UNIT for number in range(len(self.services))]
+
+    def withdrawable(self, account):
+        return withdrawable(self.state(0), self.part(0, account))
 
     def partition_of(self, symbol):
         return next(n for n, each in enumerate(self.services) if symbol in each.state.listings)
@@ -187,6 +192,15 @@ class Partitioned:
             assert ExchangeService.restore(plain([*service.snapshot_parts()])).state_hash() == (
                 service.state_hash()
             )
+
+
+def common_data(state):
+    """A partition's copy, by topic and name."""
+    return {
+        (each.topic.name, name): each.read(state, 0, name)
+        for each in COMMON
+        for name in common_names(state, each.topic)
+    }
 
 
 def names(events):
