@@ -11,6 +11,8 @@ from cluster import admin
 from cluster.errors import ClientRefused, Unreachable
 from cluster.reader import EventReader, Position
 from cluster.settings import Address
+from gateway.all_partitions.nodes import Partitions
+from gateway.all_partitions.nodes import is_refusal as is_refusal  # noqa: PLC0414
 from gateway.days import DAY_EVENTS, start_of_two_days
 from oms.events import Event
 from oms.state.replicated_configuration import ReplicatedConfiguration, read_configuration
@@ -38,10 +40,24 @@ async def configuration(
     return await read_configuration(answer, accounts)
 
 
-def is_refusal(error: BaseException) -> bool:
-    """Whether a node has answered a query of cluster.admin with a refusal, as a node of an earlier
-    release does for a query that it lacks."""
-    return isinstance(error, Unreachable) and type(error.__cause__) is ValueError
+async def whole_configuration(
+    partitions: Partitions, accounts: Iterable[str] = ()
+) -> ReplicatedConfiguration | None:
+    """The same of several partitions, all of which must answer. It has their instruments, and the
+    other values of the first."""
+
+    async def read(number: int) -> ReplicatedConfiguration | None:
+        wanted = accounts if number == partitions.numbers[0] else ()
+        return await partitions.at(number, configuration, wanted, of_leader=True)
+
+    found = (await partitions.of_each(read, needs_all=True)).values()
+    if len(parts := [*filter(None, found)]) < len(found):
+        return None
+    return parts[0]._replace(
+        instruments=sum((each.instruments for each in parts), ()),
+        instrument_protections=sum((each.instrument_protections for each in parts), ()),
+        access_rules=sum((each.access_rules for each in parts), ()),
+    )
 
 
 async def read_events(

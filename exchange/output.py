@@ -62,6 +62,10 @@ def report(facts: Any, *parts: str | Table) -> None:
 
 def print_json(facts: Any) -> None:
     """One JSON document on stdout."""
+    context = click.get_current_context(silent=True)
+    missing = context.meta.get("missing_partitions", list)() if context else []
+    if missing and isinstance(facts, dict):
+        facts = {"missing_partitions": missing} | facts
     click.echo(json.dumps(facts, default=str))
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Sequence
 from itertools import count
+from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
@@ -17,8 +18,9 @@ from exchange.commands.nodes import (
     act_or_fail,
     ask,
     ask_all,
+    by_partition,
     end_if_waiting,
-    on_nodes,
+    held_configuration,
     proposals_in,
 )
 from exchange.commands.options import COUNT, FILE, Failed, acting_verb, cli, config_verb
@@ -36,7 +38,6 @@ from exchange.config.file import Config, read_table
 from exchange.config.keys import ConfigError, keys_of
 from exchange.config.members import LARGEST_QUANTITY, AccountSection
 from exchange.config.risk import PositionRow
-from exchange.node_queries import configuration
 from exchange.output import Table, counted, report, say, warn
 from oms import commands
 from oms.accounts.limits import AccountType, Scope
@@ -238,14 +239,23 @@ def import_positions(
     report({"positions": booked}, f"{counted(booked, 'position', 'is', 'are')} booked")
 
 
+def _parts_of(config: Config, rows: list[Position]) -> list[tuple[Position, ...]]:
+    """The rows of each command. One partition books it, and knows its reference."""
+    return [
+        tuple(own[first : first + _TOGETHER])
+        for own in by_partition(config, rows, itemgetter(1))
+        for first in range(0, len(own), _TOGETHER)
+    ]
+
+
 def _check_guards(
     config: Config, rows: list[Position], reference: str, *, force: bool, yes: bool
 ) -> None:
     """Ask about all rows before the first is booked, so that the limit never divides a file. Raises
     ExitWith."""
     warnings: dict[str, None] = {}
-    for first in range(0, len(rows), _TOGETHER):
-        cells = (cell for row in rows[first : first + _TOGETHER] for cell in row[:3])
+    for part in _parts_of(config, rows):
+        cells = (cell for row in part for cell in row[:3])
         facts = payment_facts(config, (CommandKind.ADJUST_POSITIONS, *cells), reference)
         if facts["by_limit"] and not force:
             raise Failed(f"{facts['by_limit']}. Nothing was booked")
@@ -283,7 +293,8 @@ def _add_payment(name: str, sign: int, help_text: str) -> None:
         units = sign * amount_of(amount, decimals=PAYMENT_DECIMALS)
         events = pay(config, commands.AdjustCash(CommandKind.ADJUST_CASH, account, units), **guards)
         adjusted = (CashAdjusted(*e).cash for e in events if e[0] == EventKind.CASH_ADJUSTED)
-        cash = next(adjusted) if events else _account(config, account)["cash"]
+        is_whole = events and not config.partitions  # the event has the cash of one part
+        cash = next(adjusted) if is_whole else _account(config, account)["cash"]
         facts = {"account": account, "amount": units, "cash": cash}
         if guards["reference"]:
             facts |= {"reference": guards["reference"], "is_repeated": not events}
@@ -361,7 +372,7 @@ def known_positions(config: Config, file: Path, columns: Sequence[str]) -> list[
     """The positions of a file, all of which the exchange can book: a file that is booked in part
     cannot be imported again. Raises ConfigError."""
     rows = read_positions(file, columns)
-    held = on_nodes(config, configuration, {row[0] for row in rows.values()}, of_leader=True)
+    held = held_configuration(config, {row[0] for row in rows.values()}, of_leader=True)
     names = {one.account for one in held.accounts} if held else set()
     symbols = {one["symbol"] for one in ask_all(config, "instruments")["instruments"]}
     for place, (account, symbol, _, _) in rows.items():
@@ -387,10 +398,15 @@ def book_positions(
         answers.append(repetition_in(events))
         return bool(answers[-1])
 
-    end_if_waiting(act_in_parts(config, rows, _TOGETHER, command, is_repeated))
+    repeated, waiting = [], []
+    for own in by_partition(config, rows, itemgetter(1)):
+        before = len(answers)
+        waiting += act_in_parts(config, own, _TOGETHER, command, is_repeated)
+        repeated += [answers[before + place // _TOGETHER] for place in range(len(own))]
+    end_if_waiting(waiting)
     if answers and all(answers):
         say(answers[0])
-    return sum(not answers[place // _TOGETHER] for place in range(len(rows)))
+    return repeated.count("")
 
 
 def _account(config: Config, name: str) -> dict[str, Any]:

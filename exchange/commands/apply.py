@@ -20,12 +20,19 @@ from exchange.commands.nodes import (
     act_or_fail,
     ask,
     end_if_waiting,
+    held_configuration,
     on_nodes,
     proposals_in,
 )
-from exchange.commands.options import Failed, acting_verb, cli
+from exchange.commands.options import Failed, acting_verb, cli, named_partition
 from exchange.commands.reference import apply_names
-from exchange.commands.sessions import check_reloaded, reload_gateways, reload_lines, waiting_here
+from exchange.commands.sessions import (
+    check_reloaded,
+    gateways_of,
+    reload_gateways,
+    reload_lines,
+    waiting_here,
+)
 from exchange.commands.signup import apply_signup
 from exchange.commands.web_gateways import make_certificates, start_and_stop
 from exchange.config.differences import INSTRUMENT_RULES, ORDER_LIMITS, has_other_routing
@@ -34,7 +41,6 @@ from exchange.config.file import Config, reference_data
 from exchange.config.risk import ledger_command
 from exchange.config.routing import routing_command
 from exchange.config.settings import first_grants
-from exchange.node_queries import configuration
 from exchange.output import listed, report, warn
 from oms.commands import (
     AddReferenceData,
@@ -83,11 +89,14 @@ def apply(config: Config, changes: bool) -> None:
     open orders are canceled. If the file is not beside the data folder, as in an operator's folder,
     it may be an old copy, so this needs --changes.
     """
+    if config.partitions and named_partition() is not None:
+        raise click.UsageError("the file applies to all partitions: leave out --partition")
     for sentence in config.file_warnings:
         warn(sentence)
     held = _held(config)
     removal = remove_clients(config, held, is_trusted=changes or config.data_dir.is_dir())
-    wanted = dict(zip(("instruments", "accounts", "sessions"), reference_data(config), strict=True))
+    file = config.whole or config
+    wanted = dict(zip(("instruments", "accounts", "sessions"), reference_data(file), strict=True))
     new = _missing(wanted, held)
     kyc_lines, waiting = _apply_kyc(config, held, is_trusted=changes)  # before new accounts
     waiting += _add(config, **new)
@@ -95,13 +104,15 @@ def apply(config: Config, changes: bool) -> None:
     for kind, fields, command in _CHANGES if changes else ():
         rows = done[f"changed {kind}"] = _changed(wanted[kind], getattr(held, kind), fields)
         waiting += act_in_parts(config, rows, _TOGETHER, command)
-    if rules := _access_rules(config, held, is_trusted=changes, can_have_new=not waiting):
+    if rules := _access_rules(file, held, is_trusted=changes, can_have_new=not waiting):
         done["changed fair access"] = rules
         set_rules = partial(SetAccessRules, CommandKind.SET_ACCESS_RULES)
         waiting += act_in_parts(config, rules, _TOGETHER, set_rules)
-    if changes and has_other_routing(config, held):
-        done["changed routing"] = [(each.name,) for each in config.venues] or [("off",)]
-        waiting += proposals_in(act(config, routing_command(config.routing, config.venues)))
+    for each in config.all_partitions() if changes else ():
+        if has_other_routing(each, _held(each) if each.partition else held):
+            done["changed routing"] = [(venue.name,) for venue in file.venues] or [("off",)]
+            routing = routing_command(each.routing, each.venues)
+            waiting += proposals_in(act(config, routing, only=each.partition))
     # A name needs its instrument, which may wait for approval.
     symbols = {str(row[0]) for row in (held.instruments if waiting else wanted["instruments"])}
     added = {row[0] for row in new["instruments"]}
@@ -134,7 +145,7 @@ def apply(config: Config, changes: bool) -> None:
     for name, result in gateways.items():
         result["removed"] = [*removal.at_gateways.get(name, ()), *result["removed"]]
     local = {*gateways, *waiting_here(config, gateways)}
-    others = [one.name for one in config.processes() if one.kind.clients and one.name not in local]
+    others = [name for name in gateways_of(config) if name not in local]
     is_changed = any(result["changed"] or result["removed"] for result in gateways.values())
     if others and (new["sessions"] or is_changed or facts):
         lines.append(f"run `exchange sessions --reload` on the machines of {listed(others)}")
@@ -184,7 +195,7 @@ def _sessions_that_stay(config: Config, held: ReplicatedConfiguration) -> list[s
 def _held(config: Config) -> ReplicatedConfiguration:
     """A follower may not have applied an approval yet, and `apply` would propose it again."""
     of_leader = ask(config, "proposals")["approvals"] > 1
-    held = on_nodes(config, configuration, config.by_name("accounts"), of_leader=of_leader)
+    held = held_configuration(config, config.by_name("accounts"), of_leader=of_leader)
     if held is None:
         raise Failed("the exchange has not started yet: it will take the whole file")
     return held

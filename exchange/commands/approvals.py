@@ -10,12 +10,13 @@ from cluster import admin
 from cluster.access import Role
 from exchange.commands.clearing_reader import refusal_by_the_ledger
 from exchange.commands.dates import local_calendar
-from exchange.commands.nodes import act, act_or_fail, ask, on_nodes
+from exchange.commands.nodes import act, act_or_fail, ask, change_name, on_nodes
 from exchange.commands.options import Failed, acting_verb, cli, config_verb, yes_option
 from exchange.commands.parameters import selection_argument
 from exchange.commands.payments import ask_about
 from exchange.config.file import Config
 from exchange.output import Table, listed, report, say, time_text
+from gateway.all_partitions.nodes import unique_number
 from oms.commands import ApproveChange, CommandKind, SetApprovals
 from oms.operators.declaration import WARNING
 from oms.operators.outcomes import Outcome, result_of
@@ -41,12 +42,13 @@ def list_waiting(config: Config, numbers: tuple[int, ...]) -> None:
     that it books. With NUMBER only these changes are shown.
     """
     facts = ask(config, "proposals")
-    waiting = {one["number"]: one for one in facts["waiting"]}
-    if unknown := [str(number) for number in numbers if number not in waiting]:
+    waiting = facts["waiting"]
+    if unknown := [str(n) for n in numbers if all(one["number"] != n for one in waiting)]:
         raise Failed(
             f"no change {listed(unknown)} waits for approval: leave out the number to list all"
         )
-    found = (_whole(config, waiting[number]) for number in dict.fromkeys(numbers or waiting))
+    named = [one for n in dict.fromkeys(numbers) for one in waiting if one["number"] == n]
+    found = (_whole(config, one) for one in named or waiting)
     facts["waiting"] = [one for one in found if one is not None]
     zone = local_calendar(config).zone
     rows = [
@@ -54,20 +56,29 @@ def list_waiting(config: Config, numbers: tuple[int, ...]) -> None:
         for one in facts["waiting"]
     ]
     title = f"{rule_text(facts['approvals'])}; waiting"
-    table = Table(title, rows, ["number", "operator", "time", "change", "reason"])
+    place = ["partition"] if config.partitions else []
+    table = Table(title, rows, ["number", *place, "operator", "time", "change", "reason"])
     report(facts, table, *(line for one in rows for line in _detail_lines(one)))
 
 
 def _whole(config: Config, change: dict[str, Any]) -> Any:
     """The change with all its details; None if it has ended meanwhile."""
-    return change if change["details"] is not None else ask(config, "proposal", change["number"])
+    return change if change["details"] is not None else ask(config, "proposal", _number_of(change))
+
+
+def _number_of(change: dict[str, Any]) -> int:
+    return unique_number(change.get("partition", 0), change["number"])
 
 
 def _detail_lines(change: dict[str, Any]) -> list[str]:
     lines = list(change["details"])
     if change["keeps_closed"]:
         lines.append(f"{listed(change['keeps_closed'])} does not open while this change waits")
-    return [f"change {change['number']}:", *(f"  {line}" for line in lines)] if lines else []
+    return (
+        [f"change {change_name(_number_of(change))}:", *(f"  {line}" for line in lines)]
+        if lines
+        else []
+    )
 
 
 @acting_verb(approvals, "require", "exchange compliance approvals require 2")
@@ -110,7 +121,8 @@ def _add_answer(name: str, is_approved: bool, help_text: str) -> None:
                 others = _others_text(numbers[:place], numbers[place + 1 :])
                 question, otherwise = f"Approve change {number}?", f"change {number} still waits"
                 ask_about(_warnings_about(config, number), question, otherwise + others, yes=yes)
-            command = ApproveChange(CommandKind.APPROVE_CHANGE, number, is_approved)
+            unique = unique_number(config.partition, number)
+            command = ApproveChange(CommandKind.APPROVE_CHANGE, unique, is_approved)
             result = result_of(events := act(config, command))
             if refusal := refusal_by_the_ledger(config, events):
                 result = result._replace(outcome=Outcome.REFUSED, problem=refusal)
@@ -129,7 +141,9 @@ def _add_answer(name: str, is_approved: bool, help_text: str) -> None:
 
 
 def _warnings_about(config: Config, number: int) -> list[str]:
-    details = (ask(config, "proposal", number) or {}).get("details", ())
+    details = (ask(config, "proposal", unique_number(config.partition, number)) or {}).get(
+        "details", ()
+    )
     warnings = (line.removeprefix(WARNING) for line in details if line.startswith(WARNING))
     return [f"change {number}: {each}" for each in warnings]
 

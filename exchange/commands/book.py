@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 from urllib.parse import quote
 
@@ -32,7 +33,22 @@ def book(config: Config, symbol: str, depth: int) -> None:
     not in it; `exchange orders` lists those too. --json prints the answer of GET /v1/book/SYMBOL.
     """
     show = print_json if wants_json() else print_book
-    show(system.run(_read(config, symbol, depth)))
+    show(system.run(_read(_with_book(config, symbol), symbol, depth)))
+
+
+def _with_book(config: Config, symbol: str) -> Config:
+    """The partition that lists a symbol. A book needs neither nodes nor a certificate, so the
+    market-data processes are asked. If none has it, the one that the file names gives the error."""
+
+    async def lists(each: Config) -> bool:
+        with suppress(*CONNECT_ERRORS, ValueError, KeyError):
+            found = await get_json(await one_ready(each.addresses.marketdata_http), "/symbols")
+            return any(one["symbol"] in (symbol, symbol.upper()) for one in found["symbols"])
+        return False
+
+    likely = config.of_partition(config.partition_of(symbol.upper()))
+    places = [likely, *config.all_partitions()] if config.partitions else []
+    return next((each for each in places if system.run(lists(each))), likely)
 
 
 async def _read(config: Config, symbol: str, depth: int) -> Any:

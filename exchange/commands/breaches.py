@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
-from exchange.commands.nodes import ask, ask_all
+from exchange.commands.nodes import ask, ask_all, change_name
 from exchange.config.file import Config
 from exchange.output import first_lines, say
 from oms.events import AccountBooked, AccountCalled, ExecutionBusted
@@ -66,7 +66,7 @@ def _calls(config: Config) -> dict[str, dict[str, Any]]:
 def say_effects(config: Config, numbers: Sequence[int]) -> None:
     """Report on stderr the consequences that these waiting changes would have now."""
     lines = [
-        f"with change {number}, {line.removeprefix(EFFECT)}"
+        f"with change {change_name(number)}, {line.removeprefix(EFFECT)}"
         for number in numbers
         for line in (ask(config, "proposal", number) or {}).get("details", ())
         if line.startswith(EFFECT)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
 import click
 
+from cluster import admin
+from cluster.gaps import SHARD_NUMBERS
 from exchange.commands.breaches import breach_lines, breaches
 from exchange.commands.nodes import act, ask, end_if_waiting, on_nodes, proposals_in, reason
 from exchange.commands.options import Failed, acting_verb, cli
@@ -47,7 +49,14 @@ def bust(config: Config, trades: tuple[range, ...]) -> None:
     the trade, also after corporate actions. So do the accounts to which it was allocated.
     """
     is_one = len(trades) == 1 and len(trades[0]) == 1
-    events, unknown = _bust_all(config, trades, is_one)
+    events, unknown = list[Any](), list[int]()
+    waiting: list[int] = []
+    for each, own in _by_partition(config, trades):
+        more, not_found = _bust_all(each, own, is_one)
+        waiting += proposals_in(more)
+        events += map(decode, more)
+        unknown += not_found
+    end_if_waiting(waiting)
     busted = [event for event in events if isinstance(event, TradeBusted)]
     refused = [
         (each.match_number, each.refusal) for each in events if isinstance(each, BustRefused)
@@ -77,18 +86,33 @@ def bust(config: Config, trades: tuple[range, ...]) -> None:
     )
 
 
+def _by_partition(
+    config: Config, trades: tuple[range, ...]
+) -> Iterator[tuple[Config, tuple[range, ...]]]:
+    """A number that no partition has counts for the last one."""
+    places = config.all_partitions()
+    for each in places:
+        first = each.partition * SHARD_NUMBERS
+        end = 2**63 if each is places[-1] else first + SHARD_NUMBERS
+        parts = (range(max(one.start, first), min(one.stop, end)) for one in trades)
+        if own := tuple(filter(None, parts)):
+            yield each, own
+
+
 def _bust_all(
     config: Config, trades: tuple[range, ...], is_one: bool
 ) -> tuple[list[Any], list[int]]:
-    """Return the decoded events of the busts, and the single numbers that name no trade."""
+    """Return the events of the busts in a partition, and the single numbers that name no trade."""
     # A bust that waits carries its trade, which the nodes may forget and the approver must see.
-    waits = ask(config, "proposals")["approvals"] > 1
+    waits = on_nodes(config, admin.ask_leader, "proposals")["approvals"] > 1
     # A bust of a trade that the nodes have forgotten would stand in the audit list as refused.
     oldest = ask(config, "busts")["oldest_remembered"]
     by_number = is_one and not waits and 0 < oldest <= trades[0][0]
     if by_number:
         events = _give(config, [BustTrade(CommandKind.BUST_TRADE, trades[0][0], reason())])
-        if (EventKind.BUST_REFUSED, "", trades[0][0], BustRefusal.UNKNOWN_TRADE) not in events:
+        if (EventKind.BUST_REFUSED, "", trades[0][0], BustRefusal.UNKNOWN_TRADE) not in map(
+            tuple, events
+        ):
             return events, []
     singles = {one[0] for one in trades if len(one) == 1}
     history = TradeHistory(_AnyOf(trades), auctions=singles)
@@ -100,10 +124,7 @@ def _bust_all(
 
 
 def _give(config: Config, commands: Iterable[Command]) -> list[Any]:
-    """Raises ExitWith if the commands wait for a second operator."""
-    events = [event for command in commands for event in act(config, command)]
-    end_if_waiting(proposals_in(events))
-    return [decode(event) for event in events]
+    return [event for command in commands for event in act(config, command)]
 
 
 def _adjustments(events: list[Any]) -> list[dict[str, Any]]:

@@ -8,10 +8,11 @@ import click
 
 from cluster import system
 from cluster.errors import ClientRefused
-from cluster.reader import Position
+from cluster.gaps import SHARD_NUMBERS
+from cluster.reader import EventReader, Position
 from exchange.commands.dates import local_calendar, time_range, time_range_options
 from exchange.commands.events import event_reader
-from exchange.commands.nodes import act_or_fail, ask
+from exchange.commands.nodes import act_or_fail, ask, concerned, partition_with
 from exchange.commands.options import Failed, acting_verb, cli, config_verb, reraised
 from exchange.config.fair_access import rule_text
 from exchange.config.file import Config
@@ -81,14 +82,15 @@ def show_report(
     report does not slow trading. --from also takes the number of an event.
     """
     kinds = int(EventKind.ORDER_RELEASED), int(EventKind.HALT_LOCKED)
-    reader, races = event_reader(config, None, kinds=kinds), Races()
+    places, races = [partition_with(config, symbol)] if symbol else concerned(config), Races()
     first = None
     if start and start.isascii() and start.isdigit():
         first, start = click.IntRange(1, 2**63 - 1)(start), None
+        places = [config.of_partition(first // SHARD_NUMBERS)] if config.partitions else places
     since_ns, end_ns = time_range(start, end, local_calendar(config))
     since_ns = max(since_ns, system.time_ns() - minutes * 60 * 10**9 if minutes else 0)
 
-    async def read() -> None:
+    async def read(reader: EventReader) -> None:
         last = (await reader.extent()).end
         if first and first > last.number:
             raise Failed(f"--from {first}: the last event is {last.number}")
@@ -101,7 +103,8 @@ def show_report(
                     races.take(batch.time_ns, order)
 
     with reraised(ClientRefused, Failed):
-        system.run(read())
+        for each in places:
+            system.run(read(event_reader(each, None, kinds=kinds)))
     facts = races.facts()
     if not facts["instruments"]:
         report(

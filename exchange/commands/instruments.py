@@ -152,7 +152,7 @@ def add(config: Config, symbol: str, reference_price: str, yes: bool, **said: An
         f"{symbol} is listed, and closed until the schedule or `exchange market open {symbol}` "
         "opens it"
     )
-    for warning in not_routed(config, [symbol]):
+    for warning in not_routed(config.whole or config, [symbol]):
         warn(warning)
     report(_by_symbol(config)[symbol], sentence)
 
@@ -182,7 +182,9 @@ def change(config: Config, symbol: str, yes: bool, **said: Any) -> None:
         waiting = proposals_in(act(config, command))
     waiting += set_rows(config, identifiers, today(trade_calendar(config)))
     end_if_waiting(waiting + _set_terms(config, known, {symbol: terms}))
-    hint = OLD_IN_FILE if rules and symbol in config.by_name("instruments") else ""
+    hint = (
+        OLD_IN_FILE if rules and symbol in (config.whole or config).by_name("instruments") else ""
+    )
     now = _by_symbol(config)[symbol]
     names = (*rules, *terms, "status")
     if not identifiers and all(now.get(name) == known[symbol].get(name) for name in names):

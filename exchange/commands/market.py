@@ -11,7 +11,14 @@ import click
 
 from cluster import admin, system
 from exchange.commands.dates import local_calendar
-from exchange.commands.nodes import act, act_or_fail, ask, end_if_waiting, on_nodes, proposals_in
+from exchange.commands.nodes import (
+    act,
+    act_or_fail,
+    ask,
+    end_if_waiting,
+    held_configuration,
+    proposals_in,
+)
 from exchange.commands.options import (
     Failed,
     acting_verb,
@@ -19,12 +26,12 @@ from exchange.commands.options import (
     cli,
     config_verb,
     confirm,
+    named_partition,
     yes_option,
 )
 from exchange.commands.parameters import selection_argument
 from exchange.config.file import Config
 from exchange.config.protection import protection_command
-from exchange.node_queries import configuration
 from exchange.output import (
     Table,
     counted,
@@ -170,7 +177,7 @@ def _change_each(
 
 def _check_known(config: Config, symbols: Sequence[str]) -> None:
     """Raise UsageError for a symbol that neither the file nor the running exchange has."""
-    known = [instrument.symbol for instrument in config.instruments]
+    known = [instrument.symbol for instrument in (config.whole or config).instruments]
     if not {*symbols} <= {*known}:
         with contextlib.suppress(admin.Unreachable, admin.NoQuorum):
             known = list(dict.fromkeys([*known, *_by_symbol(ask(config, "market"))]))
@@ -345,16 +352,22 @@ def protect(config: Config) -> None:
     values. Instruments that the file does not name keep theirs. Resting orders outside a changed
     band are canceled.
     """
-    held, named = on_nodes(config, configuration), config.by_name("instruments")
+    held, named = held_configuration(config), (config.whole or config).by_name("instruments")
     others = [row for row in held.instrument_protections if row.symbol not in named] if held else []
-    if held and (unlisted := sorted(named.keys() - {row.symbol for row in held.instruments})):
+    if (
+        held
+        and named_partition() is None
+        and (unlisted := sorted(named.keys() - {row.symbol for row in held.instruments}))
+    ):
         say(
             f"not listed yet, so no price protection is set: {listed(unlisted)}; type `exchange "
             "config apply` first"
         )
-    events = act_or_fail(
-        config, protection_command(config.protection, [*config.instruments, *others])
-    )
+    rows = [*named.values(), *others]
+    if held and config.partitions:  # under --partition, the others keep theirs
+        own = {row.symbol for row in held.instruments}
+        rows = [row for row in rows if row.symbol in own]
+    events = act_or_fail(config, protection_command(config.protection, rows))
     canceled = sum(e[0] == EventKind.ORDER_CANCELED for e in events)
     bands = {}
     for band in (PriceBandSet(*e) for e in events if e[0] == EventKind.PRICE_BAND_SET):

@@ -92,11 +92,17 @@ def remove_clients(config: Config, held: ReplicatedConfiguration, *, is_trusted:
     gateways = reload_gateways(config, only_removes=True)
     step.at_gateways = {name: result["removed"] for name, result in gateways.items()}
     step.print(*reload_lines(gateways))
-    for drop_copy in pair_of(config, config.places(DROP_COPY)[0]):
-        if drop_copy.name not in gateways and (left := _drop_copies_left(config, drop_copy)):
+    drop_copies = {
+        each.full_name(one.name): one
+        for each in config.all_partitions()
+        for first in each.places(DROP_COPY)[:1]
+        for one in pair_of(each, first)
+    }
+    for name, drop_copy in drop_copies.items():
+        if name not in gateways and (left := _drop_copies_left(config, drop_copy)):
             step.facts["drop_copies_not_removed"] = left
             step.print(
-                f"{listed(left)} can read reports until the machine of {drop_copy.name} has this "
+                f"{listed(left)} can read reports until the machine of {name} has this "
                 "file, and `exchange sessions --reload` has run there"
             )
     return step
@@ -137,7 +143,10 @@ def move_accounts(config: Config, held: ReplicatedConfiguration, *, is_wanted: b
 def _moved_in(events: Iterable[Event], account: str) -> AccountMoved:
     """The event of a move that was carried out."""
     moves = (AccountMoved(*event) for event in events if event[0] == EventKind.ACCOUNT_MOVED)
-    return next(each for each in moves if each.account == account)
+    found = [each for each in moves if each.account == account]
+    own = [each for each in found if each[:5] == found[0][:5]]  # one of each partition
+    kept = tuple(dict.fromkeys(tuple(row) for each in own for row in each.kept))
+    return own[0]._replace(orders=sum(each.orders for each in own), kept=kept)
 
 
 def _move_facts(moved: AccountMoved) -> dict[str, Any]:

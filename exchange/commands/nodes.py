@@ -1,23 +1,33 @@
 """Queries of verbs to the nodes, and commands, which enter the log with the operator's name and
-reason. All raise Unreachable and NoQuorum."""
+reason. All raise Unreachable and NoQuorum.
+
+Of several partitions, the `config` of home stands for all, unless the verb has --partition: answers
+are merged, and commands go where they belong (gateway/all_partitions). The `config` of another
+partition stands for that one. `on_nodes` always reaches only the nodes of its `config`."""
 
 from __future__ import annotations
 
 import getpass
 import os
-from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, TypeVar
+from collections.abc import Callable, Coroutine, Iterable, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
 from cluster import admin, system
-from exchange.commands.options import EXIT_OK, ExitWith, Failed
+from exchange.commands.options import EXIT_OK, ExitWith, Failed, named_partition
+from exchange.commands.partition_scope import current_scope
 from exchange.config.file import Config
 from exchange.config.settings import client_tls, node_addresses
 from exchange.output import first_lines, listed, report, say
+from gateway.all_partitions import answers
+from gateway.all_partitions.nodes import AWAY, Partitions, local_number
 from oms.commands import Command
 from oms.events import ChangeProposed, CommandRefused, Event, EventKind
 from oms.operators.outcomes import TaskWatch, answer_to, result_of
+
+if TYPE_CHECKING:
+    from oms.state.replicated_configuration import ReplicatedConfiguration
 
 T = TypeVar("T")
 _MANY_ROWS = 50_000
@@ -30,8 +40,78 @@ def on_nodes(
     return system.run(call(node_addresses(config), *values, tls=client_tls(config), **options))
 
 
+def partitions_of(config: Config, only: int | None = None) -> Partitions:
+    """A new way to the nodes of all partitions."""
+    nodes = {each.partition: node_addresses(each) for each in config.all_partitions()}
+    return Partitions(nodes, client_tls(config), config.partition_of, only)
+
+
+def _only(config: Config) -> int | None:
+    return config.partition if config.partition or named_partition() is not None else None
+
+
+def concerned(config: Config) -> list[Config]:
+    """The partitions for which `config` stands."""
+    return config.all_partitions() if _only(config) is None else [config]
+
+
+def on_partitions(
+    config: Config,
+    call: Callable[..., Coroutine[Any, Any, T]],
+    *values: Any,
+    only: int | None = None,
+    **options: Any,
+) -> T:
+    """Run a function that takes `Partitions`. The verb ends with a sentence about the partitions
+    that its answer lacks."""
+    scope, only = current_scope(), _only(config) if only is None else only
+    partitions = scope.known[only] = scope.known.get(only) or partitions_of(config, only)
+    try:
+        result = system.run(call(partitions, *values, **options))
+    except AWAY:
+        del scope.known[only]  # the caller may try again
+        raise
+    scope.lacking |= {number: str(partitions.away[number]) for number in partitions.lacking}
+    return result
+
+
+def partition_with(config: Config, symbol: str) -> Config:
+    """The partition that has an instrument, or that would get it."""
+    if not config.partitions:
+        return config
+    return config.of_partition(on_partitions(config, Partitions.of_symbol, symbol))
+
+
+def by_partition(config: Config, rows: Sequence[T], symbol_of: Callable[[T], str]) -> list[list[T]]:
+    """Rows about instruments, in a list for each partition that has some."""
+    if not config.partitions:
+        return [list(rows)]
+
+    async def divide(partitions: Partitions) -> list[list[T]]:
+        await partitions.place(map(symbol_of, rows))
+        groups: dict[int, list[T]] = {}
+        for row in rows:
+            groups.setdefault(partitions.known_place(symbol_of(row)), []).append(row)
+        return [groups[number] for number in sorted(groups)]
+
+    return on_partitions(config, divide)
+
+
+def held_configuration(
+    config: Config, accounts: Iterable[str] = (), *, of_leader: bool = False
+) -> ReplicatedConfiguration | None:
+    """As node_queries.configuration, with the instruments of all partitions concerned."""
+    from exchange.node_queries import configuration, whole_configuration
+
+    if not config.partitions:
+        return on_nodes(config, configuration, accounts, of_leader=of_leader)
+    return on_partitions(config, whole_configuration, accounts)
+
+
 def ask(config: Config, question: str, *values: Any) -> Any:
     """The leader's answer to a query that does not pass through the log."""
+    if config.partitions:
+        return on_partitions(config, answers.ask, question, *values)
     return on_nodes(config, admin.ask_leader, question, *values)
 
 
@@ -76,25 +156,61 @@ def act(
     config: Config,
     *commands: Command,
     on_answer: Callable[[list[Event]], None] = lambda events: None,
+    only: int | None = None,
     **options: Any,
 ) -> list[Any]:
     """Put commands of an operator into the log, and wait for the end of their work; options and
     result as of admin.submit. The caller must look for a refusal and for a change that waits, as
-    `act_or_fail` does. Side effects, such as a dropped proposal, are reported on stderr."""
+    `act_or_fail` does. Side effects, such as a dropped proposal, are reported on stderr.
+    `only` selects one partition, as --partition does."""
     name, why = operator_name(config), reason()
     unanswered = iter(commands)
     last: list[Event] = []
 
     def take(events: list[Event]) -> None:
-        last[:] = answer_to(next(unanswered), name, why, events)
+        last[:] = events
         for note in first_lines(list(result_of(last).notes)):
             say(note)
         on_answer(list(last))
 
+    if config.partitions:
+        on_partitions(
+            config, _give, commands, take, only=only, operator=name, reason=why, **options
+        )
+        return last
+
+    def take_own(events: list[Event]) -> None:
+        take(answer_to(next(unanswered), name, why, events))
+
     submit = admin.submit_operator_command
     options["is_under_way"] = TaskWatch(commands, name, why).is_under_way
-    on_nodes(config, submit, *commands, operator=name, reason=why, on_answer=take, **options)
+    on_nodes(config, submit, *commands, operator=name, reason=why, on_answer=take_own, **options)
     return last
+
+
+async def _give(
+    partitions: Partitions,
+    commands: Sequence[Command],
+    take: Callable[[list[Event]], None],
+    **options: Any,
+) -> None:
+    """Of a series of one kind, only the last waits for the other partitions, which keep the
+    order."""
+    from gateway.all_partitions.commands import give
+
+    scope = current_scope()
+    for command, following in zip(commands, [*commands[1:], None], strict=True):
+        waits = following is None or not _is_same_series(command, following)
+        given = await give(partitions, command, waits=waits, **options)
+        scope.has_acted = True
+        scope.unreached |= dict.fromkeys(given.missing, given.missing_text())
+        take(given.events)
+
+
+def _is_same_series(command: Command, following: Command) -> bool:
+    from oms.operators.reach import Reach, reach_of
+
+    return reach_of(command) == reach_of(following) == Reach.COMMON
 
 
 def act_or_fail(config: Config, command: Command, then: str = "", **options: Any) -> list[Any]:
@@ -125,7 +241,9 @@ def act_in_parts(
             return
         done = f"the first {first:,} rows were taken" if first else ""
         if numbers:
-            done += f", and changes {listed([*map(str, numbers)])} wait for a second operator"
+            done += (
+                f", and changes {listed([*map(change_name, numbers)])} wait for a second operator"
+            )
         numbers.extend(proposals_in(events, done))
 
     if rows:
@@ -144,14 +262,37 @@ def proposals_in(events: Sequence[Event], done: str = "") -> list[int]:
     return [ChangeProposed(*each).number for each in events if each[0] == EventKind.CHANGE_PROPOSED]
 
 
+def _has_partitions() -> bool:
+    return bool(current_scope().known)
+
+
+def change_name(number: int) -> str:
+    """A number of `proposals_in` for a sentence."""
+    partition, own = local_number(number)
+    return f"{own} of partition {partition}" if _has_partitions() else str(number)
+
+
+def approval_words(numbers: Iterable[int], has_partitions: bool) -> list[str]:
+    """The commands that approve these changes, without `exchange`."""
+    found: dict[int, list[str]] = {}
+    for partition, own in map(local_number, numbers):
+        found.setdefault(partition, []).append(str(own))
+    return [
+        f"compliance approvals approve {' '.join(own)}{f' --partition {number}' * has_partitions}"
+        for number, own in found.items()
+    ]
+
+
 def end_if_waiting(numbers: Sequence[int], then: str = "", **facts: Any) -> None:
     """End the verb if these changes wait for a second operator. `then` ends its sentence. With
     --json the numbers and `facts` are printed."""
     if not numbers:
         return
-    report({"waits_for_approval": list(numbers), **facts})
-    waits = f"change {numbers[0]} has not taken effect: it waits"
+    partitions, own = zip(*map(local_number, numbers), strict=True)
+    places = {"partitions": partitions} if _has_partitions() else {}
+    report({"waits_for_approval": own, **places, **facts})
+    waits = f"change {change_name(numbers[0])} has not taken effect: it waits"
     if len(numbers) > 1:
         waits = f"{len(numbers):,} changes have not taken effect: they wait"
-    command = f"exchange compliance approvals approve {' '.join(map(str, numbers))}"
+    command = "; ".join(f"exchange {each}" for each in approval_words(numbers, _has_partitions()))
     raise ExitWith(EXIT_OK, f"{waits} for a second operator, who types: {command}{then}")

@@ -18,8 +18,10 @@ from cluster import system
 from cluster.admin import Unreachable, exchange_of_majority
 from cluster.codec import REASON_LENGTH
 from exchange.command_tree import cli as cli  # noqa: PLC0414
+from exchange.commands import partition_scope
 from exchange.commands.parameters import Command, Option, wants_help
 from exchange.config.file import FILE_NAME, Config, load
+from exchange.config.keys import ConfigError
 from exchange.config.settings import node_addresses
 from exchange.config.text_file import first_line
 from exchange.output import LONGEST_LIST, joined, say
@@ -124,12 +126,24 @@ class _ConfigOption(Option):
         return super().handle_parse_result(ctx, opts, args)
 
 
+class _PartitionOption(click.Option):
+    """--help shows it only where it is of use, and only beside a file with [[partitions]]."""
+
+    def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
+        with contextlib.suppress(ConfigError, OSError):
+            if (about := partition_scope.help_of(ctx)) and load(None).partitions:
+                return "--partition N", about
+        return None
+
+
 def _chosen(path: Path | None) -> Config:
     config = load(path).of_partition(named_partition() or 0)
     if path is None and config.source and config.source.parent != Path.cwd():
         say(f"using {config.source}")
     if context := click.get_current_context(silent=True):
         context.meta["zone_of"] = lambda: calendar_from(config.trading_day.time_zone, config).zone
+        if config.partitions and not context.resilient_parsing:
+            partition_scope.begin(context, named_partition())
     return config
 
 
@@ -162,9 +176,8 @@ config_path_option = partial(
 """Makes a --config that gives the path, for a command that may need no configuration."""
 _config_option = config_path_option(callback=lambda _, __, path: _chosen(path), help=CONFIG_HELP)
 _partition_option = click.option(
-    "--partition", type=click.IntRange(0), hidden=True, expose_value=False
+    "--partition", cls=_PartitionOption, type=click.IntRange(0), hidden=True, expose_value=False
 )
-"""Every command takes it, and only docs/reference/partitions.md names it."""
 
 
 def config_option(command: Function) -> Function:
@@ -204,6 +217,11 @@ def name_exchange(config: Config) -> None:
     """Raise ExitWith if the nodes at the configured addresses belong to another exchange. A
     minority that does gets a warning. Without a configuration file, print on stderr which exchange
     will be changed."""
+    for each in config.all_partitions() if named_partition() is None else [config]:
+        _name_partition(each)
+
+
+def _name_partition(config: Config) -> None:
     from exchange.exchange_ids import configured_exchange, running_exchanges
 
     meant, found = configured_exchange(config), {}

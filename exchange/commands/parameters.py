@@ -74,6 +74,11 @@ emptiable_option = partial(click.option, cls=Option, may_be_empty=True)
 class Command(click.Command):
     """The class of all commands. It refuses empty values, and reads numbers with separators."""
 
+    def invoke(self, ctx: click.Context) -> Any:
+        """On an exchange with several partitions, partition_scope.py runs the command."""
+        run = partial(super().invoke, ctx)
+        return ctx.meta["runs_verb"](run) if "runs_verb" in ctx.meta else run()
+
     def make_parser(self, ctx: click.Context) -> Any:
         """Its parser checks the values as they were typed, before a type or a default sees them."""
         parser: Any = super().make_parser(ctx)

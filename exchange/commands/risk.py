@@ -387,8 +387,9 @@ def _set_status(
     whose, value = int(Scope[scope.upper()]), int(Status[status.upper()])
     kind = CommandKind.SET_STATUS_AS_FIRM if setter == "firm" else CommandKind.SET_STATUS
     events = act_or_fail(config, SetStatus(kind, whose, name, symbol, value))
-    now = next(StatusSet(*event) for event in events if event[0] == EventKind.STATUS_SET)
-    orders, status = now.orders, Status(now.status).name.lower()
+    found = [StatusSet(*event) for event in events if event[0] == EventKind.STATUS_SET]
+    now, status = found[0], Status(found[0].status).name.lower()
+    orders = sum(each.orders for each in found if each[:5] == now[:5])  # one of each partition
     sentence = f"{scope} {name}".strip() + (f" in {symbol}" if symbol else "") + f" is {status}"
     if now.status != value:
         other = "firm" if now.by_firm else "exchange"

@@ -11,8 +11,9 @@ import click
 from cluster import system
 from cluster.admin import Unreachable
 from cluster.spares import WAITS
-from exchange.commands.nodes import on_nodes
-from exchange.commands.options import Failed, cli, config_verb, name_exchange
+from exchange.commands.nodes import concerned, on_nodes
+from exchange.commands.options import ExitWith, Failed, cli, config_verb, name_exchange
+from exchange.commands.partition_scope import current_scope
 from exchange.config.differences import unknown_sessions
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
@@ -85,13 +86,31 @@ def sessions(config: Config, disconnect: str | None, reset: str | None, reload: 
 
 
 def _show(config: Config) -> None:
+    rows = []
+    for each in concerned(config):
+        try:
+            found = _known_sessions(each)
+        except Unreachable as error:
+            if not config.partitions:
+                raise
+            current_scope().lacking[each.partition] = f"partition {each.partition}: {error}"
+            continue
+        place = {"partition": each.partition} if config.partitions else {}
+        rows += [one | place for one in found]
+    columns = _COLUMNS | ({"partition": "partition"} if config.partitions else {})
+    shown = [{column: one[key] for column, key in columns.items()} for one in rows]
+    report(rows, Table("sessions", shown))
+
+
+def _known_sessions(config: Config) -> list[dict[str, Any]]:
+    if config.partition and not config.processes(FIX, DROP_COPY, FIX_MARKET_DATA, OUCH):
+        return []
     found = system.run(_sessions(config))
     with contextlib.suppress(Unreachable, ConfigError):  # no node, or no operator's certificate
         if (held := on_nodes(config, configuration)) is not None:
             for name in unknown_sessions(config, held) & found.keys():
                 found[name]["state"] = "unknown"
-    rows = [{column: one[key] for column, key in _COLUMNS.items()} for one in found.values()]
-    report(list(found.values()), Table("sessions", rows))
+    return list(found.values())
 
 
 async def _sessions(config: Config) -> dict[str, dict[str, Any]]:
@@ -129,20 +148,35 @@ def _tell(config: Config, order: str, name: str, result: str) -> None:
     """Send a command to the gateway that has the session: one for FIX, any for OUCH."""
     with contextlib.suppress(ConfigError):  # a gateway's machine may have no operator's certificate
         name_exchange(config)
-    gateways = system.run(_gateways_of(config, name))
-    if not gateways:
+    places = [(each, system.run(_gateways_of(each, name))) for each in concerned(config)]
+    if not (places := [(each, gateways) for each, gateways in places if gateways]):
         raise click.UsageError(f"{name!r} is not a session of this configuration or of a gateway")
-    refusals, has_answer = [], False
-    for gateway in gateways:
+    told, errors = [], list[Exception]()
+    for each, gateways in places:  # an OUCH user has a session in each partition
         try:
-            refusal = system.run(tell_gateway(config.data_dir / gateway, order, name))
+            told.append(_tell_one(each, gateways, order, name))
+        except (ExitWith, Unreachable) as error:
+            errors.append(error)
+            if isinstance(error, Unreachable) and len(places) > 1:
+                current_scope().unreached[each.partition] = str(error)
+    if not told:
+        raise errors[0]
+    facts = {"session": name, "gateway": joined(told), "done": order}
+    report(facts, f"{name} {result} ({joined(told)})")
+
+
+def _tell_one(config: Config, gateways: list[str], order: str, name: str) -> str:
+    """Return the first gateway that obeys. Raises ExitWith and Unreachable."""
+    refusals, has_answer = [], False
+    for own in gateways:
+        gateway = config.full_name(own)
+        try:
+            refusal = system.run(tell_gateway(config.data_dir / own, order, name))
         except CONNECT_ERRORS as error:
             refusals.append(f"{gateway} does not answer on this machine ({error})")
             continue
         if refusal is None:
-            facts = {"session": name, "gateway": gateway, "done": order}
-            report(facts, f"{name} {result} ({gateway})")
-            return
+            return gateway
         refusals.append(f"{gateway}: {refusal}")
         has_answer = True
     raise (Failed if has_answer else Unreachable)("; ".join(refusals))
@@ -182,26 +216,38 @@ def possible_gateways(config: Config) -> list[Process]:
     return [process for first in firsts for process in pair_of(config, first)]
 
 
+def gateways_of(config: Config) -> list[str]:
+    """The full names of the gateways with clients from the file."""
+    places = concerned(config)
+    return [e.full_name(one.name) for e in places for one in e.processes() if one.kind.clients]
+
+
 def waiting_here(config: Config, results: Reloads) -> list[str]:
     """The gateways of this machine that have no control socket, because they wait as spares."""
 
-    def waits(gateway: Process) -> bool:
+    def waits(config: Config, gateway: Process) -> bool:
         """One that serves is also missing from the results if it belongs to another user."""
         at = config.bind_of(gateway, gateway.kind.http)
         return bool(running_pid(config, gateway.name)) and system.run(readiness(at)).startswith(
             WAITS
         )
 
-    paired = (one for one in config.processes() if one.kind.clients and config.spare_of(one))
-    return [one.name for one in paired if one.name not in results and waits(one)]
+    return [
+        each.full_name(one.name)
+        for each in concerned(config)
+        for one in each.processes()
+        if one.kind.clients and each.spare_of(one)
+        if each.full_name(one.name) not in results and waits(each, one)
+    ]
 
 
 def reload_gateways(config: Config, *, only_removes: bool = False) -> Reloads:
     """Make each gateway that answers on this machine read its file again."""
     results = {}
-    for name in (process.name for process in possible_gateways(config)):
+    for each, own in ((e, one.name) for e in concerned(config) for one in possible_gateways(e)):
+        name = each.full_name(own)
         try:
-            reload = reload_gateway(config.data_dir / name, only_removes=only_removes)
+            reload = reload_gateway(each.data_dir / own, only_removes=only_removes)
             results[name] = _NOTHING | system.run(reload)
         except Refused as refusal:
             results[name] = _NOTHING | {"refused": str(refusal)}

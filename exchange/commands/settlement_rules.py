@@ -166,7 +166,7 @@ def set_switches(config: Config, from_file: bool, **switches: Any) -> None:
             commands.append(_rules(**switches))
         _change(config, commands)
         return
-    section = config.clearing
+    section = (config.whole or config).clearing
     for what, key, names in (
         (
             "instruments",

@@ -16,7 +16,7 @@ FROM_THE_START: Final = FIRST_DATE
 
 
 def names_in(config: Config) -> dict[str, str]:
-    return {each.symbol: each.name for each in config.instruments if each.name}
+    return {each.symbol: each.name for each in (config.whole or config).instruments if each.name}
 
 
 def name_rows(names: dict[str, str]) -> list[tuple[str, str, str, str]]:

@@ -143,6 +143,8 @@ def approve_change(table: Declared, state: ExchangeState, command: Command) -> l
     del state.proposals.waiting[number]
     try:
         change = Change(table[proposal.command[0]], state, proposal.command)
+        if state.partitions.peers:  # another partition may have listed its instrument since
+            check_reach(state, proposal.command)
         change.check_still_from(proposal)
         change.check()
         events = _carry_out(state, change, proposal)

@@ -12,6 +12,7 @@ from oms.accounts.statuses import Party
 from oms.commands import HOME, Command, CommandKind, ExecutedSide
 from oms.events import Event, EventKind, TradingState
 from oms.handlers.accounts import RefusedError
+from oms.operators.confirmations import CONFIRMING
 from oms.state.exchange_state import ExchangeState
 from oms.state.partitions import MARKET, Topic, stop_name
 from oms.state.waking import if_awake
@@ -75,7 +76,7 @@ REACHES: Final[dict[int, Reach]] = {
 
 _TABLES: Final[dict[int, dict[int, int]]] = {
     CommandKind.ADJUST_POSITIONS: {1: 1},
-    CommandKind.BUST_TRADES: {1: ExecutedSide._fields.index("symbol")},
+    CommandKind.BUST_TRADES: {1: ExecutedSide._fields.index("symbol"), 2: 0},
     CommandKind.SET_CLEARING_RULES: {1: 0, 5: 0},
     CommandKind.SET_PROTECTION: {2: 0},
     CommandKind.ADD_REFERENCE_DATA: {1: 0},
@@ -98,7 +99,9 @@ def _fields_of(command: Command) -> dict[str, Any]:
 def symbols_in(command: Command) -> list[str]:
     """The instruments that an operator's command names."""
     fields, tables = _fields_of(command), _TABLES.get(command[0], {})
-    in_rows = (row[column] for place, column in tables.items() for row in command[place])
+    in_rows = [row[column] for place, column in tables.items() for row in command[place]]
+    if command[0] == CommandKind.SET_IDENTIFIERS:
+        in_rows = [name for scope, name, *_ in command[2] if scope == "instrument"]
     return [each for each in (*map(fields.get, ("symbol", "into", "asset")), *in_rows) if each]
 
 
@@ -111,10 +114,9 @@ def _with_rows(command: Command, keeps: Callable[[str], bool]) -> Command:
 
 def _only_instruments(command: Command) -> Command:
     """A command of _PARTLY_COMMON without its common fields."""
-    rows = _with_rows(command, bool)
     if command[0] == CommandKind.ADD_REFERENCE_DATA:
-        return *rows[:2], (), ()
-    return c.SetClearingRules(command[0], rows[1], penalty_rates=rows[5])
+        return *command[:2], (), ()
+    return c.SetClearingRules(command[0], command[1], penalty_rates=command[5])
 
 
 def _has_common_fields(command: Command) -> bool:
@@ -128,7 +130,18 @@ def reach_of(command: Command) -> Reach:
     reach = REACHES[command[0]]
     is_common = command[0] in _PARTLY_COMMON and _has_common_fields(command)
     is_local = reach != Reach.EACH and not is_common and symbols_in(command)
-    return Reach.LOCAL if is_local else reach
+    return Reach.LOCAL if is_local or tuple(command) == CONFIRMING else reach
+
+
+def is_followed(command: Command) -> bool:
+    """Whether the other partitions learn of its effect."""
+    is_addition = command[0] == CommandKind.ADD_REFERENCE_DATA
+    return is_addition or reach_of(command) in (Reach.COMMON, Reach.STOP)
+
+
+def may_be_stop(command: Command) -> bool:
+    """Whether a command with the reach STOP is one, unless it lowers a status."""
+    return bool(command[4]) if command[0] in _STATUSES else market_level(command) >= HALT_LEVEL
 
 
 def divided(command: Command, partition_of: Callable[[str], int], count: int) -> dict[int, Command]:
@@ -137,6 +150,8 @@ def divided(command: Command, partition_of: Callable[[str], int], count: int) ->
     reach, symbols = reach_of(command), symbols_in(command)
     numbers = {*map(partition_of, symbols), *([] if reach == Reach.LOCAL else [HOME])}
     numbers = set(range(count)) if reach == Reach.EACH else numbers
+    if command[0] == CommandKind.SET_IDENTIFIERS:
+        return _divided_identifiers(command, partition_of, count)
     if command[0] not in _TABLES:
         return dict.fromkeys([partition_of(symbols[0])] if symbols else sorted(numbers), command)
 
@@ -145,6 +160,17 @@ def divided(command: Command, partition_of: Callable[[str], int], count: int) ->
         return _only_instruments(rows) if command[0] in _PARTLY_COMMON and number != HOME else rows
 
     return {number: part(number) for number in sorted(numbers)}
+
+
+def _divided_identifiers(
+    command: Command, partition_of: Callable[[str], int], count: int
+) -> dict[int, Command]:
+    """Every partition needs those of the exchange, its firms and its sessions."""
+    parts = {
+        number: tuple(r for r in command[2] if r[0] != "instrument" or partition_of(r[1]) == number)
+        for number in range(count)
+    }
+    return {number: (*command[:2], rows) for number, rows in parts.items() if rows}
 
 
 # --- in the state machine -------------------------------------------------------------------------

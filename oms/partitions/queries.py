@@ -9,6 +9,7 @@ from oms.partitions.common_data import common_names
 from oms.partitions.messages import TOPICS
 from oms.state.exchange_state import ExchangeState
 from oms.state.partitions import Link, Topic
+from oms.trading.market_changes import market_is_changing
 
 ROWS_PER_PAGE: Final = 500
 
@@ -26,6 +27,7 @@ def partition_facts(state: ExchangeState) -> dict[str, Any]:
         "since_ns": partitions.since_ns,
         "comparing": list(partitions.comparing),
         "peers": peers,
+        "is_changing": market_is_changing(state) or bool(state.cancels.waiting),
     }
 
 

@@ -82,6 +82,18 @@ def found_accounts(
     return {"is_counted": state.ledger is not None, **counts, "accounts": rows}
 
 
+@Stepwise
+def account_rows(state: ExchangeState, *names: str) -> Steps[list[dict[str, Any]]]:
+    """The rows of those of these accounts that exist, for a page of another partition."""
+    accounts = filter(None, map(state.accounts.get, names[:ACCOUNTS_PER_PAGE]))
+    return (yield from mapped(partial(account_row, state), accounts, 20))
+
+
+def _moved(state: ExchangeState, name: str) -> dict[str, int]:
+    """The cash of an account is the sum of cash less `moved` over its parts."""
+    return {"moved": clamped(state.partitions.moved(name))} if state.partitions.peers else {}
+
+
 def account_facts(state: ExchangeState, name: str) -> dict[str, Any] | None:
     """One account with the results of all its positions; None for an unknown name."""
     if name not in state.accounts:
@@ -112,6 +124,7 @@ def balances_of(state: ExchangeState, name: str) -> dict[str, Any] | None:
         "cash": clamped(account.cash),
         "equity": clamped(account.equity),
         "positions": {symbol: clamped(each.quantity) for symbol, each in held if each.quantity},
+        **_moved(state, name),
     }
 
 
@@ -137,6 +150,7 @@ def account_row(state: ExchangeState, account: Account) -> dict[str, Any]:
         row["kyc"] = KycState(kyc_state).name
     if state.ledger is not None:
         row |= _fitting(_sums(state, state.ledger.accounts[account.account]))
+        row |= _moved(state, account.account)
     return row
 
 
@@ -229,8 +243,13 @@ def risk_facts(state: ExchangeState, scope: int, name: str) -> Steps[dict[str, A
     known = None if ledger is None else ledger.sums_of(scope).get(name)
     if ledger is None or known is None:
         return {"is_counted": ledger is not None, "is_known": False}
-    loss = yield from day_loss.steps(ledger, known)
+    loss, signed = (yield from day_loss.steps(ledger, known)), {}
+    if state.partitions.peers:  # a gain in one partition offsets a loss in another
+        accounts = ledger.accounts_in(known)
+        results = yield from mapped(lambda each: each.equity - each.equity_before, accounts)
+        signed["day_result"] = clamped(sum(results))
     return {
+        **signed,
         "is_counted": True,
         "is_known": True,
         "limits": _limits(known.limits),

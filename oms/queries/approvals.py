@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from oms.operators.changes import detail_lines
 from oms.operators.declaration import UNITS_OF_A_LOOK
+from oms.operators.reach import is_followed
 from oms.operators.table import DECLARED, audience_of, command_text
 from oms.state.exchange_state import ExchangeState
 from oms.state.proposals import LIFETIME_NS, Proposal
@@ -31,7 +32,12 @@ def proposal_facts(state: ExchangeState) -> dict[str, Any]:
 def one_proposal(state: ExchangeState, number: int) -> dict[str, Any] | None:
     """One proposal with all its details; None if it does not wait."""
     proposal = state.proposals.find(number, state.last_time_ns)
-    return None if proposal is None else _facts(number, proposal, list(_lines(state, proposal)))
+    if proposal is None:
+        return None
+    facts = _facts(number, proposal, list(_lines(state, proposal)))
+    if state.partitions.peers:
+        facts["is_followed"] = is_followed(proposal.command)
+    return facts
 
 
 def _lines(state: ExchangeState, proposal: Proposal) -> Iterator[str]:

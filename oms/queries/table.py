@@ -16,6 +16,7 @@ from oms.partitions.queries import common_page, moved_page, part_facts, partitio
 from oms.queries import instrument_names, orders
 from oms.queries.accounts import (
     account_facts,
+    account_rows,
     accounts_page,
     balances_of,
     deliveries_page,
@@ -112,6 +113,7 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = {
 OPERATOR_QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "accounts": accounts_page,
     "account": account_facts,
+    "account_rows": account_rows,
     "users": users_page,
     "named_users": named_users,
     "linked_users": linked_users,

@@ -1,0 +1,1 @@
+"""An operator's queries and commands on an exchange with several partitions."""

@@ -1,0 +1,281 @@
+"""An operator's command on its way to the partitions that it concerns (oms/operators/reach.py)."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from cluster import admin, system
+from cluster.errors import ClientRefused, NoQuorum
+from cluster.reader import EventReader, Position
+from gateway.all_partitions.nodes import AWAY, Partitions, local_number, unique_number
+from oms.commands import HOME, Command, CommandKind
+from oms.events import Event, EventKind
+from oms.operators.outcomes import Outcome, TaskWatch, answer_to, result_of
+from oms.operators.reach import Reach, divided, is_followed, may_be_stop, reach_of, symbols_in
+
+_POLL_S: Final = 0.02
+_BY_NUMBER: Final = (CommandKind.BUST_TRADE, CommandKind.RESOLVE_CHILD, CommandKind.CORRECT_FILL)
+_OF_THE_MARKET: Final = (
+    EventKind.TRADING_ACTION,
+    EventKind.OPENING_HELD,
+    EventKind.ORDERS_CANCELED,
+)
+_EFFECTS: Final[dict[int, tuple[EventKind, ...]]] = {
+    CommandKind.SET_TRADING_STATE: _OF_THE_MARKET,
+    CommandKind.RESUME_TRADING: _OF_THE_MARKET,
+    CommandKind.END_DAY: (EventKind.TRADING_ACTION, EventKind.ORDER_CANCELED),
+    CommandKind.SET_STATUS: (EventKind.STATUS_SET,),
+    CommandKind.SET_STATUS_AS_FIRM: (EventKind.STATUS_SET,),
+    CommandKind.REMOVE_SESSIONS: (EventKind.SESSION_REMOVED,),
+    CommandKind.MOVE_ACCOUNT: (EventKind.ACCOUNT_MOVED,),
+}
+"""By the kind of a command: the events of the partitions that follow it, which its sender needs."""
+
+
+@dataclass
+class Given:
+    """What became of a command."""
+
+    answers: dict[int, list[Event]] = field(default_factory=dict)
+    """By partition: the command's own events."""
+    effects: dict[int, list[Event]] = field(default_factory=dict)
+    """By partition that has followed it: the changes of states, and the canceled orders."""
+    missing: dict[int, str] = field(default_factory=dict)
+    """The partitions that may not have it, each with the reason."""
+    must_repeat: bool = False
+    """Whether they get it only if it is given again. Otherwise their relays bring it."""
+
+    @property
+    def events(self) -> list[Event]:
+        """All events, as from one log. A ChangeProposed has its `unique_number`."""
+        proposed = EventKind.CHANGE_PROPOSED
+        return [
+            (*each[:2], unique_number(n, each[2]), *each[3:]) if each[0] == proposed else each
+            for n, events in (*self.answers.items(), *self.effects.items())
+            for each in events
+        ]
+
+    def missing_text(self) -> str:
+        """A sentence about `missing`, or ""."""
+        if not self.missing:
+            return ""
+        later = "Give it again" if self.must_repeat else "It takes effect there by itself"
+        reasons = "; ".join(self.missing[number] for number in sorted(self.missing))
+        return f"the command has not reached {reasons}. {later} afterwards"
+
+
+class _Refused(Exception):
+    """No partition is asked to carry the command out."""
+
+
+async def give(
+    partitions: Partitions,
+    command: Command,
+    *,
+    operator: str,
+    reason: str = "",
+    waits: bool = True,
+    **options: Any,
+) -> Given:
+    """Give a command to the partitions that it concerns, and wait for the end of its work. If it
+    `waits`, wait also until the others have followed it. `options` are those of admin.submit, and
+    each partition gets a copy of them. An ApproveChange has a `unique_number`.
+
+    A refusal is among the events. Raises Unreachable and NoQuorum if no partition has taken it."""
+    try:
+        parts, has_followers = await _route(partitions, command)
+    except _Refused as refusal:
+        return Given({HOME: [_refusal(str(refusal))]})
+    reach = reach_of(command)
+    kinds = _EFFECTS.get(command[0], ()) if reach in (Reach.COMMON, Reach.STOP) else ()
+    others = [number for number in partitions.nodes if number != HOME]
+    starts: dict[int, int] = {}
+
+    async def note_start(number: int) -> None:
+        if kinds and number != HOME:
+            starts[number] = (await partitions.ask(number, "status"))["event_seq"]
+
+    async def submit(number: int) -> list[Event]:
+        own = parts[number]
+        await note_start(number)
+        events = await partitions.at(
+            number,
+            admin.submit_operator_command,
+            own,
+            operator=operator,
+            reason=reason,
+            is_under_way=TaskWatch([own], operator, reason).is_under_way,
+            **copy.deepcopy(options),
+        )
+        return answer_to(own, operator, reason, events)
+
+    if reach == Reach.EACH or (reach == Reach.STOP and len(parts) > 1):
+        given = Given(await partitions.of_those_there(submit, parts))
+        if not given.answers:
+            raise partitions.away[min(parts)]
+    else:
+        await partitions.of_those_there(note_start, others)
+        given = await _in_turn(partitions, parts, submit)
+    if reach == Reach.STOP:
+        _drop_refused_lowerings(given)
+    else:
+        _name_refusers(given)
+    if reach == Reach.EACH:
+        given.must_repeat = True
+        given.missing = {n: str(partitions.away[n]) for n in parts if n not in given.answers}
+    sources = [n for n, events in given.answers.items() if result_of(events).has_effect]
+    if has_followers and sources and (waits or kinds):
+        changes_market = EventKind.TRADING_ACTION in kinds
+        timeout_s = options.get("timeout_s", admin.TIMEOUT_S)
+        given.missing |= await await_followers(partitions, sources, changes_market, timeout_s)
+        for number in sorted(starts.keys() - given.missing.keys()):
+            with suppress(*AWAY, ClientRefused):  # the command has succeeded all the same
+                effects = await _events_since(partitions, number, starts[number], kinds)
+                given.effects[number] = _effects_of(command, effects)
+                given.answers.pop(number, None)  # its relay may have been faster
+    return given
+
+
+def _refusal(problem: str) -> Event:
+    return int(EventKind.COMMAND_REFUSED), "", problem
+
+
+async def _route(partitions: Partitions, command: Command) -> tuple[dict[int, Command], bool]:
+    """The commands by partition, and whether the other partitions follow their effect."""
+    reach, only, kind = reach_of(command), partitions.only, command[0]
+    if kind == CommandKind.APPROVE_CHANGE:
+        partition, number = local_number(command[1])
+        if partition not in partitions.nodes:
+            raise _Refused(f"there is no partition {partition}")
+        found = await partitions.ask(partition, "proposal", number)
+        return {partition: (kind, number, command[2])}, bool(found and found["is_followed"])
+    if kind in _BY_NUMBER:
+        return {partitions.of_number(command[1]): command}, False
+    if reach == Reach.STOP and only is not None:
+        raise _Refused("this holds in all partitions: leave out --partition, or name instruments")
+    if reach == Reach.STOP and may_be_stop(command):
+        return dict.fromkeys(partitions.nodes, command), True
+    await partitions.place(symbols := symbols_in(command))
+    parts = divided(command, partitions.known_place, len(partitions.nodes))
+    if reach == Reach.EACH:
+        parts = {number: parts[number] for number in partitions.numbers if number in parts} or parts
+    if only is not None and (others := parts.keys() - {only}):
+        raise _Refused(f"this concerns partition {min(others)}: leave out --partition")
+    is_listing = kind == CommandKind.ADD_REFERENCE_DATA and bool(symbols)
+    if is_listing and {*symbols} - partitions.placed.keys() and partitions.away:
+        error = partitions.away[min(partitions.away)]
+        raise type(error)(f"a new instrument needs all partitions, as one may have it; {error}")
+    return parts or {only or HOME: command}, is_followed(command)
+
+
+async def _in_turn(
+    partitions: Partitions, parts: Iterable[int], submit: Callable[[int], Awaitable[list[Event]]]
+) -> Given:
+    """End at the first refusal. A partition that is away keeps the others from starting."""
+    given, numbers = Given(), list(parts)
+    for number in numbers[1:]:
+        await partitions.at(number, admin.find_leader)
+    for number in numbers:
+        try:
+            given.answers[number] = await submit(number)
+        except AWAY as error:
+            if not given.answers:
+                raise
+            done = f"{_named(given.answers)} taken the rows of its instruments, but not"
+            raise type(error)(f"{done} {error}") from error
+        if result_of(given.answers[number]).outcome == Outcome.REFUSED:
+            break
+    return given
+
+
+def _named(numbers: Iterable[int]) -> str:
+    *others, last = map(str, numbers)
+    return f"partitions {', '.join(others)} and {last} have" if others else f"partition {last} has"
+
+
+def _name_refusers(given: Given) -> None:
+    """A refusal must not read as if nothing had changed."""
+    taken = [n for n, each in given.answers.items() if result_of(each).outcome != Outcome.REFUSED]
+    for number, events in given.answers.items() if taken else ():
+        after = f"(in partition {number}; {_named(taken)} taken the command)"
+        events[:] = [
+            _refusal(f"{each[2]} {after}") if each[0] == EventKind.COMMAND_REFUSED else each
+            for each in events
+        ]
+
+
+def _drop_refused_lowerings(given: Given) -> None:
+    """A further partition refuses to lower a status, and then follows home."""
+    refused = [n for n, each in given.answers.items() if result_of(each).outcome == Outcome.REFUSED]
+    if HOME in given.answers or len(refused) < len(given.answers):
+        given.answers = {n: e for n, e in given.answers.items() if n == HOME or n not in refused}
+
+
+async def await_followers(
+    partitions: Partitions,
+    sources: Iterable[int],
+    changes_market: bool = False,
+    timeout_s: float = admin.TIMEOUT_S,
+) -> dict[int, str]:
+    """Wait until all partitions have applied what these have posted so far. Return those that have
+    made no progress for `timeout_s`, or are away, each with the reason."""
+    posted = await partitions.of_those_there(lambda n: partitions.ask(n, "partition"), sources)
+
+    async def follow(nodes: admin.Addresses, number: int, tls: admin.Tls) -> str:
+        wanted = {
+            source: (facts["since_ns"], peer["posted"])
+            for source, facts in posted.items()
+            for peer in facts["peers"]
+            if peer["number"] == number
+        }
+        read, deadline_s = dict[int, Any](), system.monotonic() + timeout_s
+        while True:
+            try:
+                facts = await admin.ask_leader(nodes, "partition", tls=tls)
+            except NoQuorum:
+                if system.monotonic() > deadline_s:
+                    raise
+                continue
+            before, read = read, {each["number"]: tuple(each["read"]) for each in facts["peers"]}
+            late = [source for source in wanted if read.get(source, ()) < wanted[source]]
+            if not late and not (changes_market and facts["is_changing"]):
+                return ""
+            if any(before.get(source) != read.get(source) for source in late):
+                deadline_s = system.monotonic() + timeout_s
+            if system.monotonic() > deadline_s:
+                problem = "its relay does not deliver" if late else "it is still busy"
+                return f"partition {number}: {problem}, see `exchange status`"
+            await asyncio.sleep(_POLL_S)
+
+    targets = [number for number in partitions.nodes if posted.keys() != {number}]
+    found = await partitions.of_those_there(lambda n: partitions.at(n, follow, n), targets)
+    reasons = {n: found[n] if n in found else str(partitions.away[n]) for n in targets}
+    if not posted:
+        reasons = {n: why or f"partition {n}: its source is away" for n, why in reasons.items()}
+    return {number: why for number, why in reasons.items() if why}
+
+
+async def _events_since(
+    partitions: Partitions, number: int, event_seq: int, kinds: Iterable[int]
+) -> list[Event]:
+    reader = EventReader(
+        admin.tool_name(),
+        partitions.nodes[number],
+        kinds=[*map(int, kinds)],
+        tls=partitions.tls,
+        patience_s=admin.TIMEOUT_S,
+    )
+    batches = reader.batches(Position(number=event_seq), (await reader.extent()).end)
+    return [event async for batch in batches for _, event in batch.events]
+
+
+def _effects_of(command: Command, events: list[Event]) -> list[Event]:
+    """A stop may arrive twice, and other parties may get a status meanwhile."""
+    if _EFFECTS[command[0]] != (EventKind.STATUS_SET,):
+        return events
+    return [each for each in events if tuple(each[1:5]) == ("", *command[1:4])][:1]
