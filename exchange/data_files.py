@@ -14,6 +14,8 @@ from typing import Final, NamedTuple
 
 ASIDE: Final = "aside"
 """The folder in DATA into which commands move what they replace. Nothing is deleted."""
+PARTITIONS: Final = "partition-[1-7]"
+"""The folders in DATA, or in a backup, that each have the same layout for a further partition."""
 STORE_FILE: Final = "store/store.db"
 """A backup has the store under this name, also if the exchange keeps it in PostgreSQL."""
 POST_TRADE_FOLDERS: Final = ("store", "history", "surveillance", "notifications", "posttrade")
@@ -439,9 +441,15 @@ def files_of(kind: Kind, data: Path) -> Iterator[Path]:
                 yield path
 
 
+def partition_folders(root: Path) -> dict[int, Path]:
+    """The folders of further partitions in a data folder or a backup, by their numbers."""
+    return {int(path.name[-1]): path for path in sorted(root.glob(PARTITIONS)) if path.is_dir()}
+
+
 def unknown_files(data: Path) -> Iterator[Path]:
-    """The files in a data folder that have no kind. A folder that no pattern leads into is reported
-    as a whole. Raises OSError if a folder cannot be read."""
+    """The files in a data folder that have no kind, apart from those of further partitions. A
+    folder that no pattern leads into is reported as a whole. Raises OSError if a folder cannot be
+    read."""
 
     def below(folder: Path) -> Iterator[Path]:
         try:
@@ -453,6 +461,8 @@ def unknown_files(data: Path) -> Iterator[Path]:
             if not path.is_dir():
                 if kind_of(name) is None:
                     yield path
+            elif fnmatchcase(name.as_posix(), PARTITIONS):
+                continue
             elif _has_kinds(name.parts):
                 yield from below(path)
             elif kind_of(name / "any") is None and name.parts != ("lost+found",):

@@ -119,6 +119,20 @@ def _unpack(plain: BinaryIO, folder: Path) -> None:
                 shutil.copyfileobj(content, file, _PIECE_BYTES)
 
 
+class Subfolder:
+    """A folder in a backup that is being written."""
+
+    def __init__(self, whole: Container, name: str) -> None:
+        self._whole, self._name = whole, name
+        self.scratch = whole.scratch
+
+    def copy(self, source: Path, name: str, size: int | None = None) -> Copied:
+        return self._whole.copy(source, f"{self._name}/{name}", size)
+
+    def move(self, source: Path, name: str) -> Copied:
+        return self._whole.move(source, f"{self._name}/{name}")
+
+
 class _Folder:
     def __init__(self, root: Path, scratch: Path) -> None:
         self._root = root

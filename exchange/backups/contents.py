@@ -11,9 +11,11 @@ import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
+from cluster.gaps import base_of
 from cluster.snapshots.node_storage import EVENTS
 from cluster.snapshots.store import SnapshotError, SnapshotStore
 from cluster.storage.database import (
@@ -46,16 +48,18 @@ from exchange.backups.manifest import (
     damaged_files,
     is_backup,
     load_state,
-    read_manifest,
+    read_manifests,
 )
 from exchange.backups.scratch import scratch_folder
 from exchange.data_files import (
     KINDS,
+    PARTITIONS,
     STORE_FILE,
     Format,
     files_of,
     is_top_name,
     kind_of,
+    partition_folders,
     unknown_files,
 )
 from exchange.exchange_ids import check_noted_exchange
@@ -172,23 +176,43 @@ def verify_all(paths: Iterable[Path], keys: Keys | None) -> VerifyReport:
     """Check backups, data folders, and the folders of single nodes and other processes."""
     nodes: list[Path] = []
     rest = VerifyReport([])
+    further: dict[int, list[Path]] = {}
+    """The journals of different partitions are not compared."""
     for path in paths:
+        below = {} if is_backup(path) else partition_folders(path)
+        for number, folder in below.items():
+            _check_data_folder(folder, further.setdefault(number, []), rest)
         if not path.is_dir() or is_backup(path):
             _check_backup(path, keys, rest)
         elif path.resolve().name.endswith(".partial"):
             rest.problems.append(Problem(str(path), 0, _UNFINISHED))
         elif (path / "wal").is_dir():
-            nodes.append(path)
+            _group_of(path.resolve().parent, nodes, further).append(path)
         elif (path / NODE / "snapshots").is_dir():
             rest.problems.append(Problem(str(path), 0, f"not a backup: it has no {FILE_NAME}"))
-        elif not (_check_data_folder(path, nodes, rest) or _check_process_folder(path, rest)):
+        elif _check_data_folder(path, _group_of(path.resolve(), nodes, further), rest):
+            continue
+        elif not (below or _check_process_folder(path, rest)):
             nodes.append(path)  # a journal's folder itself, or nothing of an exchange
-    report = verify(ExchangeService, nodes)
-    for node in nodes:
+    first, *others = [each for each in (nodes, *further.values()) if each] or [nodes]
+    report = verify(ExchangeService, first)
+    for found in (verify(ExchangeService, each) for each in others):
+        report.nodes += found.nodes
+        report.problems += found.problems
+        place = Path(found.nodes[0].directory).parent
+        report.notes += [
+            *found.notes,
+            f"{place}: a majority agrees up to entry {found.agreed_index}",
+        ]
+    for node in chain(first, *others):
         _check_node(node, report)
     report.problems += rest.problems
     report.notes += rest.notes
     return report
+
+
+def _group_of(data: Path, of_home: list[Path], further: dict[int, list[Path]]) -> list[Path]:
+    return further.setdefault(int(data.name[-1]), []) if data.match(PARTITIONS) else of_home
 
 
 def _check_data_folder(data: Path, nodes: list[Path], report: VerifyReport) -> bool:
@@ -246,19 +270,21 @@ def _check_files(
             report.problems.append(Problem(str(root / name), 0, str(error)))
             bad.add(top)
     for top in sorted(positions.keys() - bad):
-        last = max(positions[top])
+        lasts = {base_of(each): each for each in sorted(positions[top]) if each}
+        last = " and ".join(map(str, lasts.values()))
         report.notes.append(f"{root / top}: intact{f', up to {units[top]} {last}' if last else ''}")
 
 
 def check_not_ahead(name: Path, form: Format, position: int, backup: Manifest) -> None:
     """Raise Unusable if a file knows more than the nodes of a backup."""
+    last: int | None
     if form is Format.CANDLES:
         unit, last = "feed message", backup.feed_message
         if name.name != file_name(backup.feed_session):  # of an earlier feed, with its own numbers
             return
     else:
-        unit, last = "event", backup.event_seq
-    if position > last and not backup.is_part:
+        unit, last = "event", backup.last_event_beside(position)
+    if last is not None and position > last and not backup.is_part:
         raise Unusable(f"has {unit} {position}, but the backup ends with {unit} {last}")
 
 
@@ -266,21 +292,8 @@ def _check_backup(backup: Path, keys: Keys | None, report: VerifyReport) -> None
     found = VerifyReport([])
     try:
         with as_folder(backup, keys, None) as folder:
-            manifest = read_manifest(folder)
-            found.problems += [
-                Problem(str(at), 0, what) for at, what in damaged_files(folder, manifest)
-            ]
-            if found.ok:
-                found.notes.append(f"{folder}: {manifest.describe()}")
-                _check_contents(folder, manifest, found)
-            found.problems += [Problem(str(folder / at), 0, what) for at, what in manifest.lacks()]
-            found.notes += [
-                f"{path}: not in the manifest, so it is neither checked nor restored"
-                for path in sorted(folder.rglob("*"))
-                if not path.is_dir()
-                and (name := path.relative_to(folder).as_posix()) != FILE_NAME
-                and name not in manifest.files
-            ]
+            for own, manifest in read_manifests(folder).values():
+                _check_partition(own, manifest, found)
     except BackupError as error:
         report.problems.append(Problem(str(backup), 0, str(error).removeprefix(f"{backup}: ")))
         return
@@ -290,6 +303,23 @@ def _check_backup(backup: Path, keys: Keys | None, report: VerifyReport) -> None
 
     report.problems += [Problem(shown(one.file), 0, shown(one.what)) for one in found.problems]
     report.notes += map(shown, found.notes)
+
+
+def _check_partition(folder: Path, manifest: Manifest, report: VerifyReport) -> None:
+    damaged = [Problem(str(at), 0, what) for at, what in damaged_files(folder, manifest)]
+    report.problems += damaged
+    if not damaged:
+        report.notes.append(f"{folder}: {manifest.describe()}")
+        _check_contents(folder, manifest, report)
+    report.problems += [Problem(str(folder / at), 0, what) for at, what in manifest.lacks()]
+    listed = {FILE_NAME, *manifest.files}
+    report.notes += [
+        f"{path}: not in the manifest, so it is neither checked nor restored"
+        for path in sorted(folder.rglob("*"))
+        if not path.is_dir()
+        and (name := path.relative_to(folder)).as_posix() not in listed
+        and name.parts[0] not in manifest.partition_folders
+    ]
 
 
 def _check_contents(folder: Path, manifest: Manifest, report: VerifyReport) -> None:

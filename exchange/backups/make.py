@@ -7,6 +7,9 @@ must equal the others'. The node takes a snapshot, and append-only files are cop
 
 The candles come last, and are cut back to the snapshot. They must not lag: market data can read
 missed trades only from the start of their day, which the nodes may have deleted.
+
+Further partitions are copied between the processes of home and its node. The common gateways are
+then ahead of no partition, and home has all common data and deposits that the others know of.
 """
 
 from __future__ import annotations
@@ -17,11 +20,12 @@ import functools
 import sqlite3
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from cluster import admin, system
+from cluster.gaps import base_of
 from cluster.interface import NodeRole
 from cluster.new_history import SECOND
 from cluster.rescue import partial_of
@@ -36,7 +40,7 @@ from cluster.storage.event_store import EVENT_FILES
 from cluster.storage.segment import JournalError
 from exchange import VERSION
 from exchange.backups import post_trade
-from exchange.backups.containers import Container, as_folder, new_archive, new_folder
+from exchange.backups.containers import Container, Subfolder, as_folder, new_archive, new_folder
 from exchange.backups.contents import UNKNOWN, Unusable, check_not_ahead, open_file
 from exchange.backups.encryption import Keys
 from exchange.backups.lost_secrets import users_by_key
@@ -47,11 +51,12 @@ from exchange.backups.manifest import (
     Manifest,
     damaged_files,
     is_backup,
-    read_manifest,
+    read_manifests,
 )
 from exchange.backups.process_folders import cut_back_candles
 from exchange.config.file import FILE_NAME as CONFIG_NAME
 from exchange.config.file import Config
+from exchange.config.partitions import FOLDER_PREFIX
 from exchange.config.process_table import POST_TRADE, Process
 from exchange.config.settings import client_tls, node_addresses
 from exchange.data_files import (
@@ -62,6 +67,7 @@ from exchange.data_files import (
     Format,
     files_of,
     is_top_name,
+    partition_folders,
     unknown_files,
     without_spare,
 )
@@ -106,6 +112,8 @@ class Made(NamedTuple):
     records_elsewhere: list[str]
     """The content of each such folder of the post-trade process."""
     notes: list[str]
+    others: tuple[Made, ...] = ()
+    """The further partitions in it."""
 
     def warnings(self) -> Iterator[str]:
         """A sentence for everything but `damaged`."""
@@ -130,6 +138,23 @@ class _Source(NamedTuple):
     store_postgres: str = ""
 
 
+class _Plan(NamedTuple):
+    """The sources of one partition, with its own data folder first. Node 0 is none."""
+
+    config: Config
+    sources: list[_Source]
+    node_id: int
+    status: dict[str, Any]
+
+    @property
+    def included(self) -> list[Path]:
+        return [source.root for source in self.sources[1:]]
+
+
+_Included: TypeAlias = Sequence[tuple[Path, Path]]
+"""Each --include as it was typed, and as a folder."""
+
+
 def make_backup(
     config: Config,
     target: Path,
@@ -138,10 +163,11 @@ def make_backup(
     has_node: bool = True,
     included: Sequence[Path] = (),
     keys: Keys | None = None,
+    others: Sequence[Config] = (),
 ) -> Made:
     """Back up the exchange to a new folder, from this node or from a local follower. With `keys`
-    the backup is one encrypted file. It appears atomically. `included` are parts and other data
-    folders.
+    the backup is one encrypted file. It appears atomically. `included` are parts, other data
+    folders, and backups of some of the `others`, which are the further partitions.
 
     Raises BackupError, or Unreachable or NoQuorum if the exchange is unavailable.
     """
@@ -153,67 +179,138 @@ def make_backup(
             f"{partial}: another backup is running or was interrupted. If none is running, "
             "remove it, which loses nothing: it is an unfinished copy"
         )
-    chosen, status = system.run(_choose_node(config, node_id, included)) if has_node else (0, {})
     try:
         with ExitStack() as stack:
-            sources = [_Source(config.data_dir, is_part=False)]
-            for path in included:
-                sources.append(
-                    _source(path, stack.enter_context(as_folder(path, keys, config.data_dir)))
-                )
-            roots = [source.root for source in sources]
-            unknown = [
-                str(path) for one in sources if not one.is_part for path in unknown_files(one.root)
+            opened = [
+                (path, stack.enter_context(as_folder(path, keys, config.data_dir)))
+                for path in included
             ]
-            make_sure_of_room(
-                config, target, chosen, status, roots[1:], is_encrypted=keys is not None
-            )
+            finished = _finished_backups(others if has_node else (), opened)
+            opened = [each for each in opened if each[1] not in dict(finished.values())]
+            room = sum(manifest.size for _, manifest in finished.values())
+            plans = []
+            for each in (config, *(one for one in others if one.partition not in finished)):
+                with _naming(each):
+                    sources = _sources_of(each, opened)
+                    plans.append(plan := _plan(each, sources, node_id, has_node=has_node))
+                room = make_sure_of_room(
+                    each,
+                    target,
+                    plan.node_id,
+                    plan.status,
+                    plan.included,
+                    is_encrypted=keys is not None,
+                    besides=room,
+                )
             _DISK.make_directory(partial.parent)
             form = (
                 new_folder(target) if keys is None else new_archive(target, keys, config.data_dir)
             )
-            copier = _Copier(config, stack.enter_context(form), sources)
-            manifest = copier.fill(chosen, status.get("event_seq", 0))
+            return _fill(stack.enter_context(form), plans, list(finished.values()))
     except (OSError, DayFileError, JournalError, sqlite3.Error) as error:
         raise BackupError(f"{target} was not created: {error}") from error
 
-    def is_here(process: Process) -> bool:
-        """Either folder of a pair has all its sessions."""
-        names = [each.name for each in pair_of(config, process)]
-        folders = (root / name for name in names for root in roots)
-        return any(map(Path.is_dir, folders)) or any(name in manifest.processes for name in names)
 
-    wanted = [each for each in config.processes() if is_top_name(each.name, _OF_PROCESSES)]
-    elsewhere = [each.name for each in wanted if has_node and not (each.is_spare or is_here(each))]
-    known = {Path(name).parts[0] for name in (*manifest.files, *manifest.left_out)}
-    folders = post_trade.configured_folders(config) if has_node else {}
-    records = [content for name, content in folders.items() if name not in known]
-    elsewhere += [POST_TRADE.name] * bool(records)
-    return Made(manifest, unknown, copier.damaged, elsewhere, records, copier.notes)
+@contextmanager
+def _naming(config: Config) -> Iterator[None]:
+    """Let the errors of a partition name it."""
+    try:
+        yield
+    except (BackupError, admin.Unreachable, admin.NoQuorum) as error:
+        if not config.partitions:
+            raise
+        sentence = config.labelled(str(error).rstrip("."))
+        if not isinstance(error, BackupError):
+            sentence += ". Meanwhile, --partition N backs up each other partition alone"
+        raise type(error)(sentence) from error
 
 
-def _source(path: Path, folder: Path) -> _Source:
-    if not is_backup(folder):
-        if not (_process_files(folder) or (folder / "run").is_dir()):
+def _fill(
+    container: Container, plans: Sequence[_Plan], finished: Sequence[tuple[Path, Manifest]]
+) -> Made:
+    first, others = _Copier(plans[0], container, has_earlier=bool(finished)), []
+    with _naming(plans[0].config):
+        first.add_processes()
+    for folder, manifest in finished:
+        first.add_finished(folder, manifest)
+        others.append(Made(manifest, [], [" ".join(one) for one in manifest.lacks()], [], [], []))
+    for plan in plans[1:]:
+        copier = _Copier(plan, Subfolder(container, f"{FOLDER_PREFIX}{plan.config.partition}"))
+        with _naming(plan.config):
+            copier.add_processes()
+            if plan.node_id or not copier.is_empty:
+                others.append(made := copier.finish())
+                first.note_partition(made.manifest, copier.manifest_file)
+    with _naming(plans[0].config):
+        made = first.finish()
+    return made._replace(others=tuple(sorted(others, key=lambda one: one.manifest.partition)))
+
+
+def _finished_backups(
+    others: Sequence[Config], opened: _Included
+) -> dict[int, tuple[Path, Manifest]]:
+    """The included backups that each have one of these partitions with its node."""
+    found: dict[int, tuple[Path, Manifest]] = {}
+    ids = {each.partition: configured_exchange(each) for each in others}
+    for path, folder in (each for each in opened if ids and is_backup(each[1])):
+        (_, manifest), *_ = read_manifests(folder).values()
+        if manifest.is_part or (number := manifest.partition) not in ids:
+            continue
+        if ids[number] not in ("", manifest.exchange_id):
+            raise BackupError(
+                f"--include {path}: belongs to exchange {manifest.exchange_id}, not to "
+                f"{ids[number]}: leave it out"
+            )
+        if number in found:
+            raise BackupError(f"--include {path}: partition {number} is included twice")
+        for file, what in damaged_files(folder, manifest):
+            raise BackupError(f"{file}: {what}. Make this backup again")
+        found[number] = folder, manifest
+    return found
+
+
+def _sources_of(config: Config, opened: _Included) -> list[_Source]:
+    """The data folder of a partition, and the included folders that have something of it."""
+    sources = [_Source(config.data_dir, is_part=False)]
+    for path, folder in opened:
+        if is_backup(folder):
+            sources += _part_of(config, path, folder)
+        elif config.partition:
+            own = partition_folders(folder).get(config.partition)
+            sources += [_Source(own, is_part=False)] if own else []
+        elif _process_files(folder) or (folder / "run").is_dir():
+            sources.append(_Source(folder, is_part=False))
+        elif not (config.partitions and partition_folders(folder)):
             raise BackupError(
                 f"--include {path}: neither a part of a backup nor a data folder. Name the folder "
                 "that contains gateway-*, marketdata or store"
             )
-        return _Source(folder, is_part=False)
-    part = read_manifest(folder)
-    if not part.is_part:
-        raise BackupError(
-            f"--include {path}: this is a whole backup, not a part. Make a part with --no-node"
-        )
-    for file, what in damaged_files(folder, part):
-        raise BackupError(f"{file}: {what}. Make this part again")
-    return _Source(
-        folder,
-        is_part=True,
-        exchange_id=part.exchange_id,
-        left_out=tuple(part.left_out.items()),
-        store_postgres=part.store_postgres,
-    )
+    return sources
+
+
+def _part_of(config: Config, path: Path, folder: Path) -> Iterator[_Source]:
+    for number, (root, part) in read_manifests(folder).items():
+        if not part.is_part:
+            raise BackupError(
+                f"--include {path}: this is a whole backup, not a part. Make a part with --no-node"
+            )
+        if number == config.partition:
+            for file, what in damaged_files(root, part):
+                raise BackupError(f"{file}: {what}. Make this part again")
+            yield _Source(
+                root,
+                is_part=True,
+                exchange_id=part.exchange_id,
+                left_out=tuple(part.left_out.items()),
+                store_postgres=part.store_postgres,
+            )
+
+
+def _plan(config: Config, sources: list[_Source], wanted: int | None, *, has_node: bool) -> _Plan:
+    if not has_node:
+        return _Plan(config, sources, 0, {})
+    included = [source.root for source in sources[1:]]
+    return _Plan(config, sources, *system.run(_choose_node(config, wanted, included)))
 
 
 async def _choose_node(
@@ -223,6 +320,12 @@ async def _choose_node(
     here = [n for n in config.node_ids if (_node_folder(config, n, included) / "wal").is_dir()]
     if wanted is not None and wanted not in here:
         raise BackupError(f"{_node_folder(config, wanted)}: not a node folder")
+    if not here and config.partition:
+        raise BackupError(
+            f"{config.data_dir}: contains no node folder. Run `exchange backup DIR --partition "
+            f"{config.partition}` on the machine of one of its nodes, and add --include DIR to the "
+            "backup at home"
+        )
     if not here:
         raise BackupError(
             f"{config.data_dir}: contains no node folder. Run this command on a node's machine, "
@@ -275,9 +378,11 @@ def make_sure_of_room(
     included: Sequence[Path] = (),
     *,
     is_encrypted: bool = False,
-) -> None:
+    besides: int = 0,
+) -> int:
     """Raise BackupError if the target's disk is too small, or that of the data folder, on which an
-    encrypted backup keeps one file at a time. Node 0 is none."""
+    encrypted backup keeps one file at a time. Node 0 is none. Returns the size of the backup, with
+    the bytes that other partitions need `besides`."""
     roots = config.data_dir, *included
     copies = {without_spare(p.relative_to(root)): p for root in roots for p in _process_files(root)}
     paths = copies.values()
@@ -295,8 +400,8 @@ def make_sure_of_room(
         newest = SnapshotStore(_DISK, node / "snapshots").newest_size()
         sizes.append(newest + status["journal_bytes_since_snapshot"])
     existing = next(path for path in target.absolute().parents if path.exists())
-    needs = [(existing, sum(sizes) + day_files)]
-    if is_encrypted:
+    needs = [(existing, sum(sizes) + day_files + besides)]
+    if is_encrypted and config.data_dir.exists():
         largest = max(sizes, default=0)
         is_one_disk = existing.stat().st_dev == config.data_dir.stat().st_dev
         needs.append((config.data_dir, largest + is_one_disk * needs[0][1]))
@@ -306,6 +411,7 @@ def make_sure_of_room(
                 f"not enough space for a backup: {folder} has {free:,} bytes free, {needed:,} are "
                 "needed"
             )
+    return needs[0][1]
 
 
 def _postgres_to_copy(
@@ -327,13 +433,22 @@ def _size(path: Path) -> int:
 
 
 class _Copier:
-    """Fills one backup. Its methods raise BackupError and the errors of files."""
+    """Fills the backup of one partition. Its methods raise BackupError and the errors of files.
+    `has_earlier`: backups of further partitions were made before this one."""
 
-    def __init__(self, config: Config, container: Container, sources: list[_Source]) -> None:
-        self._config = config
+    def __init__(self, plan: _Plan, container: Container, *, has_earlier: bool = False) -> None:
+        config, sources = plan.config, plan.sources
+        self._plan, self._config = plan, config
         self._container = container
         self._sources = sources
+        self._unknown = [
+            str(path) for one in sources if not one.is_part for path in unknown_files(one.root)
+        ]
+        parted = (one.root for one in sources if one.is_part and has_earlier)
+        self._in_parts = {path.name for root in parted for path in root.iterdir()}
+        """Their running processes may be ahead of those earlier backups."""
         folders, parts = ([s.root for s in sources if s.is_part is kind] for kind in (False, True))
+        folders = folders if self._in_parts.isdisjoint(POST_TRADE_FOLDERS) else []
         self._records = post_trade.copy_to_back_up(config, folders, parts)
         self._files: dict[str, Copied] = {}
         self._owners: dict[str, _Source] = {}
@@ -348,37 +463,63 @@ class _Copier:
         """The event behind which each reader of the post-trade process continues."""
         self._first_event_seq = 0
         """The oldest event of the node, when the backup starts."""
+        self._positions: dict[str, tuple[Format, int]] = {}
+        self._postgres = max(source.store_postgres for source in sources)
+        self._others: list[Manifest] = []
+        self.manifest_file = Copied(0, "")
+        """Set by `finish`."""
 
-    def fill(self, node_id: int, event_seq: int) -> Manifest:
-        """Add all files. `event_seq` is the node's last event so far. Node 0: make a part."""
-        config, scratch = self._config, self._container.scratch
+    @property
+    def is_empty(self) -> bool:
+        return not (self._files or self._left_out)
+
+    def add_processes(self) -> None:
+        """Add the files that must not be ahead of the nodes."""
+        config, node_id, included = self._config, self._plan.node_id, self._plan.included
+        event_seq = self._plan.status.get("event_seq", 0)
         for _, path, name, _ in self._of_processes(Backup.BEFORE):
             with suppress(FileNotFoundError):  # its process has deleted it since
                 self._copy(path, name)
-        included = [source.root for source in self._sources[1:]]
         if node_id:
             names = _DISK.list_directory(_node_folder(config, node_id, included) / EVENTS)
             self._first_event_seq = min(EVENT_FILES.firsts(names), default=event_seq + 1)
-        journals = {
+        self._positions = {
             name: (form, position)
             for source, path, name, form in self._of_processes(Backup.DATABASE_BEFORE)
             if (position := self._add_database(source, path, name, form)) is not None
         }
-        postgres = max(source.store_postgres for source in self._sources)
         store = _postgres_to_copy(config, included, has_node=bool(node_id))
         if store is not None and STORE_FILE not in self._left_out:
-            postgres = store.postgres
+            self._postgres = store.postgres
             if (position := self._add_postgres(store, node_id, event_seq)) is not None:
-                journals[STORE_FILE] = Format.STORE, position
+                self._positions[STORE_FILE] = Format.STORE, position
+
+    def add_finished(self, folder: Path, manifest: Manifest) -> None:
+        """Add the verified backup of a further partition."""
+        below = Subfolder(self._container, f"{FOLDER_PREFIX}{manifest.partition}")
+        for name in manifest.files:
+            below.copy(folder / name, name)
+        self.note_partition(manifest, below.copy(folder / FILE_NAME, FILE_NAME))
+
+    def note_partition(self, manifest: Manifest, file: Copied) -> None:
+        self._others.append(manifest)
+        self._files[f"{FOLDER_PREFIX}{manifest.partition}/{FILE_NAME}"] = file
+
+    def finish(self) -> Made:
+        """Add the node, if there is one, the candles and the manifest."""
+        config, node_id, scratch = self._config, self._plan.node_id, self._container.scratch
         manifest = Manifest(
             VERSION,
             _utc(system.time()),
             configured_exchange(config),
-            store_postgres=postgres,
+            store_postgres=self._postgres,
+            partition=config.partition,
+            partition_count=len(config.partitions),
+            other_event_seqs=tuple(sorted(e.event_seq for e in self._others if not e.is_part)),
         )
         if node_id:
             manifest = self._add_node(node_id, manifest)
-        for name, (form, position) in journals.items():
+        for name, (form, position) in self._positions.items():
             try:
                 check_not_ahead(Path(name), form, position, manifest)
             except Unusable as error:
@@ -404,14 +545,32 @@ class _Copier:
         if behind := {name: at for name, at in self._resumes.items() if 0 < at < first - 1}:
             manifest = dataclasses.replace(manifest, behind=behind)
             self.damaged += [f"{at} {text}" for at, text in manifest.lacks() if at in behind]
-        if first > 1 and STORE_FILE in self._files and not config.archive.is_configured:
+        has_lost_some = first > base_of(first) + 1
+        if has_lost_some and STORE_FILE in self._files and not config.archive.is_configured:
             self.notes.append(
                 f"the store is the only copy of the orders and trades before event {first}, "
                 "because no archive is configured: keep this backup on another disk"
             )
         (scratch / FILE_NAME).write_bytes(manifest.encode())
-        self._container.move(scratch / FILE_NAME, FILE_NAME)
-        return manifest
+        self.manifest_file = self._container.move(scratch / FILE_NAME, FILE_NAME)
+        return self._made(manifest)
+
+    def _made(self, manifest: Manifest) -> Made:
+        config, has_node = self._config, not manifest.is_part
+
+        def is_here(process: Process) -> bool:
+            """Either folder of a pair has all its sessions."""
+            names = [each.name for each in pair_of(config, process)]
+            folders = (source.root / name for name in names for source in self._sources)
+            return any(map(Path.is_dir, folders)) or not set(names).isdisjoint(manifest.processes)
+
+        wanted = [each for each in config.processes() if is_top_name(each.name, _OF_PROCESSES)]
+        elsewhere = [one.name for one in wanted if has_node and not (one.is_spare or is_here(one))]
+        known = {Path(name).parts[0] for name in (*manifest.files, *manifest.left_out)}
+        folders = post_trade.configured_folders(config) if has_node else {}
+        records = [content for name, content in folders.items() if name not in known]
+        elsewhere += [POST_TRADE.name] * bool(records)
+        return Made(manifest, self._unknown, self.damaged, elsewhere, records, self.notes)
 
     def _copy(self, path: Path, name: str, size: int | None = None) -> None:
         self._files[name] = self._container.copy(path, name, size)
@@ -422,6 +581,8 @@ class _Copier:
             for source in self._sources:
                 for path in files_of(kind, source.root):
                     if (name := self._name_in_backup(source, path)) is None:
+                        continue
+                    if name.parts[0] in self._in_parts and not source.is_part:
                         continue
                     is_file_unused = post_trade.in_postgres(self._config) and not source.is_part
                     if kind.format is Format.STORE and is_file_unused:
@@ -517,7 +678,7 @@ class _Copier:
     def _add_node(self, node_id: int, manifest: Manifest) -> Manifest:
         """Set the position, and add the node's files up to it."""
         index = system.run(_take_snapshot(self._config, node_id))
-        node = _node_folder(self._config, node_id, [source.root for source in self._sources])
+        node = _node_folder(self._config, node_id, self._plan.included)
         made_at_s = int(system.time())
         copies = SnapshotStore(_DISK, self._container.scratch)
         original = node / "snapshots" / snapshot_name(index)

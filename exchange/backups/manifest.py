@@ -4,10 +4,12 @@
     exchange.toml    as it was, for reference; it may hold passwords
     node/            of one node: snapshots/ (one), and as far as that says events/ and itch/
     gateway-fix/     of each other process: the files that data_files.py names
+    partition-1/     of each further partition: a backup with this layout
 
 The manifest has its own checksum. The folder gets its final name when everything is on disk.
 Format 1 has no OUCH sessions and no candles, and has the web journal as plain copies of its files.
-Formats 1 and 2 have no store, no history and no alerts.
+Formats 1 and 2 have no store, no history and no alerts. Format 4 adds the keys about partitions,
+and only an exchange that has several writes it.
 """
 
 from __future__ import annotations
@@ -21,18 +23,22 @@ from datetime import datetime, tzinfo
 from pathlib import Path
 from typing import Any, Final
 
+from cluster.gaps import base_of
 from cluster.replica import Replica
 from cluster.snapshots.store import SnapshotHeader, SnapshotStore, restore
 from cluster.storage.copying import Copied, describe_file
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EVENT_FILES
 from cluster.storage.segment import JournalError
+from exchange.data_files import PARTITIONS
 from exchange.service.replicated import ExchangeService
 
 FILE_NAME: Final = "manifest.json"
 NODE: Final = "node"
 GATEWAYS: Final = "gateway-*"
-FORMAT_VERSION: Final = 3
+FORMAT_VERSION: Final = 4
+_UNDIVIDED_VERSION: Final = 3
+_OF_PARTITIONS: Final = ("partition", "partition_count", "other_event_seqs")
 
 
 class BackupError(Exception):
@@ -69,6 +75,27 @@ class Manifest:
     """The position of each database that needs earlier events than the backup has, by its path."""
     store_postgres: str = ""
     """The URL of the database from which the store was copied. It has no password."""
+    partition: int = 0
+    partition_count: int = 0
+    """Of the exchange; 0 if it is not divided."""
+    other_event_seqs: tuple[int, ...] = ()
+    """The last event of each further partition in this backup. `files` has their manifests."""
+
+    @property
+    def partition_folders(self) -> list[str]:
+        """Names of the folders that have the backups of further partitions."""
+        return sorted(name for name in self._folders if Path(name).match(PARTITIONS))
+
+    @property
+    def _folders(self) -> set[str]:
+        return {Path(name).parts[0] for name in self.files if "/" in name}
+
+    def last_event_beside(self, event_seq: int) -> int | None:
+        """The last event of the partition that has this one; None if the backup lacks it."""
+        if not self.partition_count:
+            return self.event_seq
+        lasts = self.event_seq, *self.other_event_seqs
+        return next((last for last in lasts if base_of(last) == base_of(event_seq)), None)
 
     @property
     def first_event_seq(self) -> int:
@@ -93,8 +120,7 @@ class Manifest:
     @property
     def processes(self) -> list[str]:
         """Names of the folders besides that of the node."""
-        folders = {Path(name).parts[0] for name in self.files if "/" in name}
-        return sorted(folders - {NODE})
+        return sorted(self._folders - {NODE, *self.partition_folders})
 
     @property
     def gateways(self) -> list[str]:
@@ -113,31 +139,38 @@ class Manifest:
                 yield name, f"{text}. Only an archive can supply the events between them"
         for name, finding in self.left_out.items():
             if processes is None or (Path(name).parts[0] in processes):
-                remedy = f"`exchange restore BACKUP --process {Path(name).parts[0]}`"
+                option = f" --partition {self.partition}" if self.partition_count else ""
+                remedy = f"`exchange restore BACKUP{option} --process {Path(name).parts[0]}`"
                 text = f"is NOT in this backup ({finding}). To get its records back, run {remedy}"
                 yield name, f"{text} with an earlier backup"
 
     def facts(self) -> dict[str, Any]:
         """The manifest for JSON, without the list of files."""
-        facts = dataclasses.asdict(self)
+        facts = self._stored()
         del facts["files"]
         return facts | {"gateways": self.gateways, "processes": self.processes, "size": self.size}
 
     def describe(self, zone: tzinfo | None = None) -> str:
         """A one-sentence description, with the times as stored or in a zone."""
+        what = f"partition {self.partition} of exchange" if self.partition_count else "exchange"
         if self.is_part:
-            names = ", ".join(self.processes)
+            names = ", ".join([*self.processes, *self.partition_folders])
             made_at = in_zone(self.made_at, zone)
-            return f"part of a backup of exchange {self.exchange_id}, made at {made_at}: {names}"
+            return f"part of a backup of {what} {self.exchange_id}, made at {made_at}: {names}"
         return (
-            f"backup of exchange {self.exchange_id}, nodes "
+            f"backup of {what} {self.exchange_id}, nodes "
             f"{', '.join(map(str, self.members))}, made at {in_zone(self.made_at, zone)}: up to "
             f"event {self.event_seq} of {in_zone(self.event_time, zone)}, state {self.state_hash}"
         )
 
     def encode(self) -> bytes:
         """The bytes of manifest.json."""
-        return _encode({"format": FORMAT_VERSION, **dataclasses.asdict(self)})
+        version = FORMAT_VERSION if self.partition_count else _UNDIVIDED_VERSION
+        return _encode({"format": version, **self._stored()})
+
+    def _stored(self) -> dict[str, Any]:
+        facts = dataclasses.asdict(self).items()
+        return {k: value for k, value in facts if self.partition_count or k not in _OF_PARTITIONS}
 
 
 def in_zone(stored: str, zone: tzinfo | None) -> str:
@@ -179,11 +212,24 @@ def read_manifest(folder: Path) -> Manifest:
             f"restore it with the program that made it ({facts.get('program')}), or a newer one"
         )
     facts["members"] = tuple(facts["members"])
+    facts["other_event_seqs"] = tuple(facts.get("other_event_seqs", ()))
     facts["files"] = {name: Copied(*file) for name, file in facts["files"].items()}
     for name in map(Path, facts["files"]):
         if name.is_absolute() or ".." in name.parts:
             raise BackupError(f"{path}: lists a file outside the backup, {name}")
     return Manifest(**facts)
+
+
+def read_manifests(folder: Path) -> dict[int, tuple[Path, Manifest]]:
+    """The folder and the manifest of each partition in a backup. Raises BackupError."""
+    manifest = read_manifest(folder)
+    found = {manifest.partition: (folder, manifest)}
+    for name in manifest.partition_folders:
+        own, listed = read_manifest(folder / name), f"{name}/{FILE_NAME}"
+        if describe_file(folder / listed) != manifest.files.get(listed):
+            raise BackupError(f"{folder / name}: belongs to another backup. Put the right one back")
+        found[own.partition] = folder / name, own
+    return found
 
 
 def damaged_files(folder: Path, manifest: Manifest) -> Iterator[tuple[Path, str]]:

@@ -74,7 +74,7 @@ def running_processes(config: Config) -> list[str]:
 def check_target(config: Config, node_ids: Iterable[int], *, with_gateways: bool) -> None:
     """Raise BackupError if the exchange is running or a target folder exists. A gateway's folder
     that is not in the backup is newer and does not match it."""
-    if names := ", ".join(running_processes(config)):
+    if names := ", ".join(map(config.full_name, running_processes(config))):
         raise BackupError(
             f"{names}: still running. Stop every process first, on one machine with `exchange down`"
         )
@@ -98,6 +98,7 @@ def restored_identity(config: Config, manifest: Manifest, *, as_copy: bool) -> I
     """The exchange that the restored folders belong to, and its members. Raises BackupError when
     the backup is of another exchange and is not to be restored as a copy."""
     configured, session = config.cluster.id, config.marketdata.feed_session
+    assert manifest.partition == config.partition, "backups_for() selects the partition"
     if not as_copy:
         if configured not in ("", manifest.exchange_id):
             raise BackupError(

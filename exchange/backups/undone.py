@@ -20,6 +20,8 @@ _NUMBERS: Final = (
     "No number is used again: those of events, orders, trades and feed messages jump ahead, and "
     "clients that resume in the lost part are refused."
 )
+_OF_PARTITION: Final = {"local_changes": "halts, corporate actions and busts in its instruments"}
+"""A further partition gets the common data and the stops from the others again."""
 _FINDINGS: Final = (
     "If a KYC provider is connected, have it send its results since then again BEFORE any payout: "
     "its findings in the lost events are gone, and nothing names their accounts."
@@ -36,9 +38,17 @@ def warnings_of(folders: Collection[str]) -> list[str]:
     return [_NOTIFICATIONS] if "notifications" in folders else []
 
 
-def undone_warning(since: str, runbook: str, folders: Collection[str] = ()) -> str:
+def undone_warning(
+    since: str, runbook: str, folders: Collection[str] = (), partition: int = 0
+) -> str:
     """The sentences for an operator. `since` names the point to which the exchange returns, and
     `folders` are those that a restore creates."""
+    if partition:
+        return (
+            f"UNDONE in partition {partition} since {since}: {'; '.join(_OF_PARTITION.values())}. "
+            "Repeat them BEFORE its relays start. It takes no orders until they have compared its "
+            f"cash with all other partitions.\n{_NUMBERS}"
+        )
     controls = (
         f"UNDONE since {since}: {'; '.join(UNDONE.values())}. Repeat them BEFORE trading resumes: "
         f'start only the nodes, and follow "{runbook}" in docs/operate/runbooks.md.'
@@ -46,7 +56,9 @@ def undone_warning(since: str, runbook: str, folders: Collection[str] = ()) -> s
     return "\n".join([controls, _FINDINGS, *warnings_of(folders), _NUMBERS])
 
 
-def undone_facts(since: str, runbook: str, folders: Collection[str] = ()) -> dict[str, object]:
+def undone_facts(
+    since: str, runbook: str, folders: Collection[str] = (), partition: int = 0
+) -> dict[str, object]:
     """The same for --json."""
-    warning = undone_warning(since, runbook, folders).replace("\n", " ")
-    return {"undone": list(UNDONE), "warning": warning}
+    warning = undone_warning(since, runbook, folders, partition).replace("\n", " ")
+    return {"undone": list(_OF_PARTITION if partition else UNDONE), "warning": warning}

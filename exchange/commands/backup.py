@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from contextlib import ExitStack
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
 
@@ -13,8 +13,9 @@ from cluster import system
 from exchange.backups.destinations import announce_takeover
 from exchange.backups.undone import undone_facts, undone_warning, warnings_of
 from exchange.commands import options
+from exchange.commands.in_turn import check_one_partition, facts_of_each, home_last
 from exchange.commands.options import PATH, Failed, check_nodes, cli, confirm, reraised
-from exchange.commands.recovery import recovery_options, source_of, wish_of
+from exchange.commands.recovery import Source, Wish, recovery_options, source_of, wish_of
 from exchange.config.file import Config
 from exchange.config.process_table import NODE
 from exchange.output import first_lines, joined, report, say, wants_json, warn
@@ -83,6 +84,7 @@ def backup(
     from exchange.backups.make import make_backup
     from exchange.backups.manifest import BackupError
 
+    check_one_partition(config, {"--node": node})
     check_nodes(config, "--node", node)
     if no_node and node is not None:
         raise click.UsageError("--node and --no-node exclude each other")
@@ -98,25 +100,31 @@ def backup(
     if system.owns_process():
         os.nice(_NICENESS)  # matching goes first
     begun_s = system.monotonic()
+    *others, first = home_last(config)
     with reraised(BackupError, Failed):
-        made = make_backup(config, target, node, has_node=not no_node, included=include, keys=keys)
-    manifest, seconds = made.manifest, system.monotonic() - begun_s
-    for warning in first_lines(list(made.warnings())):
-        say(warning)
-    facts = {"backup": str(target), "seconds": round(seconds, 3), **manifest.facts()}
-    facts |= {"encrypted": encrypt, "unknown": made.unknown, "damaged": made.damaged}
-    facts |= {"elsewhere": made.elsewhere}
-    size = f"{len(manifest.files)} files, {manifest.size:,} bytes"
-    report(
-        facts,
-        f"{target}: {manifest.describe(config.trading_day.time_zone)}; {size}, {seconds:.1f} s",
-    )
-    if made.damaged:
+        made = make_backup(
+            first, target, node, has_node=not no_node, included=include, keys=keys, others=others
+        )
+    seconds, facts, lines, damaged = system.monotonic() - begun_s, {}, [], list[str]()
+    for one in (made, *made.others):
+        manifest, own = one.manifest, config.of_partition(one.manifest.partition)
+        for warning in first_lines(list(one.warnings())):
+            say(own.labelled(warning))
+        damaged += map(own.labelled, one.damaged)
+        facts[own.partition] = {
+            **{"backup": str(target), "seconds": round(seconds, 3), **manifest.facts()},
+            **{"encrypted": encrypt, "unknown": one.unknown, "damaged": one.damaged},
+            "elsewhere": one.elsewhere,
+        }
+        size = f"{len(manifest.files)} files, {manifest.size:,} bytes"
+        lines.append(f"{target}: {manifest.describe(config.trading_day.time_zone)}; {size}")
+    report(facts_of_each(config, facts), *lines[:-1], f"{lines[-1]}, {seconds:.1f} s")
+    if damaged:
         remedy = (
             "Everything else can be restored. See "
             "'A database is damaged' in docs/operate/runbooks.md"
         )
-        raise Failed(". ".join([*made.damaged, remedy]))
+        raise Failed(". ".join([*damaged, remedy]))
 
 
 @options.verb(cli, "config backup-key", "exchange config backup-key backup.key")
@@ -193,69 +201,115 @@ def restore_backup(
     follows it is lost. `--time latest` is the end of the archive.
     """
     from exchange.backups.containers import as_folder
-    from exchange.backups.manifest import BackupError, read_manifest
-    from exchange.backups.process_folders import restored_folders, warn_without_ledger
-    from exchange.backups.restore import check_files, check_target, restore, restored_identity
-    from exchange.erasure import restore_warnings
-    from exchange.records.outside_records import archive_owner
+    from exchange.backups.manifest import BackupError
+    from exchange.backups.partitions import backups_for, restoring_together
+    from exchange.backups.process_folders import warn_without_ledger
 
-    running, config = config, config.as_written()  # the file names the restored nodes
-    check_nodes(config, "--node", *node)
-    nodes = sorted(set(node)) or [
-        one.number for one in config.local_processes() if one.kind is NODE
-    ]
+    moments = {f"--{name.replace('_', '-')}": value for name, value in moment.items()}
+    check_one_partition(config, {"--node": node, "--process": process, **moments})
+    check_nodes(config.as_written(), "--node", *node)
     if process and (node or not gateways):
         raise click.UsageError("--process excludes --node and --no-gateways: run two commands")
     wish = wish_of(moment, has_nodes=not process)
+    order = _Order(backup, sorted(set(node)), gateways, key, wish, as_copy, force)
     with reraised(BackupError, Failed), ExitStack() as stack:
-        folder = stack.enter_context(as_folder(backup, keys_in(key), config.data_dir))
-        manifest = read_manifest(folder)
-        if manifest.is_part:
-            raise BackupError(
-                f"{backup}: a part of a backup. Restore the backup that has included it, with "
-                f"--process {manifest.processes[0]}"
-            )
-        warn_without_ledger(config, manifest)
-        if process:
-            _restore_processes(running, folder, manifest, sorted(set(process)), as_copy, yes)
-            return
-        identity = restored_identity(config, manifest, as_copy=as_copy)
+        root = stack.enter_context(as_folder(backup, keys_in(key), config.data_dir))
+        chosen = backups_for(home_last(config), root)
+        for own, folder, manifest in chosen:
+            if manifest.is_part:
+                raise BackupError(
+                    f"{backup}: a part of a backup. Restore the backup that has included it, with "
+                    f"--process {next(iter(manifest.processes), 'NAME')}"
+                )
+            warn_without_ledger(own, manifest)
+            if process:
+                _restore_processes(own, folder, manifest, sorted(set(process)), as_copy, yes)
+                return
+        restores = [_Restore(*each, order) for each in chosen]
+        questions = [each.announce(stack) for each in restores]
+        confirm(yes, f"Create {', and '.join(questions)}?", "nothing was created")
+        with restoring_together([own for own, _, _ in chosen]):
+            done = {each.config.partition: each.carry_out() for each in restores}
+    facts = facts_of_each(config, {number: facts for number, (facts, _) in done.items()})
+    report(facts, *(line for _, lines in done.values() for line in lines))
+
+
+class _Order(NamedTuple):
+    """The options of a restore with nodes."""
+
+    backup: Path
+    nodes: list[int]
+    has_gateways: bool
+    key: Path | None
+    wish: Wish | None
+    as_copy: bool
+    force: bool
+
+
+class _Restore:
+    """The restore of one partition. The constructor checks it. All methods raise BackupError."""
+
+    def __init__(self, running: Config, folder: Path, manifest: Manifest, order: _Order) -> None:
+        from exchange.backups.manifest import BackupError
+        from exchange.backups.process_folders import restored_folders
+        from exchange.backups.restore import check_files, check_target, restored_identity
+        from exchange.records.outside_records import archive_owner
+
+        self.config = config = running.as_written()  # the file names the restored nodes
+        self._order, as_copy = order, order.as_copy
+        self._nodes = order.nodes or [
+            one.number for one in config.local_processes() if one.kind is NODE
+        ]
+        self._identity = restored_identity(config, manifest, as_copy=as_copy)
         if as_copy and archive_owner(config) == manifest.exchange_id:
             raise BackupError(
                 f"--as-copy: {config.archive.s3 or config.archive.folder} is the archive of the "
                 "real exchange. Give the copy an empty location in [archive]. To recover from the "
                 "real archive, name it with --archive"
             )
-        check_target(running, nodes, with_gateways=gateways)
+        check_target(running, self._nodes, with_gateways=order.has_gateways)
         check_files(folder, manifest)
-        gateway_names = restored_folders(config, manifest, as_copy=as_copy) if gateways else []
-        names = [*(f"node-{each}" for each in nodes), *gateway_names]
-        source = stack.enter_context(source_of(config, folder, manifest, wish, key, nodes))
-        undone = source.since, "Restore a backup", names
+        self._gateways = (
+            restored_folders(config, manifest, as_copy=as_copy) if order.has_gateways else []
+        )
+        self._names = [*(f"node-{each}" for each in self._nodes), *self._gateways]
+        self._source = Source(folder, manifest, "", [], [], {})
+        self._facts: dict[str, Any] = {}
+
+    def announce(self, stack: ExitStack) -> str:
+        """Print what is lost, and return what would be created. `stack` keeps a later moment."""
+        from exchange.erasure import restore_warnings
+
+        config, order, (folder, manifest, *_) = self.config, self._order, self._source
+        self._source = source = stack.enter_context(
+            source_of(config, folder, manifest, order.wish, order.key, self._nodes)
+        )
+        undone = source.since, "Restore a backup", self._names, config.partition
         described = manifest.describe(config.trading_day.time_zone)
-        lines = f"{backup}: {described}.", *source.before, undone_warning(*undone)
+        lines = f"{order.backup}: {described}.", *source.before, undone_warning(*undone)
         click.echo("\n".join(lines), err=wants_json())
-        folder, manifest = source.folder, source.manifest
-        erasures = [] if as_copy else restore_warnings(config, manifest.event_time)
+        manifest, has_persons = source.manifest, not (order.as_copy or config.partition)
+        erasures = restore_warnings(config, manifest.event_time) if has_persons else []
         for line in erasures:
             warn(line)
-        outside = announce_takeover(config, as_copy=as_copy)
-        if not as_copy:
-            _announce_loss(config, manifest, reads_archive=wish is None, force=force)
-        for path, text in manifest.lacks() if gateways else ():
-            say(f"{path} {text}")
-        question = f"Create {joined(names)} of exchange {identity.cluster_id} in {config.data_dir}?"
-        confirm(yes, question, "nothing was created")
-        term = restore(config, folder, manifest, identity, nodes, gateway_names)
-    outside = outside | {"erasures": erasures}
-    made = {"made": names, "term": term, "exchange_id": identity.cluster_id} | source.facts
-    done = f"created {joined(names)}, starting in term {term}"
-    report(
-        manifest.facts() | made | outside | undone_facts(*undone),
-        done,
-        *source.after,
-        *_steps_of_sites(config),
-    )
+        outside = announce_takeover(config, as_copy=order.as_copy)
+        self._facts = outside | {"erasures": erasures} | undone_facts(*undone)
+        if not order.as_copy:
+            _announce_loss(config, manifest, reads_archive=order.wish is None, force=order.force)
+        for path, text in manifest.lacks() if order.has_gateways else ():
+            say(f"{config.full_name(path)} {text}")
+        return f"{joined(self._names)} of exchange {self._identity.cluster_id} in {config.data_dir}"
+
+    def carry_out(self) -> tuple[dict[str, Any], list[str]]:
+        """Create the folders, and return the facts and the lines of the result."""
+        from exchange.backups.restore import restore
+
+        config, identity, source = self.config, self._identity, self._source
+        term = restore(config, *source[:2], identity, self._nodes, self._gateways)
+        made = {"made": self._names, "term": term, "exchange_id": identity.cluster_id}
+        done = config.labelled(f"created {joined(self._names)}, starting in term {term}")
+        facts = source.manifest.facts() | made | source.facts | self._facts
+        return facts, [done, *source.after, *_steps_of_sites(config)]
 
 
 def _steps_of_sites(config: Config) -> list[str]:
@@ -337,32 +391,58 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
     "Reset the exchange" in docs/operate/runbooks.md first.
     """
     from exchange.backups.later_history import extent_of_reset
-    from exchange.backups.process_folders import (
-        own_archive,
-        set_archive_aside,
-        set_aside,
-        to_be_reset,
-    )
+    from exchange.backups.process_folders import own_archive, to_be_reset
     from exchange.backups.restore import running_processes
-    from exchange.exchange_ids import has_own_archive
 
-    if running := _without_active_site(config, running_processes(config)):
+    chosen = home_last(config)
+    if running := [
+        each.full_name(name)
+        for each in chosen
+        for name in _without_active_site(each, running_processes(each))
+    ]:
         raise Failed(
             f"{joined(running)}: still running. Stop every process first, on one machine with "
             "`exchange down`"
         )
-    paths = to_be_reset(config.data_dir, for_restore=for_restore)
-    names = [path.name for path in paths]
-    archive = None if for_restore else own_archive(config)
-    if not (paths or archive):
-        report({"moved": [], "to": None}, f"{config.data_dir} has no data of an exchange")
+    facts: dict[int, dict[str, Any]] = {e.partition: {"moved": [], "to": None} for e in chosen}
+    work, what, lines = [], [], []
+    for each in chosen:
+        paths = to_be_reset(each.data_dir, for_restore=for_restore)
+        archive = None if for_restore else own_archive(each)
+        if paths or archive:
+            extent = extent_of_reset(paths, config.trading_day.time_zone)
+            if not (yes and wants_json()):
+                click.echo(each.labelled(extent), err=wants_json())
+            what += [each.full_name(path.name) for path in paths]
+            what += [f"the archive {archive}"] * bool(archive)
+            work.append((each, paths, archive, extent))
+    if not work:
+        report(facts_of_each(config, facts), f"{config.data_dir} has no data of an exchange")
         return
-    extent = extent_of_reset(paths, config.trading_day.time_zone)
-    if not (yes and wants_json()):
-        click.echo(extent, err=wants_json())
-    what = joined([*names, *[f"the archive {archive}"] * bool(archive)])
-    question = f"The exchange loses ALL orders, accounts and trades. Set {what} aside?"
+    whose = f"Partition {config.partition}" if config.partitions[len(chosen) :] else "The exchange"
+    question = f"{whose} loses ALL orders, accounts and trades. Set {joined(what)} aside?"
     confirm(yes, question, "nothing was moved")
+    for each, paths, archive, extent in work:
+        folder, renamed, said = _reset(each, paths, archive, for_restore=for_restore)
+        moved = [path.name for path in paths]
+        facts[each.partition] = {
+            "moved": moved,
+            "to": folder,
+            "history": extent,
+            "archive": renamed,
+        }
+        lines += map(each.labelled, said)
+    report(facts_of_each(config, facts), *lines)
+
+
+def _reset(
+    config: Config, paths: list[Path], archive: Path | None, *, for_restore: bool
+) -> tuple[str | None, str | None, list[str]]:
+    """Return the new places of the folders and of the archive, and the lines of the result."""
+    from exchange.backups.process_folders import set_archive_aside, set_aside
+    from exchange.exchange_ids import has_own_archive
+
+    names = [path.name for path in paths]
     try:
         folder = str(set_aside(config.data_dir, paths)) if paths else None
         renamed = str(set_archive_aside(archive)) if archive else None
@@ -375,12 +455,13 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
         lines.append(
             "the archive still holds the old exchange's data: set a new location in [archive]"
         )
-    if unsaved := [name for name in names if name in ("history", "store", "surveillance")]:
+    unsaved = [name for name in names if name in ("history", "store", "surveillance")]
+    if unsaved and not config.partition:
         lines.append(
             f"only if you now restore a backup of release 0.3 or earlier: move {joined(unsaved)} "
             "back first, because such a backup does not contain that data"
         )
-    report({"moved": names, "to": folder, "history": extent, "archive": renamed}, *lines)
+    return folder, renamed, lines
 
 
 def _without_active_site(config: Config, running: list[str]) -> list[str]:

@@ -15,7 +15,7 @@ import click
 
 from cluster import admin, system
 from cluster.errors import NO_NODE_ANSWERS, no_node_answers
-from cluster.gaps import distance
+from cluster.gaps import SHARD_NUMBERS, distance
 from exchange.backups.destinations import announce_takeover
 from exchange.backups.undone import undone_facts, undone_warning
 from exchange.commands.nodes import on_nodes
@@ -183,6 +183,10 @@ def rescue(
     with reraised(RescueError, Failed), stopped(folder):
         check_target(target)
         survivor = inspect(ExchangeService, folder)
+        if (partition := survivor.event_seq // SHARD_NUMBERS) != config.partition:
+            raise Failed(
+                f"{folder} has the log of partition {partition}: add --partition {partition}"
+            )
         if config.learned is not None and survivor.voters and node_id not in survivor.voters:
             voters = joined(survivor.voters)
             raise Failed(f"--as {node_id}: by the log in {folder}, nodes {voters} vote")
@@ -205,7 +209,7 @@ def rescue(
         confirm(yes, f"Create node {node_id} from it in {target}?", "nothing was created")
         term = make_member(ExchangeService, survivor, node_id, target, is_rescued)
     made = {"gateway_event_seq": passed, "made": str(target), "as": node_id, "made_term": term}
-    facts = asdict(survivor) | made | undone_facts(*_UNDONE) | outside
+    facts = asdict(survivor) | made | undone_facts(*_UNDONE, partition=partition) | outside
     del facts["voters"], facts["gaps"]
     report(facts, f"created {target}: node {node_id}, starting in term {term}")
 
@@ -218,7 +222,7 @@ def _what_may_be_lost(survivor: Survivor) -> Iterator[str]:
     committed = f"entry {survivor.committed_index}, event {survivor.committed_event_seq}"
     yield f"Known to be committed: up to {committed}."
     yield "LOST, even if acknowledged: everything that is not in this folder."
-    yield undone_warning(*_UNDONE)
+    yield undone_warning(*_UNDONE, partition=survivor.event_seq // SHARD_NUMBERS)
     if not survivor.may_vote:
         yield (
             "This node was still catching up and lacks entries that it once had. Prefer any "

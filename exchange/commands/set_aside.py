@@ -10,7 +10,7 @@ import click
 
 from exchange.commands.options import Failed, cli, config_verb, confirm, reraised, yes_option
 from exchange.config.file import Config
-from exchange.data_files import ASIDE, process_of
+from exchange.data_files import ASIDE, PARTITIONS, process_of
 from exchange.output import joined, report, wants_json, warn
 from exchange.processes import running_pid
 
@@ -82,6 +82,11 @@ def _in_data_folder(data: Path, name: str) -> Path:
     top, *below = path.relative_to(data).parts
     if top in (ASIDE, "run"):
         raise click.UsageError(f"{name}: {top} holds no data of a process")
+    if Path(top).match(PARTITIONS):
+        raise click.UsageError(
+            f"{name} belongs to another partition: add --partition {top[-1]}, and name a folder in "
+            f"{top}"
+        )
     if top.startswith("personal-"):
         raise click.UsageError(
             f"{name}: personal data that is set aside could not be erased later. "

@@ -1,0 +1,65 @@
+"""Which partitions of a backup a restore takes, and how it keeps them from starting one by one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from cluster.storage.disk import RealDisk
+from exchange.backups.manifest import BackupError, Manifest, read_manifests
+from exchange.config.file import Config
+from exchange.output import joined
+from exchange.processes import unfinished_restore
+
+_DISK: Final = RealDisk()
+
+
+def backups_for(configs: Sequence[Config], folder: Path) -> list[tuple[Config, Path, Manifest]]:
+    """Each of these partitions with its backup in `folder`. Raises BackupError."""
+    found, count = read_manifests(folder), len(configs[0].partitions)
+    if (had := max(manifest.partition_count for _, manifest in found.values())) > count:
+        raise BackupError(
+            f"the backup is from an exchange with {had} partitions, but exchange.toml has "
+            f"{count or 'no [[partitions]]'}. Use a file with all of them, such as the "
+            "exchange.toml in the backup"
+        )
+    if not (missing := [each.partition for each in configs if each.partition not in found]):
+        return [(each, *found[each.partition]) for each in configs]
+    lack = f"the backup lacks partition {joined(sorted(missing))}"
+    each_alone = " and ".join(f"--partition {number}" for number in sorted(found))
+    if min(missing) >= max(had, 1):
+        raise BackupError(
+            f"{lack}, because it is older. Restore what it has with {each_alone}. A later "
+            "partition keeps its data, or starts empty after `exchange reset --partition N`"
+        )
+    raise BackupError(
+        f"{lack}, and has only partition {joined(sorted(found))}. Name the right backup, or "
+        f"restore what it has with {each_alone}"
+    )
+
+
+@contextmanager
+def restoring_together(configs: Sequence[Config]) -> Iterator[None]:
+    """Mark the restores of several partitions as unfinished before the first one starts. Otherwise
+    a partition whose turn has not come could start empty. Raises BackupError."""
+    marked = configs if configs[1:] else ()
+
+    def mark() -> None:
+        for each in marked:
+            _DISK.make_directory(unfinished_restore(each))
+
+    try:
+        mark()
+    except OSError as error:
+        raise BackupError(f"nothing was restored: {error}") from error
+    try:
+        yield
+    except BaseException as error:
+        with suppress(OSError):
+            mark()
+        if marked and isinstance(error, BackupError):
+            remedy = "Run `exchange reset --for-restore` before you repeat the restore"
+            raise BackupError(f"{error}. {remedy}") from error
+        raise

@@ -1,0 +1,208 @@
+"""Backups, restores, resets and rescues of an exchange with two partitions."""
+
+from __future__ import annotations
+
+import json
+import shutil
+
+import pytest
+
+from cluster import admin
+from exchange.config.file import load
+from exchange.config.process_table import NODE
+from exchange.config.settings import client_tls, node_addresses
+from exchange.new_folder import WITH_ARCHIVE, write_exchange_folder
+from oms.commands import CommandKind as Kind
+from tests.support.embedded import EmbeddedExchange, embedded_exchange, started, verb
+
+pytestmark = pytest.mark.embedded
+
+UNIT = 10_000
+OPENING = 1_000_000
+
+
+async def buy(exchange, partition, name, dollars):
+    """ACC1 bids for shares at 100, and fetches the cash that this needs."""
+    config, symbol = exchange.partitions[partition].config, ("AAPL", "NVDA")[partition]
+    order = Kind.ENTER_ORDER, "CLIENT1", 1, "", name, symbol, 1, 2, 0, dollars // 100, 100 * UNIT
+    await admin.submit(node_addresses(config), order, tls=client_tls(config))
+    await exchange.catch_up()
+
+
+def parts(exchange):
+    """The cash of ACC1 in each partition, and that which its orders hold there."""
+    states = [each.leader_now().state for each in exchange.partitions]
+    assert not any(each.partitions.comparing for each in states)
+    accounts = (each.ledger.accounts["ACC1"] for each in states)
+    return [(each.cash // UNIT, each.held_buys // UNIT) for each in accounts]
+
+
+async def fund_both(exchange):
+    await exchange.verb("accounts", "type", "ACC1", "cash")
+    await exchange.catch_up()
+    await buy(exchange, 1, "A", 3_000)
+    assert parts(exchange) == [(500_000, 0), (500_000, 3_000)]
+
+
+async def move_both_ways(exchange):
+    await buy(exchange, 1, "B", 600_000)
+    assert parts(exchange) == [(250_000, 0), (750_000, 603_000)]
+    await buy(exchange, 0, "C", 300_000)
+    assert parts(exchange) == [(323_500, 300_000), (676_500, 603_000)]
+
+
+async def stop(exchange, partition):
+    own = exchange.partitions[partition]
+    for name, service in sorted(own.running.items(), key=lambda e: e[1].process.kind is NODE):
+        if service.runs:
+            await own.terminate(name)
+
+
+async def start(exchange, partition):
+    config = exchange.partitions[partition].config
+    await exchange.start_only(*(config.full_name(each.name) for each in config.processes()))
+    await exchange.settle()
+
+
+async def test_one_backup_brings_all_partitions_back(tmp_path):
+    backup = tmp_path / "backup"
+    async with embedded_exchange(tmp_path / "x", partitions=2, with_pages=True) as exchange:
+        await fund_both(exchange)
+        made = (await exchange.verb("backup", backup))["partitions"]
+        assert [(each["unknown"], each["elsewhere"]) for each in made] == [([], [])] * 2
+        assert {"gateway-web-1", "store"} < set(made[0]["processes"])
+        assert "store" in made[1]["processes"]
+        await move_both_ways(exchange)
+        assert "partition-1/node-1" in await exchange.refusal("reset", "--yes")
+    checked = verb("recovery", "verify", backup, exchange.config.data_dir, "--json")
+    assert checked.returncode == 0, checked
+    assert len(checked.json()["nodes"]) == 6
+    assert "backup/partition-1/store: intact" in checked.stdout
+    assert "neither checked" not in checked.stdout
+
+    await exchange.verb("reset", "--for-restore", "--yes", "--partition", "1")
+    assert "data/node-1: already exists" in await exchange.refusal("restore", backup, "--yes")
+    assert not [*exchange.config.data_dir.glob("partition-1/node-*")], "all or nothing"
+    await exchange.verb("reset", "--for-restore", "--yes")
+    await exchange.verb("restore", backup, "--yes")
+    async with started(EmbeddedExchange(exchange.config)) as again:
+        await again.settle()
+        assert parts(again) == [(500_000, 0), (500_000, 3_000)]
+        await buy(again, 1, "B", 600_000)
+        assert parts(again) == [(250_000, 0), (750_000, 603_000)]
+
+    next(backup.glob("partition-1/node/events/*.evt")).write_bytes(b"other")
+    damaged = verb("recovery", "verify", backup)
+    assert damaged.returncode == 1
+    assert f"PROBLEM {backup}/partition-1/node/events" in damaged.stdout
+
+
+@pytest.mark.parametrize("lost", [0, 1])
+async def test_after_the_restore_of_one_partition_the_parts_sum_to_the_deposits(tmp_path, lost):
+    backup, only = tmp_path / "backup", ("--partition", lost, "--yes")
+    async with embedded_exchange(tmp_path / "x", partitions=2, with_pages=True) as exchange:
+        await fund_both(exchange)
+        await exchange.verb("backup", backup)
+        await move_both_ways(exchange)
+        await stop(exchange, lost)
+        await exchange.verb("reset", "--for-restore", *only)
+        await exchange.verb("restore", backup, *only)
+        await start(exchange, lost)
+        held = [(0, 603_000), (300_000, 3_000)][lost]
+        assert parts(exchange) == [(323_500, held[0]), (676_500, held[1])]
+        assert sum(cash for cash, _ in parts(exchange)) == OPENING
+
+
+async def test_a_rescue_takes_only_the_log_of_its_own_partition(tmp_path):
+    async with embedded_exchange(tmp_path, partitions=2) as exchange:
+        await fund_both(exchange)
+        await exchange.settle()
+        await exchange.kill("partition-1/node-1")
+        await move_both_ways(exchange)
+        await stop(exchange, 1)
+        data = exchange.partitions[1].config.data_dir
+        for name in ("node-2", "node-3", "gateway-ouch-1", "marketdata"):
+            shutil.rmtree(data / name)
+        words = "recovery", "rescue", data / "node-1", "--yes", "--as"
+        elsewhere = "--to", tmp_path / "other"
+        assert "add --partition 1" in await exchange.refusal(*words, 2, *elsewhere)
+        refusal = await exchange.refusal("recovery", "set-aside", data / "node-1", code=2)
+        assert "add --partition 1" in refusal
+        for node in (2, 3):
+            await exchange.verb(*words, node, "--partition", 1)
+        await start(exchange, 1)
+        assert parts(exchange) == [(323_500, 300_000), (676_500, 3_000)]
+
+
+async def test_one_partition_returns_to_a_point_in_time(tmp_path):
+    backup, only = tmp_path / "backup", ("--partition", 1, "--yes")
+    changes = {key: json.dumps(value) for key, value in WITH_ARCHIVE.items()}
+    running = embedded_exchange(tmp_path / "x", changes, partitions=2, with_pages=True)
+    async with running as exchange:
+        await fund_both(exchange)
+        await exchange.verb("backup", backup, "--partition", 1)
+        await move_both_ways(exchange)
+        await exchange.verb("records", "archive", "flush", "--partition", 1)
+        await stop(exchange, 1)
+        await exchange.verb("reset", "--for-restore", *only)
+        words = "restore", backup, "--time", "latest"
+        assert "add --partition N" in await exchange.refusal(*words, code=2)
+        await exchange.verb(*words, *only)
+        await start(exchange, 1)
+        assert parts(exchange) == [(323_500, 300_000), (676_500, 603_000)]
+
+
+async def test_the_backups_of_other_machines_become_one_encrypted_file(tmp_path):
+    pytest.importorskip("pyrage")
+    key = "--key", tmp_path / "key"
+    assert verb("config", "backup-key", key[1]).returncode == 0
+    async with embedded_exchange(tmp_path / "x", partitions=2, with_pages=True) as exchange:
+        await fund_both(exchange)
+        await exchange.verb("backup", tmp_path / "gateways", "--no-node", "--partition", 0)
+        await exchange.verb("backup", tmp_path / "one", "--partition", 1)
+        await move_both_ways(exchange)
+        await stop(exchange, 1)
+        words = "backup", tmp_path / "all", "--encrypt", *key
+        assert "partition 1: " in await exchange.refusal(*words, code=3)
+        assert not [*tmp_path.glob("all*")]
+        await exchange.verb(
+            *words, "--include", tmp_path / "one", "--include", tmp_path / "gateways"
+        )
+    assert verb("recovery", "verify", tmp_path / "all", *key).returncode == 0
+
+    await exchange.verb("reset", "--for-restore", "--yes")
+    refusal = await exchange.refusal("restore", tmp_path / "one", "--yes")
+    assert "lacks partition 0, and has only partition 1" in refusal
+    undivided = write_exchange_folder(tmp_path / "undivided")
+    refused = verb("restore", tmp_path / "one", "--as-copy", "--yes", "--config", undivided)
+    assert "from an exchange with 2 partitions" in refused.stderr
+    await exchange.verb("restore", tmp_path / "all", "--yes", *key)
+    async with started(EmbeddedExchange(exchange.config)) as again:
+        await again.settle()
+        assert parts(again) == [(323_500, 300_000), (676_500, 3_000)]
+
+
+async def test_a_backup_from_before_the_growth_restores_home(tmp_path):
+    backup, only = tmp_path / "backup", ("--partition", 0, "--yes")
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        await exchange.verb("accounts", "type", "ACC1", "cash")
+        await exchange.verb("backup", backup)
+    stored = json.loads((backup / "manifest.json").read_text())["backup"]
+    assert stored["format"] == 3
+    assert "partition" not in stored
+    await exchange.verb("partitions", "add", "--symbols", "N-Z")
+    file = exchange.config.source
+    file.write_text(
+        file.read_text() + '[[instruments]]\nsymbol = "NEW"\nreference_price = 1000000\n'
+    )
+    async with started(EmbeddedExchange(load(file))) as grown:
+        config = grown.partitions[1].config
+        order = Kind.ENTER_ORDER, "CLIENT1", 1, "", "A", "NEW", 1, 2, 0, 30, 100 * UNIT
+        await admin.submit(node_addresses(config), order)
+        await grown.settle()
+        await stop(grown, 0)
+        await grown.verb("reset", "--for-restore", *only)
+        assert "because it is older" in await grown.refusal("restore", backup, "--yes")
+        await grown.verb("restore", backup, *only)
+        await start(grown, 0)
+        assert parts(grown) == [(500_000, 0), (500_000, 3_000)]
