@@ -9,6 +9,7 @@ from pathlib import Path
 
 import click
 
+from exchange.commands.in_turn import home_last
 from exchange.commands.options import (
     FILE,
     ExitWith,
@@ -16,6 +17,7 @@ from exchange.commands.options import (
     cli,
     config_verb,
     name_exchange,
+    named_partition,
     reraised,
 )
 from exchange.commands.parameters import selection_argument
@@ -24,6 +26,7 @@ from exchange.output import joined, report, tell, wants_json
 from exchange.roll.compose import Compose
 from exchange.roll.hosts import Commanded, Supervised, Systemd
 from exchange.roll.kubernetes import Kubernetes
+from exchange.roll.partitions import InTurn, plan_in_turn
 from exchange.roll.platform import Platform, RollInterrupted, RollStopped, roll
 from exchange.roll.steps import Steps
 
@@ -109,28 +112,39 @@ def roll_verb(
         raise click.UsageError(f"{given[0]} is one step for one process, and takes no further ones")
     if not (compose or release):
         name_exchange(config)
+    chosen = home_last(config)
+    if names and not (compose or release):  # the other partitions may be down
+        meant = {config.named(name)[0].partition for name in names}
+        chosen = [each for each in chosen if each.partition in meant] or chosen
+
+    def platform_of(own: Config) -> Platform:
+        if systemd:
+            return Systemd(own, timeout_s)
+        if command:
+            return Commanded(own, timeout_s, command)
+        return stack.enter_context(closing(Supervised(own, timeout_s, program)))
+
     with reraised(RollStopped, Failed), ExitStack() as stack:
         platform: Platform
         if check_program:
-            rules = Steps(config, timeout_s).check_own_program()
+            rules = max(Steps(each, timeout_s).check_own_program() for each in chosen)
             report({"active_rules": rules}, f"this program can run under the active rules, {rules}")
             return
         if prepare or wait_for:
-            _one_step(Steps(config, timeout_s), prepare, wait_for)
+            _one_step(config, timeout_s, prepare, wait_for)
             return
         if dry_run and not (release or compose or systemd or command):
-            _print_plan(Steps(config, timeout_s, is_local=True).plan(names, has_all=has_all))
+            planners = {e.partition: Steps(e, timeout_s, is_local=True).plan for e in chosen}
+            _print_plan(plan_in_turn(config, planners, names, has_all=has_all))
             return
         if release:
-            platform = Kubernetes(release, namespace, timeout_s, only_changed=changed)
+            platform = Kubernetes(
+                release, namespace, timeout_s, only_changed=changed, partition=named_partition()
+            )
         elif compose:
-            platform = Compose(timeout_s)
-        elif systemd:
-            platform = Systemd(config, timeout_s)
-        elif command:
-            platform = Commanded(config, timeout_s, command)
+            platform = Compose(timeout_s, named_partition())
         else:
-            platform = stack.enter_context(closing(Supervised(config, timeout_s, program)))
+            platform = InTurn(config, {each.partition: platform_of(each) for each in chosen})
         planned = platform.plan(names, has_all=has_all)
         if dry_run:
             _print_plan(planned)
@@ -142,13 +156,15 @@ def _print_plan(planned: list[str]) -> None:
     report({"planned": planned}, f"the roll would restart: {joined(planned) or 'nothing'}")
 
 
-def _one_step(steps: Steps, prepare: str | None, wait_for: str | None) -> None:
+def _one_step(config: Config, timeout_s: float, prepare: str | None, wait_for: str | None) -> None:
+    own, name = config.named(prepare or wait_for or "")
+    steps = Steps(own, timeout_s)
     if prepare:
-        new_leader = steps.prepare(prepare)
+        new_leader = steps.prepare(name)
         handed = f"; it has handed over to node {new_leader}" if new_leader else ""
         report({"process": prepare, "new_leader": new_leader}, f"{prepare} may stop{handed}")
     elif wait_for:
-        steps.wait_for(wait_for)
+        steps.wait_for(name)
         report({"process": wait_for}, f"{wait_for} is ready")
 
 

@@ -9,8 +9,9 @@ import click
 
 from cluster import admin, system
 from cluster.identity import rules_text
+from exchange.commands.in_turn import home_last
 from exchange.commands.nodes import operator_name, reason
-from exchange.commands.options import Failed, acting_verb, cli, confirm, yes_option
+from exchange.commands.options import Failed, acting_verb, cli, confirm, named_partition, yes_option
 from exchange.config.file import Config
 from exchange.config.process_table import NODE, Process
 from exchange.config.settings import client_tls, has_https, node_addresses
@@ -35,7 +36,11 @@ def upgrade(config: Config, finish: bool, yes: bool) -> None:
     trading continues. It is refused unless all voters and observers, and all other processes that
     answer, know them.
     """
-    active, rows = _survey(config)
+    if finish and config.partitions and named_partition() is not None:
+        raise click.UsageError("--finish switches all partitions: leave out --partition")
+    surveys = [(each, *_survey(each)) for each in home_last(config)]
+    rows = [row for _, _, of_one in surveys for row in of_one]
+    active = min((rules or 0 for _, rules, _ in surveys)) or None
     newest = max((row["newest_rules"] or 0 for row in rows if row["role"]), default=0)
     obstacles = _obstacles(rows, newest) if active and newest > active else []
     was = active
@@ -48,7 +53,8 @@ def upgrade(config: Config, finish: bool, yes: bool) -> None:
             warn(f"the program of {joined(unknown)} is unknown: it must know rules {newest}, too")
         question = f"Switch from rules {active} to rules {newest}? A rollback is then impossible."
         confirm(yes, question, f"the exchange stays under rules {active}")
-        active = system.run(_finish(config, newest))
+        for each in (each for each, rules, _ in surveys if rules != newest):
+            active = system.run(_finish(each, newest))
     facts = {"active_rules": active, "newest_rules": newest or None, "obstacles": obstacles}
     facts |= {"finished": active != was, "processes": rows}
     if active != was:
@@ -72,7 +78,8 @@ def _survey(config: Config) -> tuple[int | None, list[Row]]:
 
     rows = []
     for process, build in zip(processes, system.run(builds()), strict=True):
-        row = {"process": process.name, "role": "", "version": build.get("version")}
+        row: Row = {"process": config.full_name(process.name), "role": ""}
+        row["version"] = build.get("version")
         rules = build.get("rules", "")
         known = {"oldest_rules": None, "newest_rules": int(rules) if rules.isdecimal() else None}
         if process.kind is NODE:
@@ -124,11 +131,11 @@ async def _finish(config: Config, rules: int) -> int:
                 return rules
         except (admin.Unreachable, admin.NoQuorum) as error:
             if isinstance(error.__cause__, ValueError) and "not the leader" not in str(error):
-                raise Failed(str(error.__cause__)) from error
+                raise Failed(config.labelled(str(error.__cause__))) from error
             problem = str(error)
         if system.monotonic() > deadline_s:
             raise admin.NoQuorum(
-                f"the finish is not confirmed after {_FINISH_S:g} s ({problem}); "
+                f"the finish is not confirmed after {_FINISH_S:g} s ({config.labelled(problem)}); "
                 "`exchange cluster upgrade` shows the active rules"
             )
         await asyncio.sleep(_POLL_S)

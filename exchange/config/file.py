@@ -213,7 +213,12 @@ class Config:
         """The partition of a process and its name there. A plain name means this partition. Raises
         ConfigError if the file lacks the partition."""
         found = re.fullmatch(f"{FOLDER_PREFIX}([0-9]{{1,3}})/(.*)", full_name)
+        found = found or re.fullmatch("p([0-9])-(.*)", full_name)  # see flat_name()
         return (self.of_partition(int(found[1])), found[2]) if found else (self, full_name)
+
+    def flat_name(self, process: str) -> str:
+        """`full_name` for units, containers and hosts, whose names have no slash: p1-node-2."""
+        return f"p{self.partition}-{process}" if self.partition else process
 
     def labelled(self, sentence: str) -> str:
         """A sentence about this partition, which names it if there are several."""

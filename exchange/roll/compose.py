@@ -12,14 +12,17 @@ from exchange.output import joined
 from exchange.roll.platform import CommandFailed, RollStopped, ask_program, output_of
 
 _COMMAND_S: Final = 120.0
+_NODE: Final = r"(p\d-)?node-?\d+"
 
 
 class Compose:
     """The project that `docker compose` finds here, or by COMPOSE_FILE and COMPOSE_PROJECT_NAME.
-    Each container is created again, so it gets the image that has the name now."""
+    Each container is created again, so it gets the image that has the name now. `partition`
+    limits the plan."""
 
-    def __init__(self, timeout_s: float) -> None:
+    def __init__(self, timeout_s: float, partition: int | None = None) -> None:
         self._timeout_s = timeout_s
+        self._only = [] if partition is None else ["--partition", str(partition)]
         self._compose = ["docker", "compose"]
         try:
             self._run("version")
@@ -28,7 +31,7 @@ class Compose:
         self._services = self._run("config", "--services").split()
 
     def plan(self, names: Sequence[str], *, has_all: bool) -> list[str]:
-        options = ["--dry-run", *["--all"] * has_all, "--", *names]
+        options = ["--dry-run", *self._only, *["--all"] * has_all, "--", *names]
         planned: list[str] = self._step("", *options)["planned"]
         for name in planned:
             self._service(name)
@@ -58,7 +61,9 @@ class Compose:
         return output_of([*self._compose, *words], self._timeout_s + _COMMAND_S)
 
     def _service(self, name: str) -> str:
-        """node-1 is the service node1, and gateway-ouch-1 may be gateway-ouch."""
+        """node-1 is the service node1, partition-1/node-1 is p1-node1, and gateway-ouch-1 may be
+        gateway-ouch."""
+        name = re.sub(r"^partition-(\d)/", r"p\1-", name)
         spellings = dict.fromkeys((name, re.sub(r"-(\d+)$", r"\1", name), name.removesuffix("-1")))
         for service in spellings:
             if service in self._services:
@@ -68,7 +73,7 @@ class Compose:
     def _step(self, without: str, *words: str) -> Any:
         running = self._run("ps", "--services", "--filter", "status=running").split()
         others = set(running) - ({self._service(without)} if without else set())
-        nodes = sorted(service for service in others if re.fullmatch(r"node-?\d+", service))
+        nodes = sorted(service for service in others if re.fullmatch(_NODE, service))
         if not nodes:
             raise RollStopped(
                 "no container of a node runs in this compose project: change to the folder of "

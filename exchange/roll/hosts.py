@@ -85,7 +85,7 @@ class Supervised(_Direct):
 
 class Commanded(_Direct):
     """Processes that a command restarts. In its words, {name} stands for the name of the process,
-    {id} for its number and {host} for the host of its address."""
+    as in p1-node-2, {id} for its number, {host} for the host of its address, and {partition}."""
 
     def __init__(self, config: Config, timeout_s: float, words: Sequence[str]) -> None:
         super().__init__(config, timeout_s)
@@ -96,11 +96,13 @@ class Commanded(_Direct):
         """Only the command knows which program it starts."""
 
     def remedy(self, name: str) -> str:
-        return f"Check the command, and read log/{name}.log in the data folder of its machine"
+        log = self._config.full_name(f"log/{name}.log")
+        return f"Check the command, and read {log} in the data folder of its machine"
 
     def restart(self, name: str) -> None:
         process, words = find_process(self._config, name), list(self._words)
-        for key, value in {"name": name, "id": process.number, "host": process.http.host}.items():
+        values = {"name": self._config.flat_name(name), "partition": self._config.partition}
+        for key, value in (values | {"id": process.number, "host": process.http.host}).items():
             words = [word.replace(f"{{{key}}}", str(value)) for word in words]
         self._begun_s = system.monotonic()
         output_of(words, self._steps.timeout_s)
@@ -122,9 +124,10 @@ class Systemd(Commanded):
 
     def check_program(self, name: str) -> None:
         """A unit that starts `exchange` through another program is not checked."""
-        line = ("systemctl", "show", "--property=ExecStart", f"exchange@{name}")
+        unit = f"exchange@{self._config.flat_name(name)}"
+        line = ("systemctl", "show", "--property=ExecStart", unit)
         if found := re.search(r" path=([^;]*/exchange) ;", output_of(line, _RESTART_S)):
             ask_program(found[1], [found[1]], _RESTART_S, *self._file)
 
     def remedy(self, name: str) -> str:
-        return f"`journalctl -u exchange@{name}` shows its log"
+        return f"`journalctl -u exchange@{self._config.flat_name(name)}` shows its log"

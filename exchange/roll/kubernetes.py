@@ -5,6 +5,7 @@ and its spare only the serving pod is ready, so the roll asks /readyz inside bot
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -30,13 +31,27 @@ def _is_ready(pod: dict[str, Any]) -> bool:
     return any((each["type"], each["status"]) == ("Ready", "True") for each in conditions)
 
 
+def _kind_of(pod: dict[str, Any]) -> tuple[int, str]:
+    """The partition and the kind of a pod. The component of a further partition is p1-node."""
+    found = re.fullmatch(r"(?:p(\d)-)?(.*)", pod["metadata"]["labels"][_COMPONENT])
+    assert found is not None, "the pattern takes any text"
+    return int(found[1] or 0), found[2]
+
+
 class Kubernetes:
     """Processes have the names of their pods. `only_changed` leaves out the pods that are ready and
-    have the present revision of their StatefulSet."""
+    have the present revision of their StatefulSet. `partition` limits the plan."""
 
     def __init__(
-        self, release: str, namespace: str, timeout_s: float, *, only_changed: bool
+        self,
+        release: str,
+        namespace: str,
+        timeout_s: float,
+        *,
+        only_changed: bool,
+        partition: int | None = None,
     ) -> None:
+        self._partition = partition
         self._release, self._namespace = release, namespace
         self._timeout_s = timeout_s
         self._only_changed = only_changed
@@ -60,19 +75,22 @@ class Kubernetes:
                 f"namespace {self._namespace} has no exchange with the release name {self._release}"
             )
 
-        def rank(pod: dict[str, Any]) -> tuple[int, str, bool, str]:
+        def rank(pod: dict[str, Any]) -> tuple[Any, ...]:
             """A pod that is not ready comes first, because the budget lets no other one stop.
-            That also puts a waiting spare before the pod that serves."""
-            component = pod["metadata"]["labels"][_COMPONENT]
+            That also puts a waiting spare before the pod that serves. The nodes of all partitions
+            come before the other processes, and home is last among both."""
+            partition, component = _kind_of(pod)
+            turn = component != "node", not partition, partition
             place = _FIRST.index(component) if component in _FIRST else len(_FIRST)
-            return place, component, _is_ready(pod), pod["metadata"]["name"]
+            return turn, place, component, _is_ready(pod), pod["metadata"]["name"]
 
-        pods = {pod["metadata"]["name"]: pod for pod in sorted(self._get("pods"), key=rank)}
+        own = (pod for pod in self._get("pods") if self._partition in (None, _kind_of(pod)[0]))
+        pods = {pod["metadata"]["name"]: pod for pod in sorted(own, key=rank)}
         planned = []
         for name in chosen(list(pods), names or list(pods)):
             labels = pods[name]["metadata"]["labels"]
             is_same = labels.get("controller-revision-hash") in revisions
-            is_wanted = names or has_all or labels[_COMPONENT] == "node"
+            is_wanted = names or has_all or _kind_of(pods[name])[1] == "node"
             if is_wanted and not (self._only_changed and is_same and self._is_well(pods[name])):
                 planned.append(name)
         return planned

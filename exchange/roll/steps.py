@@ -13,7 +13,7 @@ from cluster.status import CLOSE_ENTRIES
 from exchange import pairs
 from exchange.active_rules import OldProgram, require_known
 from exchange.config.file import Config
-from exchange.config.process_table import MARKET_DATA, NODE, POST_TRADE, Process
+from exchange.config.process_table import MARKET_DATA, NODE, POST_TRADE, RELAY, Process
 from exchange.config.settings import any_client_tls, client_tls, has_https, node_addresses
 from exchange.config.sites import waiting_text
 from exchange.http_client import leader_of, readiness, without_aliases
@@ -42,7 +42,7 @@ def statuses_of(config: Config) -> Statuses:
         answers = system.run(asking)
         if found := {node: one for node, one in answers.items() if isinstance(one, dict)}:
             return without_aliases(found)
-    raise admin.Unreachable(no_node_answers(answers.values()))
+    raise admin.Unreachable(config.labelled(no_node_answers(answers.values())))
 
 
 def _is_observer(status: dict[str, Any]) -> bool:
@@ -122,6 +122,9 @@ class Steps:
         paired = filter(self.config.spare_of, processes if names or has_all else ())
         reasons = system.run(pairs.reasons_of(self.config, paired))
         serving = [name for name, why in reasons.items() if pairs.holds_name(why)]
+        if relays := [each for each in processes if each.kind is RELAY and (names or has_all)]:
+            reasons = system.run(pairs.reasons_of(self.config, relays))
+            serving += [name for name, why in reasons.items() if not why]
         ordered = in_order(processes, statuses, serving)
         if names:
             return chosen([each.name for each in ordered], names)
@@ -146,7 +149,7 @@ class Steps:
 
     def prepare(self, name: str) -> int | None:
         """Wait until all other voters are ready, and take the leadership from this process. A
-        process that serves waits until its spare is ready."""
+        process that serves waits until its spare is ready, and a relay until the other one is."""
         process, new_leader = self._find(name), None
 
         def obstacle() -> str:
@@ -172,7 +175,16 @@ class Steps:
             self._wait(obstacle, f"it was not safe to stop {name}")
         elif self.config.spare_of(process):
             self._wait(lambda: self._spare_obstacle(process), f"it was not safe to stop {name}")
+        elif process.kind is RELAY:
+            self._wait(lambda: self._relay_obstacle(process), f"it was not safe to stop {name}")
         return new_leader
+
+    def _relay_obstacle(self, process: Process) -> str:
+        """Without a relay, orders that need cash from another partition are rejected."""
+        reasons = system.run(pairs.reasons_of(self.config, self.config.processes(RELAY)))
+        if reasons.pop(process.name) or not all(reasons.values()):
+            return ""
+        return ", and ".join(f"{name} is not ready ({why})" for name, why in reasons.items())
 
     def _spare_obstacle(self, process: Process) -> str:
         """Why the other process of the pair cannot replace this one; "" if it can or need not."""
