@@ -15,6 +15,7 @@ permits). Gateways and GLIMPSE present members.pem and members.key to the member
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from ipaddress import IPv4Address
@@ -99,7 +100,7 @@ def issue(
         is_number = host.replace(".", "").isdecimal()
         names.append(x509.IPAddress(IPv4Address(host)) if is_number else x509.DNSName(host))
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH]
-    if name.startswith(("node-", "client-posttrade", "witness")):
+    if re.match("node-|witness|client-(p[0-9]-)?posttrade", name):
         purposes.append(ExtendedKeyUsageOID.SERVER_AUTH)
     if serves_members:  # not usable as a client of the nodes
         names.append(x509.IPAddress(IPv4Address(LOOPBACK)))

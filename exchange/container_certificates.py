@@ -3,7 +3,7 @@
 python -m exchange.container_certificates FOLDER
 
 FOLDER contains a folder for each process of exchange.toml that runs in a container (`node-1`,
-`gateway-fix` ...), mounted as tls.certificates, and `authority` for the development authority.
+`p1-relay` ...), mounted as tls.certificates, and `authority` for the development authority.
 Nodes also get the operator's pair, because operators run their commands there. Existing files are
 kept, so a second run changes nothing.
 """
@@ -35,7 +35,10 @@ def fill(config: Config, folder: Path) -> list[Path]:
         _save(make_authority(), authority_folder, Path(AUTHORITY).stem)
     authority = load_authority(authority_folder)
     names = certificate_names(config)
-    nodes = {node.name for node in config.processes(NODE)}
+    nodes = set[str]()
+    for each in config.all_partitions():
+        names |= {each.flat_name(one.name): one.name_in_certificate for one in each.processes()}
+        nodes |= {each.flat_name(node.name) for node in each.processes(NODE)}
     made = []
     for own in sorted(folder.iterdir()):
         if own == authority_folder:

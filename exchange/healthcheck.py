@@ -52,10 +52,15 @@ def own_urls() -> tuple[Path, list[str]]:
     from exchange.processes import running_pid
 
     config = load(None)
-    running = [each for each in config.processes() if running_pid(config, each.name) is not None]
+    running = [
+        (each, process)
+        for each in config.all_partitions()
+        for process in each.processes()
+        if running_pid(each, process.name) is not None
+    ]
     if not running:
         raise ValueError(f"no process is running here; checked {config.data_dir / 'run'}")
-    return config.data_dir / "run", [url_of(config, process) for process in running]
+    return running[0][0].data_dir / "run", [url_of(*each) for each in running]
 
 
 def url_of(config: Config, process: Process) -> str:

@@ -42,9 +42,13 @@ def check_name(config: Config, name: str) -> None:
             f"{name!r} is not valid in a certificate; use 1 to 20 letters, digits, '-' and '_', "
             "as in ann"
         )
-    owners = certificate_names(config)
-    processes = {process for process in owners if owners[process] == client_name(name)}
-    if processes - {OPERATOR}:
+    processes = {
+        each.full_name(process)
+        for each in config.all_partitions()
+        for process, own in certificate_names(each).items()
+        if own == client_name(name) and process != OPERATOR
+    }
+    if processes:
         raise ValueError(f"{name!r} is the name of {min(processes)}; choose another name")
 
 
