@@ -65,7 +65,7 @@ RUN chmod 755 /usr/local/bin/entrypoint /usr/local/bin/healthcheck \
  && groupadd --system --gid 10001 exchange \
  && useradd --system --uid 10001 --gid exchange --home-dir /data --shell /usr/sbin/nologin exchange \
  && mkdir /etc/exchange \
- && install -d -o exchange -g exchange /data /archive /backups \
+ && install -d -o exchange -g exchange /data /archive $(seq -f /archive-partition-%g 7) /backups \
       /keys/web/1 /keys/web/2 /keys/operations/1 /keys/operations/2
 USER exchange
 WORKDIR /etc/exchange

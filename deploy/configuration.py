@@ -105,9 +105,9 @@ def monitoring_files(configuration: Path = PATH) -> list[File]:
     return list(files(watched(load(configuration)), setup))
 
 
-def spares_targets() -> str:
-    """The content of SPARES_TARGETS."""
-    return next(one.text for one in monitoring_files(WITH_SPARES) if "targets/" in one.path)
+def spares_targets(configuration: Path = WITH_SPARES) -> str:
+    """The content of SPARES_TARGETS, or the same for another file."""
+    return next(one.text for one in monitoring_files(configuration) if "targets/" in one.path)
 
 
 if __name__ == "__main__":

@@ -27,6 +27,11 @@ variable "exchange_toml" {
     condition     = !can(regex("(?m)^\\s*(gateway_id|client_id|drop_copy_id|market_data_id|certificates)\\s*=", var.exchange_toml))
     error_message = "Remove gateway_id, client_id, drop_copy_id, market_data_id and tls.certificates from exchange_toml: each machine may read only the certificates with the default names."
   }
+
+  validation {
+    condition     = !can(regex("(?m)^\\s*(\\[\\[\\s*partitions\\s*\\]\\]|partitions\\s*=)", var.exchange_toml))
+    error_message = "The module has the machines of one partition. Remove [[partitions]] from exchange_toml, or run the exchange with the Helm chart or under systemd."
+  }
 }
 
 variable "files" {

@@ -10,6 +10,7 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
+from deploy import partitioned
 from deploy.configuration import (
     PATH,
     SPARES_TARGETS,
@@ -20,6 +21,7 @@ from deploy.configuration import (
 )
 from exchange.cli import cli
 from exchange.config.file import load
+from exchange.container_certificates import fill
 from exchange.container_keys import share
 
 
@@ -50,6 +52,54 @@ def test_with_spares_each_kind_of_process_is_on_two_machines() -> None:
     assert min(map(len, machines.values())) == 2
     for anchor in ("x-container", "x-process"):
         assert added[anchor] == usual[anchor]
+
+
+def test_the_files_for_partitions_have_what_their_generator_writes(tmp_path: Path) -> None:
+    partitioned.write(tmp_path, 2)
+    for path in tmp_path.iterdir():
+        found = (partitioned.FOLDER / path.name).read_text()
+        assert found == path.read_text(), "run python -m deploy.partitioned 2"
+
+
+def test_each_process_of_each_partition_gets_a_container_and_a_certificate(tmp_path: Path) -> None:
+    partitioned.write(tmp_path, 3)
+    file = tmp_path / "exchange.toml"
+    file.write_text(
+        file.read_text().replace("number = 2\n", 'number = 2\nsessions = ["CLIENT2"]\n')
+    )
+    partitioned.write(tmp_path, None)
+    files = PATH.parent.parent, tmp_path
+    usual, added = (yaml.safe_load((each / "docker-compose.yml").read_text()) for each in files)
+    mounts = {
+        name: dict(
+            reversed(mount.split(":")[:2])
+            for each in (usual, added)
+            for mount in each["services"].get(name, {}).get("volumes", ())
+        )
+        for name in usual["services"] | added["services"]
+    }
+    folders = {volume: at for at, volume in mounts["certificates"].items() if "/tls/" in at}
+    for at in folders.values():
+        (tmp_path / at[1:]).mkdir(parents=True)
+    fill(config := load(file), tmp_path / "tls")
+    included = added["services"]["cli"]["environment"]["EXCHANGE_BACKUP_INCLUDE"].split(":")
+    backed_up = {mounts["cli"][at] for at in ("/data", *included)}
+    hosts = []
+    for each in config.all_partitions():
+        for process in each.processes():
+            hosts.append(host := process.http.host)
+            own, service = mounts[host], usual["services"].get(host) or added["services"][host]
+            assert own["/etc/exchange/exchange.toml"] == "./deploy/partitions/exchange.toml"
+            assert own["/data"] in backed_up
+            certificates = tmp_path / folders[own["/etc/exchange/tls"]][1:]
+            assert (certificates / f"{process.name_in_certificate}.key").exists()
+            if each.partition:
+                assert service["command"][1:] == [*process.verb, "--partition", str(each.partition)]
+    assert {"relay-2", "p2-relay-2", "p2-gateway-fix"} < set(hosts)
+    assert "p1-gateway-fix" not in mounts
+    services = (*usual["services"].values(), *added["services"].values())
+    published = [port for service in services for port in service.get("ports", ())]
+    assert len(published) == len(set(published))
 
 
 @pytest.mark.parametrize("owner", ["1", "2"])

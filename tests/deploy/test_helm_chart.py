@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+import yaml
 from cryptography import x509
 from kubernetes_lab import CHART, ROOT, run
 from services.monitors import check
@@ -82,6 +83,44 @@ def test_the_pods_get_the_users_file_with_other_places(tmp_path: Path, text: str
     given = replace(given, tuning=replace(given.tuning, cores=(), other_cores=""))
     places = ("data_dir", "source", "addresses", "tls")
     assert replace(found, **{name: getattr(given, name) for name in places}) == given
+
+
+@pytest.mark.parametrize("spares", ["false", "true"])
+def test_each_partition_gets_its_own_pods_budgets_and_policies(tmp_path: Path, spares) -> None:
+    changes = {"marketdata.glimpse_password": '"secret"'}
+    path = write_exchange_folder(tmp_path, 0, changes, with_pages=True, more=MORE, partitions=3)
+    tied = 'sessions = ["CLIENT2", "RISK1"]\naddresses.feed_receivers = ["10.0.9.5:6000"]\n'
+    given = path.read_text().replace("number = 2\n", f"number = 2\n{tied}")
+    done = render(tmp_path, given, "--set", f"spares={spares},certificates.source=existing")
+    assert done.returncode == 0, done.stderr
+    path.write_bytes(base64.b64decode(re.search(r"exchange\.toml: (\S+)", done.stdout)[1]))
+    objects = {(e["kind"], e["metadata"]["name"]): e for e in yaml.safe_load_all(done.stdout) if e}
+    sets = {name: each["spec"] for (kind, name), each in objects.items() if kind == "StatefulSet"}
+    pods = {f"{name}-{n + 1}" for name, spec in sets.items() for n in range(spec["replicas"])}
+
+    def selected(selector: dict) -> set[str]:
+        labels = {name: spec["template"]["metadata"]["labels"] for name, spec in sets.items()}
+        return {name for name in sets if selector["matchLabels"].items() <= labels[name].items()}
+
+    for own in (config := load(path)).all_partitions():
+        assert len(own.processes(RELAY)) == 2
+        for process in own.processes():
+            pods.remove(pod := process.http.host.partition(".")[0])
+            spec = sets[pod.rpartition("-")[0]]["template"]["spec"]
+            words = spec["containers"][0]["args"]
+            assert (words[-2:] == ["--partition", str(own.partition)]) == bool(own.partition)
+            assert f"{process.number}/{process.name_in_certificate}.key" in str(spec["volumes"])
+        nodes = f"venue-{own.flat_name('node')}"
+        assert selected(objects["PodDisruptionBudget", nodes]["spec"]["selector"]) == {nodes}
+        policy = objects["NetworkPolicy", nodes]["spec"]
+        assert selected(policy["ingress"][0]["from"][0]["podSelector"]) == {nodes}
+        assert ("egress" in policy) == bool(own.addresses.feed_receivers) == (own.partition == 2)
+        assert not own.addresses.multicast
+        assert all(own.flat_name("marketdata") in at.host for at in own.addresses.marketdata_feed)
+    assert pods == set(), "each pod runs a process of the file"
+    assert {"venue-p2-gateway-fix", "venue-p2-gateway-drop-copy"} < sets.keys()
+    assert config.partition_of("ZVZZT") == 2
+    assert 'transfer --from "$POD_NUMBER" --partition 1' in str(sets["venue-p1-node"])
 
 
 def test_the_alerts_see_only_this_exchange_and_count_missing_pods(

@@ -151,6 +151,20 @@ run "a_stated_quota_is_enforced" {
   expect_failures = [aws_security_group.role]
 }
 
+run "partitions_are_refused" {
+  command = plan
+
+  variables {
+    exchange_toml = <<-END
+      authority = "tls/ca.pem"
+      tls_certificate = "tls/members.pem"
+      [[partitions]]
+    END
+  }
+
+  expect_failures = [var.exchange_toml]
+}
+
 run "two_zones_are_refused" {
   command = plan
 

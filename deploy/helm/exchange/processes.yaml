@@ -4,6 +4,8 @@
 # verb      of `exchange`; with dashes it names the StatefulSet
 # single    one process has no --id, and its addresses are no lists
 # anyServes clients may use any of its pods, so with `spares` there are at least two
+# ofHome    it serves all partitions, so only home has it
+# sessions  a further partition has it only if one of this list is tied to it
 # clientId  the key of its name at the nodes in exchange.toml, and the default
 # listener  the table and the prefix of the keys of the certificate that it presents to clients
 # keys      the files of the Secret RELEASE-keys that it needs in its data folder
@@ -16,8 +18,15 @@ node:
     - {key: node_raft, name: raft, port: 7001, open: nodes}
     - {key: node_client, name: client, port: 7101, open: exchange}
     - {key: node_http, name: http, port: 7201, open: monitoring}
+relay:  # only with [[partitions]]
+  verb: [relay]
+  anyServes: true
+  clientId: {table: cluster, key: relay_id, default: relay}
+  ports:
+    - {key: relay, name: http, port: 9205, open: monitoring}
 fix:
   verb: [gateway, fix]
+  sessions: fix_sessions
   clientId: {table: fix, key: gateway_id, default: fix-1}
   listener: {table: fix, prefix: tls_}
   ports:
@@ -33,6 +42,7 @@ ouch:
     - {key: ouch_http, name: http, port: 9202, open: monitoring}
 web:
   verb: [gateway, web]
+  ofHome: true
   anyServes: true
   clientId: {table: web, key: gateway_id, default: web, alwaysNumbered: true}
   listener: {table: web, prefix: tls_}
@@ -42,6 +52,7 @@ web:
     - {key: web_http, name: http, port: 8091, open: monitoring}
 dropCopy:
   verb: [gateway, drop-copy]
+  sessions: drop_copy_sessions
   single: true
   clientId: {table: fix, key: drop_copy_id, default: drop-copy}
   listener: {table: fix, prefix: tls_}
@@ -84,6 +95,7 @@ postTrade:
     - {key: posttrade_web, spare: posttrade_spare_web, name: records, port: 8096, open: exchange}
 operations:
   verb: [operations]
+  ofHome: true
   anyServes: true
   clientId: {table: operations, key: client_id, default: operations}
   listener: {table: operations, prefix: tls_}

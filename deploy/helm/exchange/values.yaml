@@ -107,6 +107,12 @@ node:
     requests: {cpu: "2", memory: 3Gi}
     limits: {cpu: "2", memory: 3Gi}
   storage: {size: 100Gi}
+relay:  # runs if exchange.toml has [[partitions]]
+  replicas: 2
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {memory: 256Mi}
+  storage: {size: 1Gi}
 fix:
   replicas: 1  # each has its own Service, because a session belongs to one gateway
 ouch:

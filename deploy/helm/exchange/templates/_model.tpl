@@ -1,6 +1,10 @@
 {{/*
 The kinds that run, as JSON: each entry of processes.yaml with its values, and with
-  component  gateway-fix
+  key        its key in processes.yaml
+  partition  its number; 0 without [[partitions]]
+  prefix     of the names of a further partition: p1-
+  process    gateway-fix
+  component  gateway-fix, or p1-gateway-fix
   name       RELEASE-gateway-fix, the StatefulSet
   pods       for each pod: number, name, host, and the name in its certificate
   spares     for the spare of each pod: number, name and host. The StatefulSet is NAME-spare
@@ -8,7 +12,11 @@ The kinds that run, as JSON: each entry of processes.yaml with its values, and w
 {{- define "exchange.kinds" -}}
 {{- $file := include "exchange.given" . | fromToml -}}
 {{- $kinds := dict -}}
-{{- range $key, $kind := .Files.Get "processes.yaml" | fromYaml -}}
+{{- $tied := list -}}
+{{- range rest ($file.partitions | default (list dict)) }}{{ $tied = concat $tied (.sessions | default list) }}{{ end -}}
+{{- range $partition, $table := $file.partitions | default (list dict) -}}
+{{- $prefix := eq $partition 0 | ternary "" (printf "p%d-" $partition) -}}
+{{- range $key, $kind := $.Files.Get "processes.yaml" | fromYaml -}}
   {{- $values := deepCopy $.Values.defaults -}}
   {{- range $name, $own := get $.Values $key -}}
     {{- if has $name (list "storage" "service" "resources") -}}
@@ -17,9 +25,17 @@ The kinds that run, as JSON: each entry of processes.yaml with its values, and w
     {{- $_ := set $values $name $own -}}
   {{- end -}}
   {{- $count := int (dig "replicas" 1 $values) -}}
-  {{- if and (eq $key "dropCopy") (not $file.drop_copy_sessions) }}{{ $count = 0 }}{{ end -}}
+  {{- if and $kind.sessions (or $partition (eq $key "dropCopy")) -}}
+    {{- $serves := false -}}
+    {{- range get $file $kind.sessions | default list -}}
+      {{- $serves = or $serves (eq $partition 0 | ternary (not (has .comp_id $tied)) (has .comp_id ($table.sessions | default list))) -}}
+    {{- end -}}
+    {{- if not $serves }}{{ $count = 0 }}{{ end -}}
+  {{- end -}}
+  {{- if or (and $partition $kind.ofHome) (and (eq $key "relay") (not $file.partitions)) }}{{ $count = 0 }}{{ end -}}
   {{- if and $.Values.spares $kind.anyServes (eq $count 1) }}{{ $count = 2 }}{{ end -}}
-  {{- $component := join "-" $kind.verb -}}
+  {{- $process := join "-" $kind.verb -}}
+  {{- $component := print $prefix $process -}}
   {{- $name := printf "%s-%s" $.Release.Name $component -}}
   {{- $domain := printf "%s.%s.svc.%s" $.Release.Name $.Release.Namespace $.Values.clusterDomain -}}
   {{- $pods := list -}}
@@ -30,7 +46,7 @@ The kinds that run, as JSON: each entry of processes.yaml with its values, and w
       {{- $id := dig .table .key .default $file -}}
       {{- if .alwaysNumbered }}{{ $id = printf "%s-%d" $id $number -}}
       {{- else if gt $number 1 }}{{ $id = printf "%s-%d" (trimSuffix "-1" $id) $number }}{{ end -}}
-      {{- $certificate = printf "client-%s" $id -}}
+      {{- $certificate = printf "client-%s%s" $prefix $id -}}
     {{- end -}}
     {{- $pod := printf "%s-%d" $name $number -}}
     {{- $pods = append $pods (dict "number" $number "name" $pod "host" (print $pod "." $domain) "certificate" $certificate) -}}
@@ -41,8 +57,9 @@ The kinds that run, as JSON: each entry of processes.yaml with its values, and w
   {{- end -}}
   {{- if $pods -}}
     {{- $_ := set $kind "single" (and (eq $kind.single true) (eq $count 1)) -}}
-    {{- $_ = set $kinds $key (merge (dict "values" $values "component" $component "name" $name "pods" $pods "spares" $spares) $kind) -}}
+    {{- $_ = set $kinds (print $prefix $key) (merge (dict "key" $key "partition" $partition "prefix" $prefix "process" $process "values" $values "component" $component "name" $name "pods" $pods "spares" $spares) $kind) -}}
   {{- end -}}
+{{- end -}}
 {{- end -}}
 {{- toJson $kinds -}}
 {{- end -}}
@@ -82,9 +99,9 @@ its exchange.toml -> its operator, and whether it holds the personal data.
 {{/* The names of the Services of one kind, as JSON: name -> the number of its pod, or "" for all. */}}
 {{- define "exchange.services" -}}
 {{- $services := dict -}}
-{{- if eq .component "gateway-fix" -}}
+{{- if eq .key "fix" -}}
   {{- range .pods }}{{ $_ := set $services .name (toString .number) }}{{ end -}}
-{{- else if ne .component "node" -}}
+{{- else if not (has .key (list "node" "relay")) -}}
   {{- $_ := set $services .name "" -}}
 {{- end -}}
 {{- toJson $services -}}
@@ -111,12 +128,20 @@ its exchange.toml -> its operator, and whether it holds the personal data.
 {{- $_ := set $addresses "multicast" false -}}
 {{- $hosts := concat ($given.monitoring_hosts | default list) (include "exchange.clientHosts" $root | fromJsonArray) -}}
 {{- $_ = set $addresses "monitoring_hosts" (uniq $hosts) -}}
+{{- range $number, $table := $file.partitions -}}
+  {{- $own := pick ($table.addresses | default dict) "feed_receivers" -}}
+  {{- /* Each partition must have its own groups, although the pods do not use them. */ -}}
+  {{- if $number }}{{ $own = merge $own (dict "line_a" (printf "239.10.10.1:6%d51" $number) "line_b" (printf "239.10.10.2:6%d52" $number)) }}{{ end -}}
+  {{- $_ = set $table "addresses" $own -}}
+{{- end -}}
 {{- range $kind := include "exchange.kinds" $root | fromJson -}}
+  {{- $own := $addresses -}}
+  {{- if or $kind.partition (eq $kind.key "relay") }}{{ $own = (index $file.partitions (int $kind.partition)).addresses }}{{ end -}}
   {{- range $port := $kind.ports -}}
     {{- range $key, $pods := dict $port.key $kind.pods ($port.spare | default "") $kind.spares -}}
       {{- $all := list -}}
       {{- range $pods }}{{ $all = append $all (printf "%s:%d" .host (int $port.port)) }}{{ end -}}
-      {{- if $all }}{{ $_ = set $addresses $key (ternary (first $all) $all (eq $kind.single true)) }}{{ end -}}
+      {{- if $all }}{{ $_ = set $own $key (ternary (first $all) $all (eq $kind.single true)) }}{{ end -}}
     {{- end -}}
   {{- end -}}
 {{- end -}}

@@ -26,8 +26,10 @@
 {{- if and .Values.spares (dig "fix" "test_exchange" false $file) -}}
   {{- fail "the FIX gateway of a test exchange can have no spare: set spares=false, or remove fix.test_exchange" -}}
 {{- end -}}
-{{- if and $file.base_port (dig "addresses" "feed_receivers" list $file) -}}
-  {{- fail "the chart does not add base_port to addresses.feed_receivers: write the receivers' real ports, and set base_port = 0" -}}
+{{- range append ($file.partitions | default list) $file -}}
+  {{- if and $file.base_port (dig "addresses" "feed_receivers" list .) -}}
+    {{- fail "the chart does not add base_port to addresses.feed_receivers: write the receivers' real ports, and set base_port = 0" -}}
+  {{- end -}}
 {{- end -}}
 {{- if dig "archive" "folder" "" $file -}}
   {{- fail "archive.folder needs a volume that the pods do not have: use archive.s3" -}}

@@ -4,15 +4,13 @@
 {{- $hosts := list }}
 {{- range $policy.hosts }}{{ $hosts = append $hosts (dict "ipBlock" (dict "cidr" .)) }}{{ end }}
 {{- $exchange := append $hosts (dict "podSelector" (dict "matchLabels" $labels)) }}
-{{- $nodes := append $hosts (dict "podSelector" (dict "matchLabels" (merge (dict "app.kubernetes.io/component" "node") $labels))) }}
 {{- /* The peers of each value of `open` in processes.yaml. An empty list admits anybody. */}}
 {{- $peers := dict
-  "nodes" $nodes
   "exchange" $exchange
   "monitoring" (concat $exchange $policy.monitoring)
   "operators" (concat $exchange $policy.operators)
   "clients" (empty $policy.clients | ternary list (concat $exchange $policy.clients)) }}
-{{- $receivers := dig "addresses" "feed_receivers" list (include "exchange.given" . | fromToml) }}
+{{- $file := include "exchange.given" . | fromToml }}
 # No connection reaches a pod unless a policy below admits it.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -24,7 +22,10 @@ spec:
   egress:
     - to: {{ toJson $exchange }}
     - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
-{{- range $key, $kind := include "exchange.kinds" . | fromJson }}
+{{- range $kind := include "exchange.kinds" . | fromJson }}
+{{- /* Only the nodes of its own partition replicate to a pod, or send it the feed. */}}
+{{- $nodes := merge (dict "app.kubernetes.io/component" (print $kind.prefix "node")) $labels }}
+{{- $_ := set $peers "nodes" (append $hosts (dict "podSelector" (dict "matchLabels" $nodes))) }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -47,7 +48,9 @@ spec:
       {{- end }}
     {{- end }}
   {{- $egress := $kind.values.egress }}
-  {{- if eq $key "node" }}
+  {{- if eq $kind.key "node" }}
+    {{- $receivers := $kind.prefix | empty | ternary (dig "addresses" "feed_receivers" list $file) list }}
+    {{- with $file.partitions }}{{ $receivers = dig "addresses" "feed_receivers" $receivers (index . (int $kind.partition)) }}{{ end }}
     {{- range $receivers }}
       {{- $port := splitList ":" . | last | atoi }}
       {{- $egress = append $egress (dict "ports" (list (dict "port" $port "protocol" "UDP") (dict "port" (add1 $port) "protocol" "UDP"))) }}

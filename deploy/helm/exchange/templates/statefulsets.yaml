@@ -1,7 +1,9 @@
 {{- $operator := include "exchange.firstOperator" . }}
 {{- /* Changes of these need `exchange config apply`, not a restart. */}}
 {{- $settings := omit (include "exchange.configuration" (dict "root" . "operator" $operator) | fromToml) "instruments" "accounts" "fix_sessions" "drop_copy_sessions" "market_data_sessions" "ouch_users" }}
-{{- range $key, $kind := include "exchange.kinds" . | fromJson }}
+{{- range $kind := include "exchange.kinds" . | fromJson }}
+{{- $key := $kind.key }}
+{{- $partition := empty $kind.prefix | ternary list (list "--partition" (toString $kind.partition)) }}
 {{- $isNode := eq $key "node" }}
 {{- $values := $kind.values }}
 {{- $kycSecret := and (eq $key "web") $.Values.kyc.webhookSecretName }}
@@ -125,7 +127,7 @@ spec:
           command: {{ include "exchange.idle" . }}
           {{- else }}
           command: [exchange]
-          args: {{ concat $kind.verb (eq $kind.single true | ternary list (list "--id" "$(POD_NUMBER)")) (ternary (list "--spare") list $isSpare) | toJson }}
+          args: {{ concat (eq $key "relay" | ternary (list "run") list) $kind.verb (eq $kind.single true | ternary list (list "--id" "$(POD_NUMBER)")) (ternary (list "--spare") list $isSpare) $partition | toJson }}
           {{- $scheme := and (eq $key "operations") $.Values.clientTls.enabled | ternary "HTTPS" "HTTP" }}
           startupProbe:  # 15 minutes to read a snapshot and the journal
             httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
@@ -152,7 +154,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [sh, -c, 'exec exchange transfer --from "$POD_NUMBER"']
+                command: [sh, -c, 'exec exchange transfer --from "$POD_NUMBER"{{ range $partition }} {{ . }}{{ end }}']
           {{- else if eq $key "web" }}
           lifecycle:
             preStop:  # the Service takes a moment to stop sending new connections
