@@ -24,7 +24,7 @@ SUBJECTS: Final = {
     "Trading": "market instruments orders trades fees clearing",
     "Members": "accounts users sessions risk competition",
     "Records": "report audit records compliance",
-    "Operation": "config cluster site backup restore reset recovery run",
+    "Operation": "config cluster partitions site backup restore reset recovery run",
     "Other": "sim dev help completion",
 }
 """It lists the other commands by name."""
@@ -34,6 +34,7 @@ GROUPS: Final = {
     "compliance": ("Surveillance, KYC, four-eyes approval and regulators' files.", "alerts list"),
     "config": ("Check, explain and apply exchange.toml.", "check"),
     "cluster": ("Change, upgrade and inspect the nodes.", "nodes list"),
+    "partitions": ("Divide the instruments among several matching engines.", "list"),
     "recovery": ("Check stored data, and recover from a loss.", "verify data/node-1"),
     "run": ("Run one process, for a container or a service manager.", "node --id 1"),
     "sim": ("Simulate traders, recorded order flow and faults.", "traders --symbols AAPL"),

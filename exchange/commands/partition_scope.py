@@ -29,13 +29,14 @@ _NEEDS_ONE: Final = {
 _OF_ONE: Final = (
     *("cluster nodes list", "cluster snapshot", "cluster hash", "cluster bootstrap"),
     *("cluster transfer-leader", "cluster kill-leader", "market tape"),
+    *("records events read", "records events range"),
 )
 """The verbs that concern one partition. Without --partition they say that it is home."""
 _OF_ALL: Final = (
     *("accounts list", "accounts show", "risk show", "risk calls", "risk marks", "fees show"),
     *("instruments list", "market status", "market protect", "market routes show", "orders"),
     *("trades", "sessions", "compliance approvals list", "clearing rules"),
-    *("sim traders", "market fair-access report"),
+    *("market fair-access report", "market routes fills", "instruments dividends"),
 )
 """The verbs that --partition narrows."""
 _HELP: Final = {

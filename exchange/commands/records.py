@@ -5,23 +5,27 @@ from __future__ import annotations
 import csv
 import json
 import sys
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from datetime import tzinfo
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import click
 
 from cluster import system
 from cluster.access import OPERATOR
-from cluster.errors import ClientRefused
+from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.gaps import SHARD_NUMBERS
 from cluster.server.plain_text import no_formula
 from exchange.commands.dates import local_calendar, time_range, time_range_options
 from exchange.commands.events import event_reader
+from exchange.commands.nodes import concerned, partition_with
 from exchange.commands.options import Failed, Function, cli, config_verb, reraised
+from exchange.commands.partition_scope import current_scope
 from exchange.config.file import Config
 from exchange.output import Table, report, say, time_text, wants_json, warn
 from gateway.http.amounts import average_text
+from gateway.records.joined_searches import TradePages, joined_orders, newest_trades
 from gateway.records.log_search import LogSearch
 from gateway.records.open_orders import open_orders
 from gateway.records.rows import NEVER_NS, Found, Members, Row, TradeQuery
@@ -29,6 +33,7 @@ from gateway.records.store_search import new_search
 from oms.price import money_text
 from oms.terms import Instruction
 
+T = TypeVar("T")
 LIMIT: Final = 100
 TABLE_ROWS_MAX: Final = 10_000
 _STORE_S: Final = 60.0
@@ -122,6 +127,8 @@ class _Output:
             rows = (table_row(_cells(row, self._zone)) for row in kept)
             report(None, Table(title, rows), *filter(None, [remark]))
             return
+        if missing := sorted(current_scope().lacking):
+            facts = facts | {"is_complete": False, "missing_partitions": missing}
         if self._csv is None:
             click.echo(f"], {json.dumps(facts)[1:]}")
         if remark:
@@ -175,6 +182,27 @@ def _search(config: Config) -> LogSearch:
     return new_search(partial(event_reader, config, None), store)
 
 
+def _places(config: Config, symbol: str = "", number: int = 0) -> list[Config]:
+    """The partitions that can have the orders or trades of an instrument, or with an id."""
+    if number and number // SHARD_NUMBERS < len(config.partitions):
+        return [config.of_partition(number // SHARD_NUMBERS)]
+    return [partition_with(config, symbol)] if symbol else concerned(config)
+
+
+async def _of_each(places: list[Config], read: Callable[[Config], Awaitable[T]]) -> list[T]:
+    """Read partitions in turn. Raises Unreachable and NoQuorum only if none answers."""
+    found, errors = [], {}
+    for each in places:
+        try:
+            found.append(await read(each))
+        except (Unreachable, NoQuorum) as error:
+            errors[each.partition] = error
+    if not found:
+        raise errors[places[0].partition]
+    current_scope().lacking |= {n: f"partition {n}: {error}" for n, error in errors.items()}
+    return found
+
+
 def _members(options: Row) -> Members:
     return Members(options["firm"], options["account"], options["session"])
 
@@ -208,19 +236,23 @@ def orders(config: Config, order: str, name: str, side: str | None, **options: A
 
 def _list_orders(config: Config, side: str, options: Row) -> None:
     output = _Output("orders", _ORDER_COLUMNS, local_calendar(config).zone, options)
-    nodes = event_reader(config, None)
-    ask = partial(open_orders, nodes, _members(options), options["symbol"], side)
 
-    async def read() -> tuple[int, bool]:
-        page = await ask(output.room)
+    async def read(partition: Config) -> int:
+        """Return the number of its orders that the list leaves out."""
+        nodes, before = event_reader(partition, None), output.count
+        ask = partial(open_orders, nodes, _members(options), options["symbol"], side)
+        page = await ask(output.room or 1)
         total = page.total or 0
+        if not output.room:
+            return total
         output.add(page.rows)
         while page.next and output.room:
             page = await ask(output.room, page.next)
             output.add(page.rows)
-        return (max(total, output.count + 1), True) if page.next else (output.count, False)
+        return max(total - (output.count - before), 1) if page.next else 0
 
-    total, is_cut = _run(read())
+    left_out = sum(_run(_of_each(_places(config, options["symbol"]), read)))
+    total, is_cut = output.count + left_out, left_out > 0
     cut = f"the list has {output.count:,} of {total:,} open orders; {output.how_to_get_the_rest}"
     facts = {"total": total, "is_complete": not is_cut}
     output.end("open orders", _order_line, facts, cut if is_cut else "")
@@ -241,7 +273,9 @@ def _order_line(cells: Row) -> Row:
 def _show_orders(config: Config, order_id: int, name: str, options: Row) -> None:
     zone = local_calendar(config).zone
     output = _Output("orders", _STEP_COLUMNS, zone, options)
-    found: Found = _run(_search(config).orders(_members(options), order_id, name))
+    places = _places(config, number=order_id)
+    parts = _run(_of_each(places, lambda e: _search(e).orders(_members(options), order_id, name)))
+    found = joined_orders(parts)
     if not found.rows:
         what = f"number {order_id}" if order_id else f"name {name!r}"
         whose = " among those selected" if any(_members(options)) else ""
@@ -263,8 +297,8 @@ def _show_orders(config: Config, order_id: int, name: str, options: Row) -> None
         for remark in remarks:
             say(remark)
         return
-    parts = [part for row in found.rows for part in ("", *_described(row, zone))]
-    report({"orders": found.rows, "is_complete": not found.next}, *parts[1:], *remarks)
+    shown = [part for row in found.rows for part in ("", *_described(row, zone))]
+    report({"orders": found.rows, "is_complete": not found.next}, *shown[1:], *remarks)
 
 
 def _described(row: Row, zone: tzinfo) -> tuple[str, str, Table]:
@@ -317,12 +351,18 @@ def trades(
     output = _Output("trades", _TRADE_COLUMNS, zone, options)
     query = TradeQuery(_members(options), options["symbol"], from_ns, to_ns, match or 0)
 
+    places = _places(config, query.symbol, query.match_number)
+
+    async def start(partition: Config) -> TradePages:
+        search = _search(partition)
+        return TradePages(search, query, await search.trades(query, output.room))
+
     async def read() -> Found:
-        search = _search(config)
-        found = await search.trades(query, output.room)
+        pages = await _of_each(places, start)
+        found = await newest_trades(pages, output.room)
         output.add(found.rows)
         while found.next and output.room:
-            found = await search.trades(query._replace(before=found.next), output.room)
+            found = await newest_trades(pages, output.room)
             output.add(found.rows)
         return found
 

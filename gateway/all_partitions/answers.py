@@ -23,8 +23,9 @@ async def ask(partitions: Partitions, question: str, *values: int | str) -> Any:
     `partitions.lacking` has those without which the answer was made. Raises Unreachable and
     NoQuorum if it cannot be made.
 
-    Accounts come in the pages of home. Any other list has all rows from its `first` on. A proposal
-    has the key `partition`, and "proposal" takes its `unique_number`."""
+    Accounts come in the pages of home, and "open_orders" has only a first page. Any other list has
+    all rows from its `first` on. A proposal has the key `partition`, and "proposal" takes its
+    `unique_number`."""
     return await _ASKERS.get(question, _at_home)(partitions, question, *values)
 
 
@@ -266,6 +267,7 @@ _ASKERS: Final[dict[str, _Asker]] = {
     "calls": _listed(partial(_by, "account", _CALL), **_sums("issued", "liquidation_orders")),
     "fees": _merged(_row(fee_account=_FEES, account=_FEES)),
     "fee_accounts": _listed(partial(_by, "account", _FEES)),
+    "open_orders": _merged(_row(orders=_joined, has_more=any, total=sum), needs_all=True),
     "session": _merged(_SESSION),
     "account_sessions": _merged(_row(sessions=partial(_by, "session", _SESSION))),
     "instruments": _listed(),

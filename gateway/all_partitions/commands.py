@@ -18,7 +18,8 @@ from oms.events import Event, EventKind
 from oms.operators.outcomes import Outcome, TaskWatch, answer_to, result_of
 from oms.operators.reach import Reach, divided, is_followed, may_be_stop, reach_of, symbols_in
 
-_POLL_S: Final = 0.02
+_FIRST_PAUSE_S: Final = 0.01
+_LONGEST_PAUSE_S: Final = 0.5
 _BY_NUMBER: Final = (CommandKind.BUST_TRADE, CommandKind.RESOLVE_CHILD, CommandKind.CORRECT_FILL)
 _OF_THE_MARKET: Final = (
     EventKind.TRADING_ACTION,
@@ -234,6 +235,7 @@ async def await_followers(
             if peer["number"] == number
         }
         read, deadline_s = dict[int, Any](), system.monotonic() + timeout_s
+        pause_s = _FIRST_PAUSE_S
         while True:
             try:
                 facts = await admin.ask_leader(nodes, "partition", tls=tls)
@@ -250,7 +252,8 @@ async def await_followers(
             if system.monotonic() > deadline_s:
                 problem = "its relay does not deliver" if late else "it is still busy"
                 return f"partition {number}: {problem}, see `exchange status`"
-            await asyncio.sleep(_POLL_S)
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
 
     targets = [number for number in partitions.nodes if posted.keys() != {number}]
     found = await partitions.of_those_there(lambda n: partitions.at(n, follow, n), targets)

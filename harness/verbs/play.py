@@ -10,7 +10,7 @@ import click
 
 from cluster import system
 from exchange.commands.dates import clock_option
-from exchange.commands.nodes import operator_name
+from exchange.commands.nodes import by_partition, operator_name, partition_with
 from exchange.commands.options import (
     EXIT_USAGE,
     FILE,
@@ -64,6 +64,17 @@ def chosen_orderbook(orderbook: Path | None, no_orderbook: bool) -> Path | bool:
     if orderbook and no_orderbook:
         raise click.UsageError("give either --orderbook or --no-orderbook")
     return orderbook or not no_orderbook
+
+
+def _partition_of(config: Config, symbols: list[str]) -> Config:
+    """Raises ExitWith for symbols of several partitions, whose answers would have no order."""
+    first, *others = by_partition(config, symbols, str)
+    if others:
+        raise Failed(
+            f"one play concerns one partition, and {first[0]} and {others[0][0]} are in two: play "
+            f"the instruments of each with --symbols, such as --symbols {','.join(first[:5])}"
+        )
+    return partition_with(config, first[0])
 
 
 def register(cli: click.Group) -> None:
@@ -163,6 +174,7 @@ def register(cli: click.Group) -> None:
             survey = run.survey_of(flow)
         wishes = Wishes(entry, maker, taker, passwords, certificate)
         plan = run.Plan(wishes, Pace(speed, from_ns or 0), add_instruments, keep_orders)
+        config = _partition_of(config, list(survey.profiles))
         market = Market(config, operator_name(config), f"play {file.name}")
         with reraised(Obstacle, Failed):
             facts, error, warnings = system.run(run.run(market, flow, survey, plan), is_busy=True)

@@ -10,10 +10,12 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from cluster import system
+from cluster.settings import Address
 from exchange import log, processes
-from exchange.commands.nodes import ask, operator_name
+from exchange.commands.nodes import ask, by_partition, operator_name, partition_with
 from exchange.commands.options import FILE, Failed, acting_verb, check_symbol, reraised
 from exchange.config.file import Config
+from exchange.config.process_table import Process
 from exchange.output import Table, listed, report, say
 from exchange.traders_status import NAME, read_status
 from harness.verbs.play import symbols_in
@@ -144,7 +146,7 @@ def register(cli: click.Group) -> None:
         plan = Plan(seed, pace or REALISTIC_PACE, symbols, episodes)
         with reraised(CannotTrade, Failed), reraised(Obstacle, Failed):
             tls = gateway_tls(config, "ouch", certificate)
-            gateways = [each.addresses["ouch"] for each in set_up.local_gateways(config)]
+            places = _places(config, set_up.local_gateways(config), symbols, note)
             with processes.pid_file(config, NAME):
                 with processes.writing_to(path := config.data_dir / "log" / f"{NAME}.log"):
                     as_json = config.log_format == "json"
@@ -155,11 +157,17 @@ def register(cli: click.Group) -> None:
                     deadline_s,
                 )
                 note(f"seed {plan.seed}, pace {plan.pace:g}")
-                access = Access(gateways, password, tls, config.addresses.marketdata_http)
+                work = [
+                    run.Place(
+                        each,
+                        Access(gateways, password, tls, each.addresses.marketdata_http),
+                        plan._replace(symbols=own),
+                    )
+                    for each, gateways, own in places
+                ]
                 trading = run.trade(
                     config,
-                    access,
-                    plan,
+                    work,
                     operator=operator_name(config),
                     seconds=seconds,
                     keeps_orders=keep_orders,
@@ -169,6 +177,32 @@ def register(cli: click.Group) -> None:
         logger.info("stopped: %s", facts)
         if supervised is None:  # the stdout of `exchange up` has only its events
             report(facts, _table(facts))
+
+
+def _places(
+    config: Config,
+    gateways: list[tuple[Config, Process]],
+    symbols: list[str],
+    note: Callable[[str], None],
+) -> list[tuple[Config, list[Address], list[str]]]:
+    """The partitions to trade in, each with its gateways on this machine and its part of `symbols`.
+    Raises ExitWith if one of these symbols has no gateway."""
+    groups = by_partition(config, symbols, str) if symbols else []
+    named = {partition_with(config, own[0]).partition: own for own in groups}
+    places = []
+    for each in config.all_partitions():
+        own = named.get(each.partition, [])
+        addresses = [
+            one.addresses["ouch"] for at, one in gateways if at.partition == each.partition
+        ]
+        absent = f"partition {each.partition} has no OUCH gateway on this machine"
+        if own and not addresses:
+            raise Failed(f"{absent}: run the traders of {listed(own)} on the machine of one")
+        if addresses and (own or not symbols):
+            places.append((each, addresses, own))
+        elif not symbols:
+            note(f"{absent}, so its instruments are not traded")
+    return places
 
 
 def _scenario(config: Config, name: str, named: list[str], known: list[str]) -> Scenario:

@@ -106,7 +106,9 @@ class Market:
 
         await self._patiently(submit)
         if waiting:
-            approve = self.command(f"compliance approvals approve {' '.join(map(str, waiting))}")
+            place = f" --partition {self.config.partition}" if self.config.partitions else ""
+            numbers = " ".join(map(str, waiting))
+            approve = self.command(f"compliance approvals approve {numbers}{place}")
             raise Obstacle(
                 f"four-eyes approval is needed: a second operator must type {approve}. Then play "
                 "again"

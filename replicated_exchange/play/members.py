@@ -118,7 +118,9 @@ async def _examine(
         facts = await market.ask("account", accounts[name])
         parties = {"everybody": "", "firm": facts["firm"], "account": facts["account"]}
         problem = _stop_of(market, statuses, parties | {"session": name})
-        if name in connected:
+        if (tie := market.config.tie_of(name)) not in (None, market.config.partition):
+            problem = f"{name} is tied to partition {tie}: choose another with --maker and --taker"
+        elif name in connected:
             problem = f"{name} is connected: choose a free session with --maker and --taker"
         elif isinstance(client, OuchUserSettings) and client.self_trades:
             problem = f"{name} has self_trades, which would prevent the trades: choose another user"
@@ -150,7 +152,8 @@ async def _connected(config: Config, entry: str) -> set[str]:
             return [row.get("comp_id") or row["username"] for row in rows if row["peer"]]
         return []
 
-    gateways = config.processes(FIX if entry == "fix" else OUCH)
+    places = config.all_partitions() if entry == "fix" else [config]  # home has common sessions
+    gateways = [one for each in places for one in each.processes(FIX if entry == "fix" else OUCH)]
     found = await asyncio.gather(*(at(each.http) for each in gateways))
     return {name for names in found for name in names}
 

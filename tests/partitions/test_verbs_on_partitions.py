@@ -68,6 +68,9 @@ async def test_accounts_are_the_sums_of_their_parts(tmp_path):
             exchange, 1
         ).partitions.moved("ACC1"), "cash is in transit"
         assert (await exchange.verb("accounts", "show", "ACC1"))["cash"] == cash + 7_0000
+        checked = (await exchange.command("partitions", "check", as_json=True)).json()
+        assert [each["subject"] for each in checked["differences"]] == ["messages"]
+        assert [(each["source"], each["target"]) for each in checked["in_transit"]] == [(1, 0)]
 
 
 async def enter_without_relay(exchange):
@@ -210,3 +213,87 @@ async def test_config_apply_places_new_instruments_and_reaches_all_gateways(tmp_
         rows = await exchange.verb("sessions")
         assert [each["partition"] for each in rows if each["comp_id"] == "NEWU"] == [0, 1]
         assert "already has everything" in await exchange.output("config", "apply", "--changes")
+
+
+async def test_orders_and_trades_of_all_partitions_are_one_list(tmp_path):
+    async with two_partitions(tmp_path) as exchange:
+        for symbol in ("NVDA", "AAPL", "TSLA", "AAPL"):
+            await trade(exchange, symbol)
+            await enter(exchange, "CLIENT1", BUY, 1, symbol, 99)
+        found = await exchange.verb("trades")
+        assert [each["match_number"] for each in found["trades"]] == [2, BASE + 2, 1, BASE + 1]
+        cut = await exchange.verb("trades", "--limit", 2)
+        assert (cut["trades"], cut["is_complete"]) == (found["trades"][:2], False)
+        assert (await exchange.verb("trades", BASE + 2))["trades"] == found["trades"][1:2]
+        assert (await exchange.verb("trades", "--symbol", "NVDA"))["trades"] == found["trades"][3:]
+        orders = (await exchange.verb("orders"))["orders"]
+        assert [each["symbol"] for each in orders] == ["AAPL", "AAPL", "NVDA", "TSLA"]
+        for limit in (2, 3):
+            cut = await exchange.verb("orders", "--limit", limit)
+            assert cut == {"orders": orders[:limit], "total": 4, "is_complete": False}
+        for key in ("order_id", "name"):
+            assert (await exchange.verb("orders", orders[3][key]))["orders"][0]["symbol"] == "TSLA"
+        await kill_nodes(exchange, 1)
+        some = await exchange.command("orders", as_json=True)
+        assert (some.returncode, some.json()["missing_partitions"]) == (1, [1])
+
+
+async def differences(exchange):
+    outcome = await exchange.command("partitions", "check", as_json=True)
+    assert outcome.returncode == 1, outcome
+    return [tuple(each.values()) for each in outcome.json()["differences"]]
+
+
+async def test_the_check_finds_each_kind_of_difference(tmp_path):
+    async with two_partitions(tmp_path) as exchange:
+        verb = exchange.verb
+        await verb("accounts", "type", "ACC1", "cash")
+        await verb("users", "add", "ann", "--account", "ACC1")
+        await verb("risk", "set", "FIRM1", "--firm", "--max-orders", 1_000)
+        await verb("partitions", "keep", "ACC1", 5_000, "--partition", 1)
+        await exchange.settle()
+        assert (await verb("partitions", "keep", "ACC1", "--partition", 1))["amount"] == 5_000_0000
+        assert state_of(exchange, 1).ledger.accounts["ACC1"].cash >= 5_000_0000
+        rows = (await verb("partitions", "list"))["partitions"]
+        assert [each["instruments"] for each in rows] == [AT_HOME, ELSEWHERE]
+        assert "2 partitions agree" in await exchange.output("partitions", "check")
+        assert "already" in await exchange.refusal("partitions", "release", "--partition", 1)
+
+        home, other = state_of(exchange, 0), state_of(exchange, 1)
+        home.dates.changes, changes = type(home.dates.changes)(), home.dates.changes
+        assert (await verb("partitions", "check"))["equal"], "as a home of an earlier release"
+        home.dates.changes = changes
+        other.payments.limit += 1
+        links = other.partitions.peers[0].links
+        links["ACC1"] = links["ACC1"]._replace(received=links["ACC1"].received + 1_0000)
+        other.listings["AAPL"] = other.listings["NVDA"]
+        assert await differences(exchange) == [
+            (1, "rules", "home has other values of payment limit: set them again"),
+            (0, "cash of ACC1", "it has not booked 1.00 that partition 1 has received"),
+            (1, "instrument AAPL", "partition 0 lists it too, and only there may it trade"),
+        ]
+        del other.listings["AAPL"]
+
+
+async def test_a_partition_that_awaits_a_comparison_is_released(tmp_path):
+    async with two_partitions(tmp_path) as exchange:
+        await kill_nodes(exchange, 0)
+        for node in exchange.partitions[1].nodes():
+            node.state.start_comparing()
+        assert "takes no orders" in (await differences(exchange))[0][2]
+        released = await exchange.verb("partitions", "release", "--partition", 1, "--yes")
+        assert released == {"partition": 1, "not_compared": [0]}
+        assert not state_of(exchange, 1).partitions.comparing
+
+
+async def test_traders_and_a_play_follow_the_symbol(tmp_path):
+    async with two_partitions(tmp_path) as exchange:
+        words = "sim", "traders", "--symbols", "AAPL,NVDA", "--seconds", 3, "--seed", 1
+        assert (await exchange.verb(*words))["symbols"] == ["AAPL", "NVDA"]
+        for number in (0, 1):
+            assert state_of(exchange, number).last_order_reference_number > number * BASE
+        assert (await exchange.verb("orders"))["total"] == 0
+        file = tmp_path / "TSLA_message.csv"
+        file.write_text("34200.1,1,1,10,1000000,1\n34200.2,4,1,10,1000000,1\n")
+        await exchange.verb("sim", "play", file, "--symbols", "TSLA", "--entry", "ouch")
+        assert len((await exchange.verb("trades", "--symbol", "TSLA"))["trades"]) == 1

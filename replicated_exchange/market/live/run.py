@@ -7,8 +7,9 @@ import contextlib
 import os
 import signal
 import time
-from collections.abc import Callable
-from typing import Any, Final
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import Any, Final, NamedTuple
 
 from cluster import system
 from cluster.server.http_library import aiohttp
@@ -27,10 +28,17 @@ _QUIET_S: Final = 2.0
 """A shorter wait is not reported."""
 
 
+class Place(NamedTuple):
+    """A partition, which has its own gateways and market data, and so its own driver."""
+
+    config: Config
+    access: Access
+    plan: Plan
+
+
 async def trade(
     config: Config,
-    access: Access,
-    plan: Plan,
+    places: Sequence[Place],
     *,
     operator: str,
     seconds: float | None,
@@ -46,18 +54,23 @@ async def trade(
         loop.add_signal_handler(signal.SIGHUP, stop.set if os.isatty(0) else log.reopen)
     if seconds is not None:
         loop.call_later(seconds, stop.set)
-    halts = Halts(config, operator, say)
+    halts = [Halts(each.config, operator, say) for each in places]
     started_s, cpu_s = system.monotonic(), time.process_time()
     async with aiohttp.ClientSession() as http:
-        driver = Driver(access, plan, http, say, halts.put)
-        helpers = [asyncio.create_task(each) for each in (halts.run(), _show(config, driver, say))]
+        drivers = [
+            Driver(each.access, each.plan, http, say, own.put)
+            for each, own in zip(places, halts, strict=True)
+        ]
+        helping = (*(each.run() for each in halts), _show(config, drivers, say))
+        helpers = [*map(asyncio.create_task, helping)]
         for task in helpers:
             task.add_done_callback(lambda _: stop.set())
         try:
-            has_left_orders = await driver.run(stop, keeps_orders=keeps_orders)
+            has_left_orders = await _run_all(drivers, stop, keeps_orders)
         finally:
             errors = [await cancel(task) for task in helpers]
-            await halts.resume_all()
+            for own in halts:
+                await own.resume_all()
             status_path(config).unlink(missing_ok=True)
     for error in filter(None, errors):
         raise error
@@ -66,18 +79,45 @@ async def trade(
             "the exchange does not answer, so orders may still be open; the next start cancels them"
         )
     cpu_s, seconds = time.process_time() - cpu_s, system.monotonic() - started_s
-    facts = driver.facts()
+    facts = _facts(drivers)
     del facts["trading"], facts["waits_for"]
     return facts | {"seconds": round(seconds, 1), "cpu_percent": round(100 * cpu_s / seconds, 1)}
 
 
-async def _show(config: Config, driver: Driver, say: Callable[[str], None]) -> None:
+async def _run_all(drivers: Sequence[Driver], stop: asyncio.Event, keeps_orders: bool) -> bool:
+    """As Driver.run. If one fails, the others cancel their orders first."""
+
+    async def run(driver: Driver) -> bool:
+        try:
+            return await driver.run(stop, keeps_orders=keeps_orders)
+        finally:
+            stop.set()
+
+    results = await asyncio.gather(*map(run, drivers), return_exceptions=True)
+    for error in (each for each in results if isinstance(each, BaseException)):
+        raise error
+    return any(results)
+
+
+def _facts(drivers: Sequence[Driver]) -> dict[str, Any]:
+    """As Driver.facts. The traders wait only while no partition trades."""
+    parts = [each.facts() for each in drivers]
+    facts = parts[0]
+    for part in parts[1:]:
+        for name in ("symbols", "trading", "orders", "cancels", "fills", "shares"):
+            facts[name] = facts[name] + part[name]
+        facts["rejected"] = dict(Counter(facts["rejected"]) + Counter(part["rejected"]))
+        facts["waits_for"] = part["waits_for"] and facts["waits_for"]
+    return facts
+
+
+async def _show(config: Config, drivers: Sequence[Driver], say: Callable[[str], None]) -> None:
     """Write the status and the mark of the start, and report lasting waits and their ends."""
     has_started, waits_for, reported, since_s = False, "", "", 0.0
     while True:
-        facts = driver.facts()
+        facts = _facts(drivers)
         write_status(config, facts)
-        if not has_started and not driver.waits_for:
+        if not has_started and not any(each.waits_for for each in drivers):
             has_started = True
             with contextlib.suppress(OSError):
                 write_file(started_mark_path(config, NAME), b"%d\n" % os.getpid(), is_synced=False)

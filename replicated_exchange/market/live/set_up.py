@@ -20,6 +20,7 @@ from exchange.commands.nodes import (
     act_or_fail,
     ask,
     end_if_waiting,
+    held_configuration,
     on_nodes,
     proposals_in,
 )
@@ -31,7 +32,6 @@ from exchange.config.members import LARGEST_QUANTITY, LARGEST_VALUE
 from exchange.config.process_table import OUCH, Process
 from exchange.config.simulated_traders import ACCOUNTS, PASSWORD_FILE, SESSIONS
 from exchange.http_client import CONNECT_ERRORS, get_json, is_ready, reload_gateway
-from exchange.node_queries import configuration
 from exchange.output import counted, listed
 from exchange.processes import writing_to
 from exchange.traders_status import guard_of
@@ -54,11 +54,12 @@ _USERS: Final = tuple(each.session for each in SESSIONS)
 
 
 def wait_for_exchange(config: Config, wait_s: int) -> None:
-    """Return when an OUCH gateway is ready, or after `wait_s`. One that is still starting would
-    miss the password."""
+    """Return when an OUCH gateway of each partition is ready, or after `wait_s`. One that is still
+    starting would miss the password."""
     deadline_s = system.monotonic() + wait_s
     while system.monotonic() < deadline_s:
-        if any(system.run(is_ready(each.http)) for each in config.processes(OUCH)):
+        places = [own for each in config.all_partitions() if (own := each.processes(OUCH))]
+        if places and all(any(system.run(is_ready(one.http)) for one in own) for own in places):
             return
         system.sleep(_AGAIN_S)
 
@@ -78,20 +79,25 @@ def patiently(step: Callable[[], _Result], deadline_s: float) -> _Result:
 def held_by(config: Config) -> ReplicatedConfiguration:
     """Raises Unreachable and NoQuorum."""
     accounts = [*sorted(ACCOUNTS), *config.by_name("accounts")]
-    if (held := on_nodes(config, configuration, accounts, of_leader=True)) is None:
+    if (held := held_configuration(config, accounts, of_leader=True)) is None:
         raise admin.NoQuorum("the exchange is still starting: try again in a moment")
     return held
 
 
-def local_gateways(config: Config) -> list[Process]:
-    """The OUCH gateways whose folders are on this machine. Raises CannotTrade if there is none."""
-    found = [each for each in config.processes(OUCH) if (config.data_dir / each.name).is_dir()]
+def local_gateways(config: Config) -> list[tuple[Config, Process]]:
+    """The OUCH gateways whose folders are on this machine, each with its partition. Raises
+    CannotTrade if there is none."""
+    found = [(each, one) for each, one in _gateways(config) if (each.data_dir / one.name).is_dir()]
     if not found:
         raise CannotTrade(
             f"{config.data_dir} has no folder of an OUCH gateway: run the traders on the "
             "machine of an OUCH gateway, as the user that runs it"
         )
     return found
+
+
+def _gateways(config: Config) -> list[tuple[Config, Process]]:
+    return [(each, one) for each in config.all_partitions() for one in each.processes(OUCH)]
 
 
 def name_problem(config: Config, held: ReplicatedConfiguration) -> str:
@@ -137,17 +143,17 @@ def add_traders(
             if config.trading_day.enabled and config.has_store and config.risk.enabled:
                 waiting += _give_shares(config, held, accounts, say)
     if config.tls.roles:
-        waiting += _grant(config, gateways)
+        waiting += _grant(config, [one for _, one in gateways])
     end_if_waiting(waiting, "; then start the traders again")
-    folders = [config.data_dir / each.name for each in gateways]
+    folders = [each.data_dir / one.name for each, one in gateways]
     known = [simulated_traders.read_password(folder) for folder in folders]
     password = next(filter(None, known), None) or simulated_traders.new_password()
-    for gateway, folder, has in zip(gateways, folders, known, strict=True):
+    for (partition, gateway), folder, has in zip(gateways, folders, known, strict=True):
         if has != password:
             with writing_to(folder / PASSWORD_FILE):
                 simulated_traders.write_password(folder, password)
         if has != password or not system.run(_serves_traders(gateway)):
-            _reload(config, gateway, say)
+            _reload(partition, gateway, say)
     return password
 
 
@@ -211,7 +217,7 @@ def _reload(config: Config, gateway: Process, say: Callable[[str], None]) -> Non
         ) from refusal
     except CONNECT_ERRORS:
         return
-    for line in reload_lines({gateway.name: changes}):
+    for line in reload_lines({config.full_name(gateway.name): changes}):
         say(line)
 
 
@@ -221,8 +227,8 @@ def remove_traders(config: Config, held: ReplicatedConfiguration) -> list[str]:
     names = [name for name in names if name not in config.sessions]
     if names:
         act_or_fail(config, RemoveSessions(CommandKind.REMOVE_SESSIONS, (*names,)))
-    for gateway in config.processes(OUCH):
-        folder = config.data_dir / gateway.name
+    for partition, gateway in _gateways(config):
+        folder = partition.data_dir / gateway.name
         with writing_to(folder / PASSWORD_FILE):
             (folder / PASSWORD_FILE).unlink(missing_ok=True)
         with contextlib.suppress(Refused, *CONNECT_ERRORS):  # the nodes refuse the users anyway
