@@ -9,8 +9,9 @@ import click
 from cluster import system
 from cluster.confirmed_losses import confirming_reason
 from cluster.errors import ClientRefused
-from cluster.gaps import Gap
+from cluster.gaps import SHARD_NUMBERS, Gap
 from exchange.commands.events import event_reader
+from exchange.commands.in_turn import facts_of_each, home_last
 from exchange.commands.nodes import act_or_fail, reason
 from exchange.commands.options import Failed, acting_verb, cli, confirm, reraised, yes_option
 from exchange.config.file import Config
@@ -39,8 +40,25 @@ def confirm_restore(config: Config, yes: bool) -> None:
     rehearsal. See docs/reference/restores.md.
     """
     _check_site(config)
+    own_reason = reason()
+    done = {each.partition: _confirm(each, own_reason, yes=yes) for each in home_last(config)}
+    lines = (config.of_partition(number).labelled(text) for number, (_, text) in done.items())
+    report(facts_of_each(config, {number: facts for number, (facts, _) in done.items()}), *lines)
+    left = [
+        config.of_partition(number).full_name(name)
+        for number, (facts, _) in done.items()
+        for name in facts["still_waiting"]
+    ]
+    if left:
+        say(f"{joined(left)} still waited after {_PATIENCE_S:.0f} s: see `exchange status`")
+        raise click.exceptions.Exit(1)
+
+
+def _confirm(config: Config, own_reason: str, *, yes: bool) -> tuple[dict[str, Any], str]:
+    """Confirm for the post-trade process of one partition. Returns the facts and a sentence."""
     with reraised(ClientRefused, Failed):
-        latest = [*system.run(event_reader(config, None).gaps())][-1:]
+        losses = system.run(event_reader(config, None).gaps())
+        latest = [gap for gap in losses if gap.kept or not config.partition][-1:]
         parts, unknown = _parts_at_rest(config, latest[0].resumed if latest else 1)
     waiting = {name: part["later_events"] for name, part in parts.items() if "later_events" in part}
     for name in unknown:
@@ -51,10 +69,9 @@ def confirm_restore(config: Config, yes: bool) -> None:
         gaps.update(latest)  # a part that has lost its later events would wait for this one next
     facts = {"confirmed": sorted(gaps), "destinations": waiting, "unknown": unknown}
     if not gaps:
-        report(facts | {"still_waiting": []}, "no destination waits for a confirmation")
-        return
+        return facts | {"still_waiting": []}, "no destination waits for a confirmation"
     for name, each in waiting.items():
-        click.echo(f"{name}: {each['text']}", err=wants_json())
+        click.echo(config.labelled(f"{name}: {each['text']}"), err=wants_json())
     if advancing := [name for name, each in waiting.items() if each.get("is_advancing")]:
         raise Failed(
             f"nothing was confirmed: another exchange still writes to the destination of "
@@ -68,17 +85,13 @@ def confirm_restore(config: Config, yes: bool) -> None:
         err=wants_json(),
     )
     confirm(yes, "Is this the real exchange, and are these events lost?", "nothing was confirmed")
-    own_reason = reason()
     for gap in sorted(gaps):
         click.get_current_context().meta["reason"] = confirming_reason(gap, own_reason)
-        act_or_fail(config, CONFIRMING)
+        act_or_fail(config, CONFIRMING, only=gap.resumed // SHARD_NUMBERS)
     left = _still_waiting(config)
     continuing = [name for name in waiting if name not in left]
     text = f"confirmed; continuing: {joined(continuing)}" if continuing else "confirmed"
-    report(facts | {"still_waiting": left}, text)
-    if left:
-        say(f"{joined(left)} still waited after {_PATIENCE_S:.0f} s: see `exchange status`")
-        raise click.exceptions.Exit(1)
+    return facts | {"still_waiting": left}, text
 
 
 def _check_site(config: Config) -> None:

@@ -30,6 +30,7 @@ _OF_ONE: Final = (
     *("cluster nodes list", "cluster snapshot", "cluster hash", "cluster bootstrap"),
     *("cluster transfer-leader", "cluster kill-leader", "market tape"),
     *("records events read", "records events range"),
+    *("recovery rescue", "recovery set-aside"),
 )
 """The verbs that concern one partition. Without --partition they say that it is home."""
 _OF_ALL: Final = (
@@ -37,6 +38,7 @@ _OF_ALL: Final = (
     *("instruments list", "market status", "market protect", "market routes show", "orders"),
     *("trades", "sessions", "compliance approvals list", "clearing rules"),
     *("market fair-access report", "market routes fills", "instruments dividends"),
+    *("backup", "restore", "reset", "recovery confirm-restore", "cluster roll", "cluster upgrade"),
 )
 """The verbs that --partition narrows."""
 _HELP: Final = {

@@ -19,6 +19,7 @@ pytestmark = pytest.mark.embedded
 
 UNIT = 10_000
 OPENING = 1_000_000
+ARCHIVED = {key: json.dumps(value) for key, value in WITH_ARCHIVE.items()}
 
 
 async def buy(exchange, partition, name, dollars):
@@ -136,9 +137,9 @@ async def test_a_rescue_takes_only_the_log_of_its_own_partition(tmp_path):
 
 async def test_one_partition_returns_to_a_point_in_time(tmp_path):
     backup, only = tmp_path / "backup", ("--partition", 1, "--yes")
-    changes = {key: json.dumps(value) for key, value in WITH_ARCHIVE.items()}
-    running = embedded_exchange(tmp_path / "x", changes, partitions=2, with_pages=True)
-    async with running as exchange:
+    async with embedded_exchange(
+        tmp_path / "x", ARCHIVED, partitions=2, with_pages=True
+    ) as exchange:
         await fund_both(exchange)
         await exchange.verb("backup", backup, "--partition", 1)
         await move_both_ways(exchange)
@@ -150,6 +151,26 @@ async def test_one_partition_returns_to_a_point_in_time(tmp_path):
         await exchange.verb(*words, *only)
         await start(exchange, 1)
         assert parts(exchange) == [(323_500, 300_000), (676_500, 603_000)]
+
+
+async def test_the_archive_of_a_restored_partition_waits_for_a_confirmation(tmp_path):
+    backup, only = tmp_path / "backup", ("--partition", 1, "--yes")
+    async with embedded_exchange(
+        tmp_path / "x", ARCHIVED, partitions=2, with_pages=True
+    ) as exchange:
+        await fund_both(exchange)
+        await exchange.verb("backup", backup)
+        await move_both_ways(exchange)
+        await exchange.verb("records", "archive", "flush", "--partition", 1)
+        await stop(exchange, 1)
+        await exchange.verb("reset", "--for-restore", *only)
+        await exchange.verb("restore", backup, *only)
+        for process in exchange.partitions[1].config.processes():
+            exchange.partitions[1].spawn(process.name)
+        await exchange.until_ready("partition-1/relay")
+        home, other = (await exchange.verb("recovery", "confirm-restore", "--yes"))["partitions"]
+        assert (home["confirmed"], other["still_waiting"]) == ([], [])
+        assert [*other["destinations"]] == ["archive"]
 
 
 async def test_the_backups_of_other_machines_become_one_encrypted_file(tmp_path):

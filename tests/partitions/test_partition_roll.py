@@ -1,0 +1,128 @@
+"""The roll and the upgrade of an exchange with partitions."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from contextlib import AsyncExitStack
+
+import pytest
+from click.testing import CliRunner
+from cryptography import x509
+
+from exchange.certificates import issue, make_authority
+from exchange.commands.options import ExitWith, cli
+from exchange.config.file import load
+from exchange.new_folder import write_exchange_folder
+from exchange.operators import check_name
+from exchange.roll.kubernetes import Kubernetes
+from harness.drill import Drill
+from harness.local import new_local_exchange
+from harness.report import check_sessions, check_trades, settle
+from oms.version import RULES_VERSION
+from tests.support import next_release
+from tests.support.embedded import (
+    EmbeddedExchange,
+    embedded_exchange,
+    new_embedded_exchange,
+    started,
+)
+
+
+@pytest.mark.embedded
+async def test_all_nodes_come_first_and_home_is_last(tmp_path):
+    async with embedded_exchange(tmp_path, partitions=2) as exchange:
+
+        async def plan(*words):
+            return (await exchange.verb("cluster", "roll", "--dry-run", *words))["planned"]
+
+        planned = await plan("--all")
+        assert [("partition-1/" in name, "node" in name) for name in planned] == [
+            *[(True, True)] * 3 + [(False, True)] * 3,
+            *[(True, False)] * 3 + [(False, False)] * 4,
+        ]
+        assert {"relay", "partition-1/relay"} < set(planned)
+        assert planned[2] == f"partition-1/node-{exchange.partitions[1].leader_now().node_id}"
+        assert await plan("--partition", 1) == planned[:3]
+        assert await plan("relay", "p1-node-2") == ["partition-1/node-2", "relay"]
+        words = "cluster", "roll", "partition-1/relay", "--partition", 0, "--dry-run"
+        assert "is not in partition 0" in await exchange.refusal(*words)
+        await exchange.verb("cluster", "roll", "--prepare", planned[2])
+        assert planned[2] != f"partition-1/node-{exchange.partitions[1].leader_now().node_id}"
+        rows = (await exchange.verb("cluster", "upgrade"))["processes"]
+        assert {row["process"] for row in rows} == set(planned)
+
+
+@pytest.mark.embedded
+async def test_a_relay_stops_only_while_the_other_one_is_ready(tmp_path):
+    file = new_embedded_exchange(tmp_path, partitions=2).config.source
+    file.write_text(file.read_text().replace(':6130"', ':6130", "127.0.0.1:6104"'))
+    async with started(EmbeddedExchange(load(file))) as exchange:
+        roll = "cluster", "roll", "--partition", 1, "--timeout", 1
+        await exchange.verb(*roll, "--prepare", "relay")
+        await exchange.kill("partition-1/relay-2")
+        assert "relay-2 is not ready" in await exchange.refusal(*roll, "--prepare", "relay")
+        await exchange.verb(*roll, "--prepare", "relay-2")
+        planned = (await exchange.verb(*roll, "relay", "relay-2", "--dry-run"))["planned"]
+        assert planned == ["partition-1/relay-2", "partition-1/relay"]
+
+
+def test_pods_are_evicted_in_the_same_order(monkeypatch):
+    def pod(component):
+        labels = {"app.kubernetes.io/component": component}
+        return {"metadata": {"name": component, "labels": labels, "generation": 1}, "status": {}}
+
+    components = ["p1-node", "p2-node", "node", "p1-marketdata", "p1-relay", "marketdata", "relay"]
+    found = [pod(each) | {"status": {"observedGeneration": 1}} for each in sorted(components)]
+    monkeypatch.setattr(Kubernetes, "_get", lambda self, kind: found)
+
+    def plan(partition, has_all):
+        platform = Kubernetes("venue", "trading", 0, only_changed=False, partition=partition)
+        return platform.plan((), has_all=has_all)
+
+    assert plan(None, has_all=True) == components
+    assert plan(None, has_all=False) == components[:3]
+    assert plan(1, has_all=True) == ["p1-node", "p1-marketdata", "p1-relay"]
+
+
+def test_the_certificates_of_a_further_partition_are_those_of_processes(tmp_path):
+    extensions = issue(make_authority(), "client-p1-posttrade").certificate.extensions
+    purposes = extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
+    assert x509.oid.ExtendedKeyUsageOID.SERVER_AUTH in purposes
+    with pytest.raises(ValueError, match="is the name of partition-1/relay"):
+        check_name(load(write_exchange_folder(tmp_path, partitions=2)), "p1-relay")
+
+
+@pytest.mark.long
+@pytest.mark.processes
+async def test_an_upgrade_of_two_partitions_under_load_loses_and_doubles_nothing(tmp_path):
+    program = next_release.install(tmp_path / "next")
+    exchange = new_local_exchange(tmp_path / "exchange", tls=True, partitions=2)
+
+    async def verb(*words):
+        line = ["cluster", *map(str, words), "--json", "--config", str(exchange.config.source)]
+        options = {"standalone_mode": False, "catch_exceptions": False}
+        done = await asyncio.to_thread(CliRunner().invoke, cli, line, **options)
+        return json.loads(done.stdout)
+
+    drill = Drill(exchange, with_feed=False)
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(exchange.stop)
+        await exchange.start()
+        await drill.start_trading(stack)
+        await drill.more_reports(100)
+        await verb("roll", "--all", "--partition", 0, "--program", program)
+        with pytest.raises(ExitWith, match=f"partition-1/relay knows rules up to {RULES_VERSION}"):
+            await verb("upgrade", "--finish", "--yes")
+        assert len((await verb("roll", "--all", "--program", program))["restarted"]) == 13
+        assert (await verb("upgrade", "--finish", "--yes"))["finished"]
+        for number in (0, 1):
+            statuses = (await exchange.partition(number).wait_until_level()).values()
+            assert {each["active_rules"] for each in statuses} == {next_release.NEXT_RULES}
+        await drill.more_reports(100)
+        for trader in drill.traders:
+            await trader.stop_trading()
+        await settle(drill.ledgers)
+    assert check_sessions(drill.ledgers) + check_trades(drill.ledgers) == []
+    traded = {one.symbol for each in drill.ledgers for one in each.reports if one.last_qty}
+    assert {"AAPL", "NVDA"} <= traded
