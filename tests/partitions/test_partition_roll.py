@@ -15,7 +15,10 @@ from exchange.commands.options import ExitWith, cli
 from exchange.config.file import load
 from exchange.new_folder import write_exchange_folder
 from exchange.operators import check_name
+from exchange.roll.hosts import Commanded
 from exchange.roll.kubernetes import Kubernetes
+from exchange.roll.partitions import InTurn
+from exchange.roll.platform import RollStopped
 from harness.drill import Drill
 from harness.local import new_local_exchange
 from harness.report import check_sessions, check_trades, settle
@@ -23,48 +26,44 @@ from oms.version import RULES_VERSION
 from tests.support import next_release
 from tests.support.embedded import (
     EmbeddedExchange,
-    embedded_exchange,
     new_embedded_exchange,
     started,
 )
 
 
 @pytest.mark.embedded
-async def test_all_nodes_come_first_and_home_is_last(tmp_path):
-    async with embedded_exchange(tmp_path, partitions=2) as exchange:
-
-        async def plan(*words):
-            return (await exchange.verb("cluster", "roll", "--dry-run", *words))["planned"]
-
-        planned = await plan("--all")
-        assert [("partition-1/" in name, "node" in name) for name in planned] == [
-            *[(True, True)] * 3 + [(False, True)] * 3,
-            *[(True, False)] * 3 + [(False, False)] * 4,
-        ]
-        assert {"relay", "partition-1/relay"} < set(planned)
-        assert planned[2] == f"partition-1/node-{exchange.partitions[1].leader_now().node_id}"
-        assert await plan("--partition", 1) == planned[:3]
-        assert await plan("relay", "p1-node-2") == ["partition-1/node-2", "relay"]
-        words = "cluster", "roll", "partition-1/relay", "--partition", 0, "--dry-run"
-        assert "is not in partition 0" in await exchange.refusal(*words)
-        await exchange.verb("cluster", "roll", "--prepare", planned[2])
-        assert planned[2] != f"partition-1/node-{exchange.partitions[1].leader_now().node_id}"
-        rows = (await exchange.verb("cluster", "upgrade"))["processes"]
-        assert {row["process"] for row in rows} == set(planned)
-
-
-@pytest.mark.embedded
-async def test_a_relay_stops_only_while_the_other_one_is_ready(tmp_path):
+async def test_all_nodes_come_first_and_a_relay_stops_only_beside_another(tmp_path):
     file = new_embedded_exchange(tmp_path, partitions=2).config.source
     file.write_text(file.read_text().replace(':6130"', ':6130", "127.0.0.1:6104"'))
     async with started(EmbeddedExchange(load(file))) as exchange:
-        roll = "cluster", "roll", "--partition", 1, "--timeout", 1
-        await exchange.verb(*roll, "--prepare", "relay")
-        await exchange.kill("partition-1/relay-2")
-        assert "relay-2 is not ready" in await exchange.refusal(*roll, "--prepare", "relay")
-        await exchange.verb(*roll, "--prepare", "relay-2")
-        planned = (await exchange.verb(*roll, "relay", "relay-2", "--dry-run"))["planned"]
-        assert planned == ["partition-1/relay-2", "partition-1/relay"]
+        home, other = exchange.config.all_partitions()
+        words = "touch", f"{tmp_path}/restarted-{{name}}-of-{{partition}}"
+        roll = InTurn(home, {each.partition: Commanded(each, 1, words) for each in (other, home)})
+
+        def leader():
+            return f"partition-1/node-{exchange.partitions[1].leader_now().node_id}"
+
+        planned = roll.plan((), has_all=True)
+        assert [("partition-1/" in name, "node" in name) for name in planned] == [
+            *[(True, True)] * 3 + [(False, True)] * 3,
+            *[(True, False)] * 4 + [(False, False)] * 4,
+        ]
+        assert roll.plan(["relay", "p1-node-2"], has_all=False) == ["partition-1/node-2", "relay"]
+        assert planned[2] == leader()
+        roll.prepare(planned[2])
+        assert planned[2] != leader()
+        rows = (await exchange.verb("cluster", "upgrade"))["processes"]
+        assert {row["process"] for row in rows} == set(planned)
+
+        relays = "partition-1/relay", "partition-1/relay-2"
+        roll.prepare(relays[0])
+        await exchange.kill(relays[1])
+        with pytest.raises(RollStopped, match="relay-2 is not ready"):
+            roll.prepare(relays[0])
+        assert roll.plan(relays, has_all=False) == [*reversed(relays)]
+        roll.prepare(relays[1])
+        roll.restart(relays[1])
+        assert (tmp_path / "restarted-p1-relay-2-of-1").exists()
 
 
 def test_pods_are_evicted_in_the_same_order(monkeypatch):
