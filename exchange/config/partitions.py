@@ -4,7 +4,7 @@ own. All other keys of the file hold for every partition."""
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Annotated, Any, Final, TypeAlias
@@ -258,7 +258,7 @@ def _last_before(first: str, following: str) -> str:
 
 def table_text(section: PartitionSection) -> str:
     """One table as it stands in exchange.toml."""
-    values: Mapping[str, Any] = {"symbols": section.symbols, "excluded": section.excluded}
+    values = {key: getattr(section, key) for key in ("symbols", "excluded", "sessions")}
     lines = [f"number = {section.number}" + "  # home" * (section.number == HOME)]
     lines += [f"{key} = {toml_text(value)}" for key, value in values.items() if value]
     lines += [f"addresses.{each}" for each in _port_lines(section.addresses)]

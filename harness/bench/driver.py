@@ -85,6 +85,14 @@ class Driver:
                 if session not in self._sweepers:
                     self._send_now(session, answered)
 
+    def bursts(self, size: int, every_ns: int, first_ns: int, until_ns: int) -> None:
+        """Let each session send `size` requests at fixed times. Raises LoadError."""
+        for due_ns in range(first_ns, until_ns, every_ns):
+            while (wait_ns := due_ns - time.perf_counter_ns()) > 0:
+                self._exchange(wait_ns)
+            for session in self.sessions:
+                self._send_now(session, size)
+
     def _sweep(self) -> int:
         """Send the sweepers' round if it is due; returns the time until the next one. A round that
         this process has missed altogether is left out."""

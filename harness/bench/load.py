@@ -41,7 +41,8 @@ _PORTS: Final = {
     "ouch_http": (9202, 9241, 9242, 9243),
 }
 _PROTECTION: Final = {"luld_bps": 500, "volatility_bps": 1_000}
-_MARGIN: Final[dict[str, str | int]] = {"type": "margin", "cash": 3_000_000_000}
+MARGIN_CASH: Final = 3_000_000_000
+_MARGIN: Final[dict[str, str | int]] = {"type": "margin", "cash": MARGIN_CASH}
 _FEES: Final = """
 [[fees]]
 tier = "standard"
@@ -77,6 +78,8 @@ class Market:
     """All processes of `exchange init` run."""
     program: Path | None = None
     """The `exchange` command of another installation, which is measured instead of this one."""
+    prefix: str = ""
+    """Of all its members and instruments, where several markets share an exchange."""
 
     def __post_init__(self) -> None:
         assert self.clients <= CLIENTS_MAX, f"{self.clients} clients"
@@ -91,6 +94,10 @@ class Market:
     def has_keeper(self) -> bool:
         return self.style.has_standing_orders or self.drop_copy
 
+    @property
+    def keeper(self) -> str:
+        return self.prefix + KEEPER
+
     @cached_property
     def has_fees(self) -> bool:
         """An installation that is older than fees is measured without them."""
@@ -101,7 +108,13 @@ class Market:
 
     @property
     def client_names(self) -> list[str]:
-        return [f"LOAD{number}" for number in range(1, self.clients + 1)]
+        return [f"{self.prefix}LOAD{number}" for number in range(1, self.clients + 1)]
+
+    @property
+    def account_names(self) -> list[str]:
+        """Of the clients and the sweeper."""
+        count = self.clients + len(self.sweeper_names)
+        return [f"{self.prefix}BENCH{number}" for number in range(1, count + 1)]
 
     @property
     def sweeper_names(self) -> list[str]:
@@ -109,8 +122,9 @@ class Market:
 
     @property
     def symbol_names(self) -> list[str]:
-        samples = () if self.style.has_protection else DEFAULT_SYMBOLS  # which have none
-        further = (f"S{number}" for number in range(len(samples) + 1, self.symbols + 1))
+        # The samples have no protection.
+        samples = () if self.style.has_protection or self.prefix else DEFAULT_SYMBOLS
+        further = (f"{self.prefix}S{n}" for n in range(len(samples) + 1, self.symbols + 1))
         return [*samples, *further][: self.symbols]
 
     def entry_of(self, number: int) -> str:
@@ -146,30 +160,30 @@ class Market:
         """TOML of the instruments, accounts and sessions that the default configuration lacks."""
         protection = _PROTECTION if self.style.has_protection else {}
         further = [symbol for symbol in self.symbol_names if symbol not in DEFAULT_SYMBOLS]
-        tables = [_table("instruments", symbol=symbol, **protection) for symbol in further]
+        tables = [toml_table("instruments", symbol=symbol, **protection) for symbol in further]
         for number, name in enumerate(self.client_names + self.sweeper_names):
-            account, gateway = f"BENCH{number + 1}", number % self.gateways + 1
+            account, gateway = self.account_names[number], number % self.gateways + 1
             terms = dict(_MARGIN) if self.style.has_margin else {}
             if self.style.self_trade:  # which applies within a firm
                 terms["firm"] = account
-            tables.append(_table("accounts", account=account, **terms))
+            tables.append(toml_table("accounts", account=account, **terms))
             if self.entry_of(number) == "ouch":
-                tables.append(_table("ouch_users", username=name, account=account))
+                tables.append(toml_table("ouch_users", username=name, account=account))
             else:
                 tables.append(
-                    _table("fix_sessions", comp_id=name, account=account, gateway=gateway)
+                    toml_table("fix_sessions", comp_id=name, account=account, gateway=gateway)
                 )
         if self.has_keeper:
-            tables.append(_table("accounts", account=KEEPER))
-            tables.append(_table("fix_sessions", comp_id=KEEPER, account=KEEPER))
+            tables.append(toml_table("accounts", account=self.keeper))
+            tables.append(toml_table("fix_sessions", comp_id=self.keeper, account=self.keeper))
         if self.drop_copy:
-            sessions = [*self.client_names, *self.sweeper_names, KEEPER]
+            sessions = [*self.client_names, *self.sweeper_names, self.keeper]
             read = {"sessions": sessions, "version": self.fix_version}
-            tables.append(_table("drop_copy_sessions", comp_id=READER, **read))
+            tables.append(toml_table("drop_copy_sessions", comp_id=READER, **read))
         return "".join(tables) + (_FEES if self.has_fees else "")
 
 
-def _table(name: str, **keys: object) -> str:
+def toml_table(name: str, **keys: object) -> str:
     lines = [f"{key} = {toml_text(value)}\n" for key, value in keys.items()]
     return f"\n[[{name}]]\n" + "".join(lines)
 
@@ -198,7 +212,7 @@ class Setup:
         self._tls = None if authority is None else ssl.create_default_context(cafile=authority)
         self._fix_tls = self._tls if market.entry == "fix" else None
         orders = list(standing_orders(market.style, market.symbol_names))
-        self._keeper = Keeper(config.addresses.fix[0], self._fix_tls, orders)
+        self._keeper = Keeper(config.addresses.fix[0], self._fix_tls, orders, market.keeper)
 
     async def connect(self) -> None:
         """Log every client on, and enter the standing orders. Raises LoadError, OSError."""

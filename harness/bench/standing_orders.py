@@ -57,13 +57,17 @@ class Keeper:
     """Enters the standing orders before a load, and proves afterwards that they were open."""
 
     def __init__(
-        self, address: Address, tls: ssl.SSLContext | None, orders: Sequence[StandingOrder]
+        self,
+        address: Address,
+        tls: ssl.SSLContext | None,
+        orders: Sequence[StandingOrder],
+        name: str = KEEPER,
     ) -> None:
         self.orders = orders
         self._reports: list[FixMessage] = []
         self.client = FixClient(
             address,
-            KEEPER,
+            name,
             lambda message, _: self._reports.append(message),
             tls=tls,
             server_hostname=None if tls is None else SERVER_NAME,

@@ -375,6 +375,28 @@ def throughput(warm_up: float, seconds: float | None, **options: Any) -> Run:
     return run_throughput(Load(warm_up_s=warm_up, seconds=seconds, **options))
 
 
+@_measurement("partitions", "--only scaling --json")
+@click.option(
+    "--only",
+    "parts",
+    type=click.Choice(["scaling", "leaders", "waits", "isolation"]),
+    multiple=True,
+    help="Repeatable.  [default: all]",
+)
+@_number("--rounds", 3, 1, 20, "How often the compared exchanges take turns.")
+@_number("--seconds", 5.0, 0.5, 600, "Of each run.")
+def partitions(parts: tuple[str, ...], rounds: int, seconds: float) -> Run:
+    """Measure what partitions gain and cost.
+
+    scaling: one core stands for one machine, and has one partition with its clients. leaders: the
+    CPU time of a leader per request, with one, two and four partitions. waits: accounts with little
+    cash alternate between two partitions. isolation: each partition loses all its nodes in turn.
+    """
+    from harness.bench.partitions import run_partitions
+
+    return run_partitions(parts, rounds, seconds)
+
+
 @verb(bench, "guard", "exchange dev bench guard --flow mixed --json")
 @click.option("--flow", "flows", type=_FLOWS, multiple=True, help="Repeatable.  [default: all]")
 @click.option("--program", type=_PROGRAM, callback=_installation, help=f"Measure {_PROGRAM_IS}.")

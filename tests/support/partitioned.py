@@ -43,7 +43,7 @@ def document_of(accounts, count, settings):
     document = {
         "risk": {"enabled": True, "initial_bps": 5_000},
         "instruments": [
-            {"symbol": each, "reference_price": "100.00", "price_band_bps": 9_000}
+            {"symbol": each, "reference_price": "100.00", "price_band_bps": 100_000}
             for each in SYMBOLS[count]
         ],
         "accounts": [
