@@ -40,6 +40,7 @@ def series_of(facts: IndexFacts) -> str:
 
 def index_as_json(facts: IndexFacts) -> dict[str, Any]:
     """An index as an object, without its members."""
+    stale = {"stale": True, "silentPartitions": list(facts.silent)} if facts.silent else {}
     return {
         "name": facts.name,
         "title": facts.title,
@@ -49,7 +50,7 @@ def index_as_json(facts: IndexFacts) -> dict[str, Any]:
         "previousClose": format_price(facts.previous_close),
         "divisor": facts.divisor,
         "memberCount": facts.members,
-    }
+    } | stale
 
 
 class LiveIndices:
@@ -75,12 +76,13 @@ class LiveIndices:
             self.take(await next_levels(self._nodes), system.time_ns())
 
     def take(self, levels: Levels, now_ns: int) -> None:
-        """Publish levels. Candles get those of market hours, and the close that ends them."""
+        """Publish levels. Candles get those of market hours, and the close that ends them,
+        unless they are stale."""
         is_news = bool(levels.indices or self.by_name) or not self.time_ns
         self.by_name, self.time_ns = {each.name: each for each in levels.indices}, now_ns
         if levels.is_open or self._was_open:
             moment = now_ns // 10**9, self._sequence()
-            for each in levels.indices:
+            for each in (each for each in levels.indices if not each.silent):
                 level = each.level if levels.is_open else each.previous_close
                 self._waiting.append(Sample(series_of(each), *moment, level))
         self._was_open = levels.is_open

@@ -84,7 +84,8 @@ def _rows(
 
 def _act(config: Config, command: Command, sentence: str) -> None:
     events = act_or_fail(config, command)
-    done = next(IndexSet(*each) for each in events if each[0] == EventKind.INDEX_SET)
+    changes = (IndexSet(*each) for each in events if each[0] == EventKind.INDEX_SET)
+    done = next(each for each in changes if each.name == command[1] and not each.symbol)
     facts = {"name": done.name, "level": done.level, "divisor": done.divisor}
     shown = facts | {"level": format_price(done.level), "members": counted(done.members, "member")}
     report(facts | {"members": done.members}, sentence.format_map(shown))
@@ -181,7 +182,9 @@ def _composition(config: Config, name: str) -> tuple[IndexFacts, list[MemberFact
 
 
 def _as_json(facts: IndexFacts) -> dict[str, Any]:
-    return facts._asdict() | {"weighting": Weighting(facts.weighting).name.lower()}
+    whole = facts._asdict() | {"weighting": Weighting(facts.weighting).name.lower()}
+    del whole["silent"]
+    return whole | ({"stale": True, "silent_partitions": facts.silent} if facts.silent else {})
 
 
 def _shown(facts: IndexFacts) -> dict[str, Any]:
@@ -191,7 +194,7 @@ def _shown(facts: IndexFacts) -> dict[str, Any]:
         "by": Weighting(facts.weighting).name.lower(),
         "return": "total" if facts.is_total_return else "price",
         "members": facts.members,
-        "level": format_price(facts.level),
+        "level": format_price(facts.level) + " (stale)" * bool(facts.silent),
         "change": f"{percent:+z.2f}%",
         "divisor": facts.divisor,
         "title": facts.title,

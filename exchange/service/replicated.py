@@ -41,6 +41,7 @@ from oms.operators.competition import due_end
 from oms.operators.outcomes import Outcome
 from oms.operators.records import Record, begin_record, end_record
 from oms.partitions.queries import partition_warnings
+from oms.partitions.summaries import breaker_warnings
 from oms.queries.clearing import payout_warnings
 from oms.queries.margin import call_metrics
 from oms.queries.signup import signup_metrics
@@ -124,6 +125,7 @@ class ExchangeService(Service):
         int(CommandKind.TAKE_MESSAGES): NewCommand(6),
         int(CommandKind.KEEP_CASH): NewCommand(6),
         int(CommandKind.RELEASE_PARTITION): NewCommand(6),
+        int(CommandKind.SET_LIMIT_SHARES): NewCommand(6),
     }
     commands = SUBMITTED_COMMANDS
     operator_commands = OPERATOR_COMMANDS
@@ -309,7 +311,9 @@ class ExchangeService(Service):
         return opening_commands(self.state, only_if_due=False)
 
     def warnings(self, now_ns: int) -> Sequence[str]:
-        return [*payout_warnings(self.state, now_ns), *partition_warnings(self.state)]
+        state = self.state
+        of_partitions = *partition_warnings(state), *breaker_warnings(state, now_ns)
+        return [*payout_warnings(state, now_ns), *of_partitions]
 
     def short_disks(self) -> tuple[int, ...]:
         return self.state.short_disks.nodes

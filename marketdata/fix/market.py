@@ -224,7 +224,7 @@ class Market:
                     self.restated[instrument] = None
 
     def take_levels(self, rows: Sequence[IndexFacts], time_ns: int) -> None:
-        """Take the levels of all indices that exist."""
+        """Take the levels of all indices that exist. A stale one keeps its last level and time."""
         gone, self.indices = self.indices, {}
         for row in rows:
             if (index := gone.pop(row.name, None)) is None:
@@ -232,6 +232,9 @@ class Market:
                 index.is_index = True
                 self.newly_listed.append(index)
                 self.restated[index] = None
+            if row.silent:
+                self.indices[row.name] = index
+                continue
             index.level, index.level_ns = row.level, time_ns
             index.previous_close = row.previous_close
             self.indices[row.name], self.changed[index] = index, None

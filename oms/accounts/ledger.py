@@ -32,6 +32,7 @@ from oms.accounts.cost import cost_after, note_change, share
 from oms.accounts.exits import Exits
 from oms.accounts.fee_rates import Tariff
 from oms.accounts.fees import Fees
+from oms.accounts.limit_shares import Share
 from oms.accounts.limits import (
     HIGHEST_VALUE,
     AccountType,
@@ -726,6 +727,7 @@ class Ledger:
     """Accounts with limits that the current command has changed."""
     limits: dict[tuple[int, str], dict[int, Limits]] = field(default_factory=dict)
     """The limits as set: by scope and name, then by setter."""
+    share: Share | None = None  # of one of several partitions
     fees: Fees = field(default_factory=Fees)
     margin_rules: MarginRules = ONE_RATE
     with_own_margin: set[str] = field(default_factory=set)  # an index of accounts
@@ -805,9 +807,28 @@ class Ledger:
         sums = self.sums_of(scope)[name]
         by_setter = self.limits.setdefault((scope, name), {})
         by_setter[setter] = limits
-        sums.set_limits(lowest(by_setter.values()))
+        self.put_limits(sums, by_setter.values())
         if isinstance(sums, AccountState):
             sums.note_loss_limit()
+
+    def put_limits(self, sums: DaySums, of_setters: Iterable[Limits]) -> None:
+        sums.set_limits(lowest(of_setters))
+        if self.share is not None:
+            sums.divide_limits(self.share)
+
+    def with_divided_limits(self) -> list[DaySums]:
+        """The firms and accounts that have a limit which partitions divide, in no fixed order."""
+        limited = (self.sums_of(scope)[name] for scope, name in self.limits)
+        return [each for each in limited if each.limits.max_gross_value or each.limits.max_orders]
+
+    def divide_limits(self, share: Share | None) -> list[DaySums]:
+        """Take a share of all limits, and return the firms and accounts that this concerns."""
+        if share is None:
+            return []
+        self.share, limited = share, self.with_divided_limits()
+        for sums in limited:
+            sums.divide_limits(share)
+        return limited
 
     def watch_losses(self, firm: DaySums, most: int) -> int:
         """Let up to `most` further accounts of a firm follow a change of its limit on the loss.

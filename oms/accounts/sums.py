@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from oms.accounts.limit_shares import Share
 from oms.accounts.limits import HIGHEST_VALUE, NO_LIMITS, Limits
 
 _LEVELS: Final = (50, 75, 90, 100)
@@ -87,6 +88,19 @@ class DaySums:
         names = GROSS_VALUE, NET_VALUE, ORDERS, DAY_LOSS
         controls = zip(names, (*highest, limits.max_day_loss), strict=True)
         self.meters = tuple(Meter(control, most) for control, most in controls if most)
+        self.set_alert_bounds()
+
+    def divide_limits(self, share: Share) -> None:
+        """Allow one partition's share of the gross value and of the orders."""
+        limits = self.limits
+        for meter in self.meters:
+            if meter.control == GROSS_VALUE:
+                self.most_gross_value = share.of(limits.max_gross_value)
+                meter.most = max(self.most_gross_value, 1)
+            elif meter.control == ORDERS:
+                self.most_orders = share.of(limits.max_orders)
+                meter.most = max(self.most_orders, 1)
+            meter.set_level(meter.level)
         self.set_alert_bounds()
 
     def set_alert_bounds(self) -> None:

@@ -187,6 +187,7 @@ class CommandKind(IntEnum):
     TAKE_MESSAGES = 241
     KEEP_CASH = 242
     RELEASE_PARTITION = 243
+    SET_LIMIT_SHARES = 244
 
 
 CONFIGURATION_COMMANDS: Final = frozenset(

@@ -50,3 +50,11 @@ class ReleasePartition(NamedTuple):
     compared with all other partitions since a restore."""
 
     kind: int
+
+
+class SetLimitShares(NamedTuple):
+    """Operator command: from the next day on, divide the limits on gross value and on orders in
+    these proportions. `weights` has one for each partition."""
+
+    kind: int
+    weights: tuple[int, ...]

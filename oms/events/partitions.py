@@ -1,4 +1,4 @@
-"""The event that wakes the relays (docs/internals/partitions.md)."""
+"""Events of an exchange with several partitions (docs/internals/partitions.md)."""
 
 from __future__ import annotations
 
@@ -13,3 +13,16 @@ class MessagesDue(NamedTuple):
 
     kind: int
     owner: str
+
+
+class TurnoverStated(NamedTuple):
+    """An account has traded `value` more in another partition, in 1/10,000. Home reports it around
+    the account's payments. The trades were before the booking with the number `before_booking`, or
+    with 0 before this event."""
+
+    kind: int
+    owner: str
+    account: str
+    partition: int
+    value: int
+    before_booking: int

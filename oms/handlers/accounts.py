@@ -126,6 +126,7 @@ def start_ledger(state: ExchangeState, command: Command) -> list[Event]:
 def open_ledger(state: ExchangeState, command: Command) -> list[Event]:
     _, revalue_ns, rows = command
     state.ledger = Ledger(max(revalue_ns, 0))
+    state.note_limit_shares()
     state.bookings.is_opened = False  # the accounts get types, and their balances start here
     opened = add_to_ledger(state, state.accounts.values(), rows)
     for listing in state.listings.values():
@@ -253,6 +254,8 @@ def set_limits(state: ExchangeState, command: Command) -> list[Event]:
     before = ledger.limits.get((scope, name), {}).get(setter, NO_LIMITS)
     limits = before.replaced_by(values)
     ledger.set_limits(int(scope), name, int(setter), limits)
+    if state.partitions.peers and (limits.max_net_value or limits.max_day_loss):
+        state.summaries.has_limits = True
     if scope == Scope.FIRM:
         follow_loss_limit(state, sums)
     ledger.touched += islice(ledger.accounts_in(sums), 1)  # usage may already exceed the new limit

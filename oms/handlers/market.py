@@ -39,6 +39,7 @@ from oms.trading.stages import (
     submit,
 )
 from oms.trading.start_of_day import first_day
+from oms.trading.summaries import SUMMARY, summary_is_due
 from oms.version import CURRENT_RULES, Rules
 
 WAITING_STAGES_MAX: Final = 200
@@ -74,7 +75,8 @@ def clock_tick(state: ExchangeState, command: Command) -> list[Event]:
         events += expire_in_parts(state, state.last_time_ns)
     if has(JobKind.TICK):
         return events
-    return events + submit(state, JobKind.TICK, (*WATCH, *quote_stages(state), *_AFTER_QUOTES))
+    watch = (SUMMARY, *WATCH) if state.partitions.peers else WATCH
+    return events + submit(state, JobKind.TICK, (*watch, *quote_stages(state), *_AFTER_QUOTES))
 
 
 def _phase_is_due(state: ExchangeState, now_ns: int) -> bool:
@@ -142,7 +144,8 @@ def clock_is_due(state: ExchangeState, now_ns: int) -> bool:
     if is_large or _phase_is_due(state, now_ns):
         return True
     if state.expiries.is_due(now_ns) or (
-        state.partitions.peers and requests_are_due(state, now_ns)
+        state.partitions.peers
+        and (requests_are_due(state, now_ns) or summary_is_due(state, now_ns))
     ):
         return True
     duties = watch_is_due, revaluation_is_due, unfreeze_is_due, liquidation_is_due, quotes_are_due

@@ -24,7 +24,10 @@ from oms.state.indices import (
     Scale,
     divisor_for,
 )
+from oms.state.summaries import Source
+from oms.state.tasks import Findings
 from oms.trading.indices import index_set, level_of, set_members, value_of
+from oms.trading.member_prices import ANSWER_NS, ask_for_prices
 
 LONGEST_TITLE: Final = 80
 _NAME: Final = re.compile(r"[A-Z0-9][A-Z0-9._-]{0,7}")
@@ -54,18 +57,55 @@ def _check_precision(state: ExchangeState, members: dict[str, Constituent], leve
         )
 
 
+def _is_elsewhere(state: ExchangeState, symbol: str) -> bool:
+    return symbol in state.partitions.elsewhere and symbol not in state.listings
+
+
+def _survey(
+    state: ExchangeState, command: Command, findings: Findings, room: int
+) -> tuple[Findings, int, bool]:
+    """Wait for the prices of the named members that other partitions have. The findings of a
+    complete survey are () or the refusal."""
+    summaries, rows = state.summaries, _rows_in(command)[:MEMBERS_MAX]
+    symbols = [row[0] for row in rows if _is_elsewhere(state, row[0])]
+    if not symbols:
+        return (), 0, True
+    asked = findings[0] if findings else ask_for_prices(state, symbols)
+    numbers = sorted({state.partitions.elsewhere[each] for each in symbols})
+    silent = [each for each in numbers if summaries.sources.get(each, Source()).answered < asked]
+    waits = bool(silent) and state.last_time_ns < asked + ANSWER_NS
+    summaries.awaited_ns = asked + ANSWER_NS if waits else 0
+    if waits:
+        return (asked,), len(symbols), False
+    problems = (
+        f"partition {each} has not stated the prices of its members in time: repeat the command "
+        "when `exchange partitions check` finds all partitions"
+        for each in silent[:1]
+    )
+    return tuple(problems), len(symbols), True
+
+
+def _rows_in(command: Command) -> Rows:
+    is_new = command[0] == CommandKind.ADD_INDEX
+    return AddIndex(*command).members if is_new else ChangeIndex(*command).members
+
+
 def _with_rows(
     state: ExchangeState, weighting: int, known: dict[str, Constituent], rows: Rows
 ) -> dict[str, Constituent]:
     """The members that the rows name. A value of 0 is taken from `known`."""
+    if state.findings:
+        raise RefusedError(state.findings[0])
     if len(rows) > MEMBERS_MAX:
         raise RefusedError(f"an index has at most {MEMBERS_MAX:,} members, not {len(rows):,}")
     members: dict[str, Constituent] = {}
     for symbol, shares, free_float_bps in rows:
-        find("instrument", symbol, state.listings)
+        is_elsewhere = _is_elsewhere(state, symbol)
+        if not is_elsewhere:
+            find("instrument", symbol, state.listings)
         if symbol in members:
             raise RefusedError(f"{symbol} is named twice: name each member once")
-        if symbol in state.ended:
+        if symbol in state.ended or (is_elsewhere and symbol not in state.summaries.prices):
             raise RefusedError(f"{symbol} has ended, so it cannot be a member: leave it out")
         if weighting == Weighting.PRICE and (shares or free_float_bps):
             raise RefusedError(
@@ -108,7 +148,7 @@ def _check_new(state: ExchangeState, command: Command) -> dict[str, Constituent]
         )
     if name in state.indices.by_name:
         raise RefusedError(f"the index {name} exists: use `exchange market indices change {name}`")
-    if name in state.listings:
+    if name in state.listings or name in state.partitions.elsewhere:
         raise RefusedError(f"{name} is an instrument: give the index another name")
     if len(state.indices.by_name) >= INDICES_MAX:
         raise RefusedError(f"there are {INDICES_MAX} indices, which is the most: remove one first")
@@ -244,9 +284,7 @@ def counts_shares_of(command: Command, symbol: str) -> bool:
     """Whether a command gives an index a number of shares of the symbol, which a split outdates."""
     if command[0] not in (CommandKind.ADD_INDEX, CommandKind.CHANGE_INDEX):
         return False
-    is_new = command[0] == CommandKind.ADD_INDEX
-    rows = AddIndex(*command).members if is_new else ChangeIndex(*command).members
-    return any(row[0] == symbol and row[1] for row in rows)
+    return any(row[0] == symbol and row[1] for row in _rows_in(command))
 
 
 def _ends_proposals(done: Command, waiting: Command) -> bool:
@@ -264,6 +302,7 @@ COMMANDS: Final = (
         alone=False,
         audience=Audience.ALL_ROLES,
         check=_check_new,
+        survey=_survey,
         rows=_added_rows,
         overtakes=_ends_proposals,
         is_idempotent=True,
@@ -275,6 +314,7 @@ COMMANDS: Final = (
         alone=False,
         audience=Audience.ALL_ROLES,
         check=_check_change,
+        survey=_survey,
         rows=_changed_rows,
         is_idempotent=True,
     ),

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
+from oms.accounts.limit_shares import HIGHEST_WEIGHT
 from oms.accounts.limits import HIGHEST_VALUE
 from oms.audience import Audience
 from oms.commands import Command, CommandKind
@@ -15,6 +16,7 @@ from oms.operators.declaration import OperatorCommand
 from oms.operators.settings import Field, Setting, never_safer, settings_at
 from oms.price import format_exactly, money_text
 from oms.state.exchange_state import ExchangeState
+from oms.state.partitions import Topic
 from oms.trading.moving_cash import ask_for_kept_cash
 
 KEEPS_MAX: Final = 1_000
@@ -68,7 +70,42 @@ def _release(state: ExchangeState, command: Command) -> list[Event]:
     return []
 
 
+def _check_shares(state: ExchangeState, command: Command) -> None:
+    _, weights = command
+    _check_partitioned(state)
+    count = len(state.partitions.peers) + 1
+    if len(weights) != count or not all(1 <= each <= HIGHEST_WEIGHT for each in weights):
+        raise RefusedError(
+            f"give one weight from 1 to {HIGHEST_WEIGHT:,} for each of the {count} partitions"
+        )
+    if len({*state.summaries.weights.values()}) > 1:
+        raise RefusedError(
+            "not all partitions use the previous proportions yet: repeat the command when all have "
+            "started their next day"
+        )
+
+
+def _set_shares(state: ExchangeState, command: Command) -> list[Event]:
+    state.summaries.next_weights = tuple(command[1])
+    state.partitions.post(Topic.SHARES)
+    return []
+
+
+def _shares_text(weights: Sequence[int] | int) -> str:
+    words = [f"({weights:,} weights)"] if isinstance(weights, int) else map(str, weights)
+    return " ".join(("partitions shares", *words))
+
+
 COMMANDS: Final = (
+    OperatorCommand(
+        kind=CommandKind.SET_LIMIT_SHARES,
+        handler=_set_shares,
+        text=_shares_text,
+        alone=False,
+        audience=Audience.ALL_ROLES,
+        check=_check_shares,
+        is_idempotent=True,
+    ),
     OperatorCommand(
         kind=CommandKind.KEEP_CASH,
         handler=_keep_cash,

@@ -130,8 +130,10 @@ def _operate_some(state: ExchangeState, subject: str, cursor: Cursor, room: int)
 
 
 def _only_awaits_partitions(state: ExchangeState) -> bool:
-    """Whether the job can rest until the answers to a payout, or their deadline, start it again."""
+    """Whether the job can rest until the answers of other partitions, or their deadline, start it
+    again."""
     is_asking = any(each.silent for each in state.partitions.wants[Purpose.PAYOUT].values())
+    is_asking = is_asking or state.summaries.awaited_ns > 0
     return is_asking and not (state.work.waiting or state.cancels.waiting)
 
 

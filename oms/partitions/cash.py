@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from oms.accounts.ledger import AccountState
 from oms.accounts.limits import stored
+from oms.commands import HOME
 from oms.events import Event
 from oms.partitions.topics import SOME_ACCOUNTS, Messages, Number, Total
 from oms.state.exchange_state import ExchangeState
@@ -22,6 +23,7 @@ from oms.trading.moving_cash import (
     standing_of,
     wake_payout,
 )
+from oms.trading.turnover import state_turnover
 from oms.trading.work import require
 
 PAYOUT_ROUNDS: Final = 3
@@ -69,6 +71,8 @@ def _take(state: ExchangeState, source: int, name: str, cash: Cash) -> Iterator[
         answered = max(each[1] for each in requests)
         link = peer.links.get(name, Link())
         peer.links[name] = link._replace(answered=answered, pays_out=pays_out)
+        if pays_out and source == HOME:
+            state_turnover(state, name)
         partitions.post(Topic.CASH, name, [source])
     if account is not None:
         yield from receive(state, account, source, totals[0])

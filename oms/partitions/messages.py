@@ -14,7 +14,9 @@ from oms.handlers.accounts import RefusedError
 from oms.operators.reach import LEVELS, note_present_stops
 from oms.partitions.cash import CASH
 from oms.partitions.common_data import COMMON, common_names
+from oms.partitions.indices import INDICES
 from oms.partitions.stops import ACTIONS, LISTINGS, STOPS
+from oms.partitions.summaries import SUMMARIES, greet
 from oms.partitions.topics import Messages
 from oms.state.exchange_state import ExchangeState
 from oms.state.partitions import MARKET, Partitions, Peer, Topic, stop_name
@@ -23,7 +25,8 @@ from oms.trading.margin_calls import follow_calls_elsewhere
 from oms.trading.work import NotNow, room_of_a_command, spend
 
 TOPICS: Final[dict[int, Messages[Any]]] = {
-    int(each.topic): each for each in (CASH, STOPS, LISTINGS, ACTIONS, *COMMON)
+    int(each.topic): each
+    for each in (CASH, STOPS, LISTINGS, ACTIONS, *COMMON, *SUMMARIES, *INDICES)
 }
 MESSAGES_TOGETHER: Final = 100
 _PAGE_BYTES: Final = 1 << 18
@@ -51,6 +54,7 @@ def set_partitions(state: ExchangeState, command: Command) -> list[Event]:
         if is_new or now_ns // 10**9 - _ORIGIN_S - state.restores.restored_s < _JUST_RESTORED_S:
             state.start_comparing()
         _note_first_stops(state, is_new)
+    greet(state, added)
     for name in partitions.stops:
         partitions.post(Topic.STOP, name, added)
     for symbol in state.listings:
@@ -116,6 +120,7 @@ def take_messages(state: ExchangeState, command: Command) -> list[Event]:
         return []
     events: list[Event] = []
     if since_ns > peer.since_ns:
+        state.summaries.forget(source)
         events += _follow_history(state, partitions, peer, since_ns)
     # A page behind the position was read for the part of this log that a restore has lost.
     if after > peer.taken or _is_founding(state):

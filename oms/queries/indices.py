@@ -5,7 +5,7 @@ An answer travels as plain tuples; the classes here name their fields at both en
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from oms.state.indices import divisor_text
 
@@ -16,7 +16,8 @@ if TYPE_CHECKING:  # only a node needs the state, which takes long to load
 
 class IndexFacts(NamedTuple):
     """`weighting` is a Weighting. `previous_close` is the level at the last end of a day, or the
-    first level before that."""
+    first level before that. `silent` are the partitions whose prices are out of date, which makes
+    the level stale."""
 
     name: str
     title: str
@@ -27,6 +28,7 @@ class IndexFacts(NamedTuple):
     previous_close: int
     divisor: str
     members: int
+    silent: tuple[int, ...] = ()
 
 
 class MemberFacts(NamedTuple):
@@ -40,7 +42,8 @@ class MemberFacts(NamedTuple):
 
 
 class Levels(NamedTuple):
-    """All indices at one moment. `is_open` holds from the start of market hours to their end."""
+    """All indices at one moment. `is_open` holds from the start of market hours to their end in
+    all partitions."""
 
     is_open: bool
     indices: list[IndexFacts]
@@ -55,8 +58,11 @@ class Composition(NamedTuple):
 
 def index_levels(state: ExchangeState) -> Levels:
     """O(members of all indices)."""
-    rows = [_facts(index, sum(_values(state, index))) for index in state.indices]
-    return Levels(state.market_hours_started, rows)
+    rows = [_facts(state, index, sum(_values(state, index))) for index in state.indices]
+    summaries = state.summaries
+    sources = (each for n, each in summaries.sources.items() if summaries.requests[n].symbols)
+    is_closing = any(each.is_open and not each.is_silent for each in sources)
+    return Levels(state.market_hours_started or is_closing, rows)
 
 
 def index_composition(state: ExchangeState, name: str) -> list[Composition]:
@@ -69,18 +75,36 @@ def index_composition(state: ExchangeState, name: str) -> list[Composition]:
         weight_ppm = (2 * 10**6 * value + total) // (2 * total)
         members.append(MemberFacts(symbol, *member, value // member.weight, weight_ppm))
     members.sort(key=lambda each: (-each.weight_ppm, each.symbol))
-    return [Composition(_facts(index, total), members)]
+    return [Composition(_facts(state, index, total), members)]
 
 
 def _values(state: ExchangeState, index: Index) -> list[int]:
-    listings = state.listings
+    listings, of_others = state.listings, state.summaries.prices
     return [
-        state.index_price(listings[symbol]) * shares * free_float_bps
+        (of_others.get(symbol) or state.index_price(listings[symbol])) * shares * free_float_bps
         for symbol, (shares, free_float_bps) in index.members.items()
     ]
 
 
-def _facts(index: Index, value: int) -> IndexFacts:
+def _facts(state: ExchangeState, index: Index, value: int) -> IndexFacts:
+    silent = {number for number, each in state.summaries.sources.items() if each.is_silent}
+    if silent:
+        silent &= {*map(state.partitions.elsewhere.get, index.members)}
     terms = index.name, index.title, index.weighting, index.is_total_return, index.added_ns
     levels = index.scale.level_at(value), index.scale.close
-    return IndexFacts(*terms, *levels, divisor_text(index.scale.divisor), len(index.members))
+    size = divisor_text(index.scale.divisor), len(index.members)
+    return IndexFacts(*terms, *levels, *size, tuple(sorted(silent)))
+
+
+def _sent(facts: IndexFacts) -> tuple[Any, ...]:
+    """Readers of earlier releases know no last field."""
+    return facts if facts.silent else facts[:-1]
+
+
+def levels_answer(state: ExchangeState) -> tuple[Any, ...]:
+    is_open, rows = index_levels(state)
+    return is_open, [*map(_sent, rows)]
+
+
+def composition_answer(state: ExchangeState, name: str) -> list[tuple[Any, ...]]:
+    return [(_sent(facts), members) for facts, members in index_composition(state, name)]

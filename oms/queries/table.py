@@ -13,6 +13,7 @@ from oms.operators.identifiers import currency_on, identifiers_page
 from oms.operators.kyc import kyc_facts, kyc_page
 from oms.partitions.messages import messages_page, position_in
 from oms.partitions.queries import common_page, moved_page, part_facts, partition_facts, placed_page
+from oms.partitions.summaries import share_facts
 from oms.queries import instrument_names, orders
 from oms.queries.accounts import (
     account_facts,
@@ -33,7 +34,7 @@ from oms.queries.competition import competition_facts, round_facts, round_for_te
 from oms.queries.dividends import dividends_page
 from oms.queries.fees import fee_accounts_page, fee_facts
 from oms.queries.firms import firm_facts
-from oms.queries.indices import index_composition, index_levels
+from oms.queries.indices import composition_answer, levels_answer
 from oms.queries.margin import calls_page, margin_rules
 from oms.queries.market_status import day_and_sessions, market_status
 from oms.queries.public_facts import (
@@ -78,8 +79,8 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "takes_receivables": takes_receivables,
     "listings": listings_page,
     "named_listings": named_listings,
-    "indices": index_levels,
-    "index": index_composition,
+    "indices": levels_answer,
+    "index": composition_answer,
     "stock_locates": stock_locates,
     "adjustments": adjustments_of,
     "entry_status": entry_status,
@@ -157,5 +158,6 @@ OPERATOR_QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "common": common_page,
     "moved": moved_page,
     "part": part_facts,
+    "limit_shares": share_facts,
 }
 """The queries that only operators may ask."""

@@ -69,6 +69,7 @@ from oms.state.short_disks import ShortDisks
 from oms.state.signups import Signups
 from oms.state.spellings import Spellings
 from oms.state.stop_edges import StopEdges
+from oms.state.summaries import Summaries
 from oms.state.tasks import Findings, Tasks
 from oms.state.trades import Trades
 from oms.state.trading_day import TradingDay
@@ -160,6 +161,7 @@ class ExchangeState:
     venue_fills: VenueFills = field(default_factory=VenueFills)
     lists: OrderLists = field(default_factory=OrderLists)
     partitions: Partitions = field(default_factory=Partitions)
+    summaries: Summaries = field(default_factory=Summaries)
 
     # Not replicated:
     rules: Rules = CURRENT_RULES  # those under which the current commands were proposed
@@ -389,6 +391,11 @@ class ExchangeState:
             self.statuses.set_called(account, True)
         for session in self.sessions.values() if peers else ():
             self.note_status(session)
+
+    def note_limit_shares(self) -> None:
+        """Give a new or restored ledger this partition's share of the limits."""
+        if self.ledger is not None:
+            self.ledger.divide_limits(self.summaries.share(self.partitions.number))
 
     def start_comparing(self) -> None:
         """Take no order and pay nothing out, until the other partitions state their totals."""

@@ -32,6 +32,14 @@ class Topic(IntEnum):
     FIRM = 7
     USER = 8
     ROLE = 9
+    SHARES = 20
+    TOTALS = 21
+    BREAKERS = 22
+    TRIP = 23
+    MEMBERS = 24
+    PRICES = 25
+    PAYMENT = 26
+    TURNOVER = 27
 
 
 class Purpose(IntEnum):

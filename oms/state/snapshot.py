@@ -100,6 +100,7 @@ from oms.state.snapshot_v4 import (
     restore_released_orders,
 )
 from oms.state.stop_edges import StopEdges
+from oms.state.summaries import Summaries
 from oms.state.tasks import Tasks, row_without_secrets
 from oms.state.trades import Bust, Trades
 from oms.state.trading_day import TradingDay
@@ -179,6 +180,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "debts": Debts,
     "signups": Signups,
     "partitions": Partitions,
+    "summaries": Summaries,
 }
 """Fields of ExchangeState that store themselves: `rows()` yields tuples of plain values, none while
 the field has its initial value, and the class takes these rows back (with lists for tuples)."""
@@ -304,6 +306,7 @@ def _restore(parts: Iterator[Part]) -> ExchangeState:
     state.note_routing()
     state.note_busy()
     state.note_loss_limits()
+    state.note_limit_shares()
     _restore_customers(state, parts, sections)
     if state.store is not None:
         state.store.compact()

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from oms.accounts.ledger import AccountState, Ledger, Position, SessionGuard
-from oms.accounts.limits import NO_LIMITS, Limits, Scope, lowest
+from oms.accounts.limits import NO_LIMITS, Limits, Scope
 from oms.accounts.sums import DaySums
 from oms.state.customers import Standing, idle_account
 from oms.state.exchange_state import ExchangeState
@@ -107,7 +107,7 @@ def _account(state: ExchangeState, name: str) -> AccountState | None:
     account.session = web_session(name)
     account.fees_paid = account.fees_before = idle.fees_paid
     if limits := dict(standing.limits):
-        account.set_limits(lowest(limits.values()))
+        ledger.put_limits(account, limits.values())
         account.note_loss_limit()
     account.split_limits.update(standing.split_limits)
     for split in customers.splits[standing.splits_seen :]:

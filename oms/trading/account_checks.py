@@ -262,8 +262,13 @@ def _refusal_of_gross_value(
     return _value_refused(account.firm, f"firm {account.firm.name}", value)
 
 
+def _in_part(share: int, limit: int) -> str:
+    return " in this partition" if share < limit else ""
+
+
 def _value_refused(sums: DaySums, whose: str, more: int) -> Refusal:
     used = f"{format_amount(sums.gross_value)} traded today and open"
+    whose += _in_part(sums.most_gross_value, sums.limits.max_gross_value)
     facts = f"{whose}: {used}, {format_amount(more)} more"
     return RejectReason.GROSS_VALUE_LIMIT, facts, format_amount(sums.most_gross_value)
 
@@ -325,12 +330,11 @@ def _refusal_of_number(
 def _refusal_of_count(account: AccountState, more: int) -> Refusal | None:
     """Reject a request if the account or its firm, with `more` orders, has too many today."""
     firm = account.firm
-    for name, count, most in (
-        (account.name, account.order_count, account.limits.max_orders),
-        (f"firm {firm.name}", firm.order_count, firm.limits.max_orders),
-    ):
-        if most and count + more > most:
-            return RejectReason.ORDER_COUNT_LIMIT, f"{name}: {count:,} orders today", f"{most:,}"
+    for name, sums in ((account.name, account), (f"firm {firm.name}", firm)):
+        count, most = sums.order_count, sums.most_orders
+        if count + more > most:
+            facts = f"{name}{_in_part(most, sums.limits.max_orders)}: {count:,} orders today"
+            return RejectReason.ORDER_COUNT_LIMIT, facts, f"{most:,}"
     return None
 
 

@@ -18,6 +18,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.users import web_session
 from oms.trading.payments import count_booking
 from oms.trading.receivables import note_booking
+from oms.trading.turnover import ask_for_turnover
 
 _NOT_AT_THE_MARK: Final = (
     BookingReason.SPLIT,
@@ -36,6 +37,7 @@ _CAPITAL: Final = (
     BookingReason.CORRECTION,
 )
 """These bookings are no part of a team's result."""
+_PAYMENTS: Final = (BookingReason.DEPOSIT, BookingReason.TRANSFER)
 
 
 def book(
@@ -136,6 +138,8 @@ def report_booking(
     count_booking(state, symbol, quantity)
     position = account.positions.get(symbol)
     note_booking(state, account, reason, (amount, symbol, quantity), reference)
+    if state.partitions.peers and state.partitions.is_home and amount > 0 and reason in _PAYMENTS:
+        ask_for_turnover(state, account.name)
     if reason in _CAPITAL and (team := state.competition.teams.get(account.name)) is not None:
         worth = 0 if position is None else quantity * position.mark
         team.capital = clamped(team.capital + amount + worth)

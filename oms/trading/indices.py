@@ -23,15 +23,20 @@ from oms.state.indices import (
     StepKind,
     divisor_text,
 )
+from oms.state.summaries import Change, Prices, Request
 
 SPECIAL_DIVIDEND_PARTS: Final = 4
 """A dividend of a quarter of the price or more returns capital, and lowers no index."""
 
 
+def price_of(state: ExchangeState, symbol: str) -> int:
+    """The price of a member, which may belong to another partition."""
+    return state.summaries.prices.get(symbol) or state.index_price(state.listings[symbol])
+
+
 def value_of(state: ExchangeState, members: Mapping[str, Constituent]) -> int:
-    listings = state.listings
     return sum(
-        state.index_price(listings[symbol]) * shares * free_float_bps
+        price_of(state, symbol) * shares * free_float_bps
         for symbol, (shares, free_float_bps) in members.items()
     )
 
@@ -57,15 +62,61 @@ def set_members(
 def record_index_closes(state: ExchangeState) -> None:
     for index in state.indices:
         _take(state, index, _new_step(state, index, StepKind.CLOSE, index.members))
+    if state.partitions.peers:
+        _share_close(state)
+
+
+def _share_close(state: ExchangeState) -> None:
+    """Each partition closes by itself. Home corrects its closes when it has the others' prices."""
+    summaries, listings, date = state.summaries, state.listings, state.dates.date
+    summaries.closed_ns, summaries.closed_date = state.last_time_ns, date
+    for close in summaries.early_closes.values():
+        if close.date == date:
+            correct_closes(state, close.closes)
+    summaries.early_closes.clear()
+    if symbols := summaries.requests.get(state.partitions.number, Request()).symbols:
+        closes = tuple(
+            (
+                each,
+                listings[each].mark_price if _has_closing_marks(state) else price_of(state, each),
+            )
+            for each in symbols
+            if each in listings
+        )
+        close = Change(state.last_time_ns, None, date=date, closes=closes)
+        summaries.add_change(state.partitions.number, close)
+
+
+def correct_closes(state: ExchangeState, closes: Prices) -> None:
+    """Count members of another partition at these prices in the latest close of each index."""
+    for index in state.indices:
+        for step in [each for each in index.steps if each.kind == StepKind.CLOSE][-1:]:
+            for symbol, price in closes:
+                if symbol in step.parts:
+                    step.correct(symbol, price)
+            index.repeat_steps()
+
+
+def _has_closing_marks(state: ExchangeState) -> bool:
+    return state.rules.marks_follow_the_market and state.has_marks
 
 
 def closes_at_marks(state: ExchangeState, step: Step) -> bool:
     """Whether a step takes the closing prices instead of those of the day."""
-    return step.kind == StepKind.CLOSE and state.rules.marks_follow_the_market and state.has_marks
+    return step.kind == StepKind.CLOSE and _has_closing_marks(state)
+
+
+def _tell_home(state: ExchangeState, terms: ActionTerms, price_before: int) -> None:
+    """A further partition has no indices. It keeps what those of home must follow."""
+    if not state.partitions.is_home:
+        plain = terms._replace(action=int(terms.action))
+        change = Change(state.last_time_ns, plain, price_before, price_of(state, terms.symbol))
+        state.summaries.add_change(state.partitions.number, change)
 
 
 def follow_delisting(state: ExchangeState, symbol: str) -> list[Event]:
     """The instrument leaves all indices at its present price."""
+    _tell_home(state, ActionTerms(symbol, 0, "", 0, 1, 0), price_of(state, symbol))
     events = []
     for index in _having(state, symbol):
         set_members(state, index, _without(index, symbol))
@@ -77,6 +128,7 @@ def follow_action(
     state: ExchangeState, terms: ActionTerms, price_before: int, changed: Callable[[int], int]
 ) -> list[Event]:
     """Follow a corporate action that has just changed its instrument's prices by `changed`."""
+    _tell_home(state, terms, price_before)
     symbol, events = terms.symbol, []
     is_split = terms.action == ActionKind.SPLIT
     ratio = Fraction(terms.new_shares, terms.old_shares) if is_split else 1
@@ -91,7 +143,7 @@ def follow_action(
         if index.is_total_return or not is_ordinary_dividend:
             members = _members_after(index, terms)
             step = _new_step(state, index, StepKind.CARRY, members)
-            fall = price_before - state.index_price(state.listings[symbol])
+            fall = price_before - price_of(state, symbol)
             step.before += fall * index.members[symbol].weight
             if part := step.parts.get(symbol):
                 step.parts[symbol] = part._replace(before=part.before * ratio)
@@ -153,18 +205,22 @@ def _new_step(
     for symbol in {**old, **members}:
         before = old[symbol].weight if symbol in old else 0
         after = members[symbol].weight if symbol in members else 0
-        listing = listings[symbol]
-        price = listing.mark_price if is_marked else state.index_price(listing)
+        listing = listings.get(symbol)
+        price = listing.mark_price if listing and is_marked else price_of(state, symbol)
         step.before += price * before
         step.after += price * after
-        if listing.last_price:
+        if listing.last_price if listing else kind == StepKind.CLOSE:
             step.parts[symbol] = Part(price, before, after)
     return step
 
 
 def _take(state: ExchangeState, index: Index, step: Step) -> None:
-    """Take a step, and keep those that a bust can still reach."""
+    """Take a step, and keep those that a bust or the close of another partition can still reach."""
     index.scale = step.result()
     last_final = state.trades.last_numbers[0]
-    kept = [each for each in (*index.steps, step) if each.last_match_number > last_final]
+    steps = [*index.steps, step]
+    kept = [each for each in steps if each.last_match_number > last_final]
+    closes = [place for place, each in enumerate(steps) if each.kind == StepKind.CLOSE]
+    if closes and state.summaries.prices:
+        kept = max(kept, steps[closes[-1] :], key=len)
     index.steps = kept[-STEPS_KEPT:]

@@ -148,7 +148,7 @@ def watch_limits(state: ExchangeState) -> list[Event]:
                     events.append((*head, meter.control, clamped(used), meter.most, level))
                 is_breach = meter.control in CHECKED_AFTERWARDS and used >= meter.most
                 if is_breach and (level or has_risen):
-                    events += _act_on_breach(state, sums)
+                    events += act_on_breach(state, sums)
             sums.set_alert_bounds()
         for account in accounts:
             if account.needs_review:
@@ -192,7 +192,7 @@ def unfreeze(state: ExchangeState) -> list[Event]:
     return events
 
 
-def _act_on_breach(state: ExchangeState, sums: DaySums) -> list[Event]:
+def act_on_breach(state: ExchangeState, sums: DaySums) -> list[Event]:
     """Take the breach action of a firm or an account whose net value or loss is too high."""
     status = _STATUS_OF.get(sums.limits.breach_action)
     if status is None:

@@ -33,6 +33,7 @@ from oms.trading.phases import (
 from oms.trading.special.changes import VOLATILITY_HALT
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.stages import StageKind, StageRun, Stages, next_of, stage, stage_of
+from oms.trading.summed_breakers import note_trip, trip_elsewhere, with_other_partitions
 from oms.version import CURRENT_RULES, Rules
 
 LIMIT_STATE_PAUSE: Final = "LUDP"
@@ -362,12 +363,15 @@ def _watch_index(turn: StageRun) -> Stages:
         turn.spend(len(state.listings))
     if level == 0:
         return ()
-    state.breaker_level = level
-    turn.events.append((int(EventKind.CIRCUIT_BREAKER_TRIPPED), "", level, index))
     ends_ns = state.last_time_ns + state.protection.breaker_halt_ns
     ends_ns = _END_OF_DAY_NS if level == _LAST_LEVEL else ends_ns
-    halt = stage(StageKind.HALT_BY_BREAKER, BREAKER_HALTS[level], ends_ns)
-    turn.submit_for_each(state.listings.values(), (halt,))
+    if state.partitions.peers:
+        ends_ns = note_trip(state, level, index, ends_ns)
+    state.breaker_level = level
+    turn.events.append((int(EventKind.CIRCUIT_BREAKER_TRIPPED), "", level, index))
+    if ends_ns > state.last_time_ns:  # the trip of another partition may be over
+        halt = stage(StageKind.HALT_BY_BREAKER, BREAKER_HALTS[level], ends_ns)
+        turn.submit_for_each(state.listings.values(), (halt,))
     return ()
 
 
@@ -408,6 +412,8 @@ def _interrupt(turn: StageRun, ends_ns: int) -> Stages:
 
 def _level_to_trip(state: ExchangeState, now_ns: int, rules: Rules) -> tuple[int, int]:
     """(newly reached level or 0, the index). O(instruments)."""
+    if state.partitions.peers and (trip := trip_elsewhere(state)):
+        return trip.level, trip.index
     levels = breaker_levels(state)
     if not levels or not state.market_hours_started:
         return 0, PAR
@@ -425,6 +431,18 @@ def _index(state: ExchangeState, rules: Rules) -> tuple[int, int]:
     and in units of 1/_EXACT for comparison with the levels. PAR if no instrument has a weight.
     Rules 3 also round down each instrument's ratio, which trips a level one tick early."""
     unit = _EXACT if rules.breakers_compare_exactly else 1
+    total, weights = index_sums(state, rules)
+    if state.partitions.peers:
+        total, weights = with_other_partitions(state, total, weights)
+    if not weights:
+        return PAR, PAR * _EXACT
+    mean = total // weights
+    return mean // unit, mean * (_EXACT // unit)
+
+
+def index_sums(state: ExchangeState, rules: Rules) -> tuple[int, int]:
+    """The weighted sum of this partition's ratios, and the sum of their weights."""
+    unit = _EXACT if rules.breakers_compare_exactly else 1
     total = weights = 0
     uses_mark_trades = rules.indices_ignore_cheap_trades and state.has_marks
     for listing in state.listings.values():
@@ -435,7 +453,4 @@ def _index(state: ExchangeState, rules: Rules) -> tuple[int, int]:
                 price, close = listing.traded_price, state.closing_price(listing)
             total += weight * (price * PAR * unit // close)
             weights += weight
-    if not weights:
-        return PAR, PAR * _EXACT
-    mean = total // weights
-    return mean // unit, mean * (_EXACT // unit)
+    return total, weights

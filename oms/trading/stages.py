@@ -115,6 +115,8 @@ class StageKind(IntEnum):
     INDICATE_ALL = 68
     END_DAY_NOW = 69
     WATCH_QUOTES = 75
+    SUMMARIZE = 76
+    STATE_TOTALS = 77
     # The end of a day
     CLOSE_ALL = 80
     AWAIT_CLOSE = 81

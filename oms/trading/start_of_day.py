@@ -17,8 +17,10 @@ from oms.state.exchange_state import ExchangeState
 from oms.trading import reports, settled_cash
 from oms.trading.fee_changes import start_fee_day
 from oms.trading.idle_customers import rest_customers
+from oms.trading.limit_shares import use_next_weights
 from oms.trading.safeguards import restrict_short_sales
 from oms.trading.stages import StageKind, StageRun, Stages, next_of, stage, stage_of
+from oms.trading.turnover import keep_turnover
 
 DAY_START: Final = (
     stage(StageKind.RESET_SESSIONS, 0),
@@ -116,6 +118,7 @@ def _start_accounts(turn: StageRun, done: int) -> Stages:
     """Reset the day's totals: those of the firms first, because an account's warnings read them."""
     state, ledger = turn.state, turn.state.ledger
     if ledger is None:
+        use_next_weights(state)
         return ()
     firms, whole = len(ledger.firms), state.recent_actions.symbols()
     for firm in next_of(turn, ledger.firms.values(), done) if done < firms else ():
@@ -125,6 +128,8 @@ def _start_accounts(turn: StageRun, done: int) -> Stages:
     for account in next_of(turn, ledger.roster, done - firms) if done >= firms else ():
         done += 1
         turn.spend(settled_cash.start_day_of(state, account))
+        if state.partitions.number:
+            keep_turnover(state, account)
         ledger.start_day_of(account)
         if state.rules.keeps_position_history:
             state.recent_actions.start_day_of(account, state.trades.last_numbers[0], whole)
@@ -134,6 +139,7 @@ def _start_accounts(turn: StageRun, done: int) -> Stages:
     if done < firms + len(ledger.roster):
         return (stage(StageKind.START_ACCOUNTS, done),)
     settled_cash.finish_start(state)
+    use_next_weights(state)
     return rest_customers(state)
 
 

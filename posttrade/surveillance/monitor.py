@@ -573,6 +573,9 @@ class Monitor:
             self._instrument(booked.symbol).positions[booked.account] = booked.position
         payments.take_booking(self._judge, booked)
 
+    def _turnover_stated(self, event_seq: int, event: Event) -> None:
+        payments.take_turnover(self._judge, e.TurnoverStated(*event[:6]))
+
     def _kyc_finding(self, event_seq: int, event: Event) -> None:
         self._judge.report(kyc.finding_of(event_seq, self.memory.time_ns, event))
 
@@ -638,6 +641,7 @@ _HANDLERS: Final = {
         EventKind.INSTRUMENT_DAY_ENDED: "_day_ended",
         EventKind.CORPORATE_ACTION_APPLIED: "_action_applied",
         EventKind.ACCOUNT_BOOKED: "_booked",
+        EventKind.TURNOVER_STATED: "_turnover_stated",
         EventKind.BALANCES_STATED: "_balances_stated",
         EventKind.ACCOUNTS_DEFINED: "_accounts_defined",
         EventKind.ACCOUNT_MOVED: "_account_moved",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.events import AccountBooked, BookingReason
+from oms.events import AccountBooked, BookingReason, TurnoverStated
 from posttrade.surveillance.alerts import Step
 from posttrade.surveillance.memory import Memory
 from posttrade.surveillance.notes import MANY_CLIENTS
@@ -36,6 +36,20 @@ def take_booking(reporter: Reporter, booked: AccountBooked) -> None:
     if not passed:  # the alert has these withdrawals already
         reporter.report(cash.structuring(purse, move, rules.structuring))
     reporter.report(passed)
+
+
+def take_turnover(reporter: Reporter, stated: TurnoverStated) -> None:
+    """Count the trades of another partition. Those from before a payment do not follow it."""
+    purse = reporter.memory.purses.get(reporter.parties.get(stated.account, stated.account))
+    if purse is None:
+        return
+    purse.traded += stated.value
+    purse.moves = [
+        move._replace(traded_before=move.traded_before + stated.value)
+        if 0 < stated.before_booking <= move.number
+        else move
+        for move in purse.moves
+    ]
 
 
 def _take_transfer(reporter: Reporter, party: str, booked: AccountBooked, step: Step) -> None:

@@ -202,6 +202,7 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.REMOVE_PASSKEY: "gateway",
     CommandKind.KEEP_CASH: "operator",
     CommandKind.RELEASE_PARTITION: "operator",
+    CommandKind.SET_LIMIT_SHARES: "operator",
     CommandKind.TAKE_MESSAGES: "gateway",  # without effect under any session but OF_THE_RELAY
     CommandKind.SET_PARTITIONS: None,
     GRANT: "operator",
@@ -247,6 +248,7 @@ MAY_ASK: Final = {
     "common": {"operator", "page"},
     "moved": {"operator", "page"},
     "part": {"operator", "page"},
+    "limit_shares": {"operator", "page"},
     "live_instruments": WITH_A_ROLE | {"node"},
     "hours": WITH_A_ROLE | {"node"},
     "listings": WITH_A_ROLE | {"node"},

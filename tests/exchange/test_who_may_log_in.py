@@ -186,6 +186,7 @@ OF_THE_MARKET: Final = {
     EventKind.CLEARING_NOTED,
     EventKind.SURVEILLANCE_NOTED,
     EventKind.CASE_WORKED,
+    EventKind.TURNOVER_STATED,
     EventKind.CLEARING_SWITCHES_SET,
     EventKind.FAILS_STATED,
     EventKind.ALLOCATOR_SET,

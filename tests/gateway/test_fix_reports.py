@@ -166,6 +166,7 @@ def test_a_client_is_told_of_everything_but_what_the_gateway_or_another_protocol
         "CLEARING_NOTED",
         "SURVEILLANCE_NOTED",
         "CASE_WORKED",
+        "TURNOVER_STATED",
         "CLEARING_SWITCHES_SET",
         "FAILS_STATED",
         "ALLOCATOR_SET",

@@ -378,6 +378,7 @@ DESCRIPTIONS = {
         f"{owner} records {len(data)} bytes"
     ),
     EventKind.MESSAGES_DUE: lambda owner, *_: f"{owner} has messages",
+    EventKind.TURNOVER_STATED: lambda _, account, *rest: f"{account} has traded elsewhere",
     EventKind.SESSION_WAITS: lambda owner: f"{owner} waits",
     EventKind.SESSION_CONTINUES: lambda owner: f"{owner} continues",
     EventKind.SESSION_REFUSED: lambda owner, gateway, reason: (

@@ -367,7 +367,8 @@ def test_runs_meet_every_event_and_every_reason():
     expected -= {kind.name for kind in EventKind if 190 <= kind <= 206}  # test_settlement_*.py
     expected -= {"SESSION_REMOVED", "ACCOUNT_MOVED", "FIRM_REQUEST_ANSWERED"}  # test_firm_*.py
     # test_approvals.py, test_users.py and test_watchlists.py have these.
-    expected -= {"NODES_CHANGE_STARTED", "MESSAGES_DUE"}  # the latter in tests/partitions
+    expected -= {"NODES_CHANGE_STARTED"}
+    expected -= {"MESSAGES_DUE", "TURNOVER_STATED"}  # in tests/partitions
     expected -= {"CHANGE_ENDED", "ROLE_GRANTED", "OPENING_HELD", "USER_REVOKED"}
     expected -= {"CHANGE_PROPOSED", "APPROVALS_SET", "USERS_REPORTED", "WATCHLISTS_REPORTED"}
     expected |= {f"canceled {reason.name}" for reason in CancelReason}

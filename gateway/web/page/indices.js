@@ -32,10 +32,11 @@ export function onIndices({ indices }) {
 }
 
 /** @param {{index: Index}} props */
-function Level({ index: { level, previousClose } }) {
+function Level({ index: { level, previousClose, stale } }) {
   return html`
     <span class="number">${moneyText(level)}</span>
     <span class=${`number ${direction(level - previousClose)}`}>${percentText(level, previousClose)}</span>
+    ${stale && html`<span class="muted" title="A partition is silent, so some prices are out of date">stale</span>`}
   `;
 }
 

@@ -11,7 +11,7 @@ import { savedTheme } from "./theme.js";
  * @typedef {{last: number | null, bid: number | null, bidSize: number, ask: number | null,
  *   askSize: number, volume: number, tradingState: string}} Quote
  * @typedef {{name: string, title: string, weighting: string, totalReturn: boolean, level: number,
- *   previousClose: number, divisor: string, memberCount: number}} Index
+ *   previousClose: number, divisor: string, memberCount: number, stale?: boolean}} Index
  * @typedef {{price: number, quantity: number, orders: number}} Level
  * @typedef {{symbol: string, bids: Level[], asks: Level[]}} Book
  * @typedef {{orderClass: string, role: string, held: boolean, orderIds: string[]}} Link

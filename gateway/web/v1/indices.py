@@ -13,8 +13,9 @@ from gateway.web.v1.market import CandlesQuery, Interval
 _FOLDER: Final = "/v1/indices"
 
 
-class IndexLevel(Struct):
-    """An index. `previousClose` is its level at the last end of a day, or its first level."""
+class IndexLevel(Struct, kw_only=True):
+    """An index. `previousClose` is its level at the last end of a day, or its first level. A
+    `stale` level has the last known prices of the `silentPartitions`."""
 
     name: str
     title: str
@@ -24,6 +25,8 @@ class IndexLevel(Struct):
     previousClose: str
     divisor: str
     memberCount: int
+    stale: bool = False
+    silentPartitions: tuple[int, ...] = ()
 
 
 class IndexList(Struct):
