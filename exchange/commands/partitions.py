@@ -1,4 +1,4 @@
-"""partitions: list and compare them, keep cash in one, and release one after a restore."""
+"""partitions: list and compare them, keep cash in one, divide limits, and release one."""
 
 from __future__ import annotations
 
@@ -22,9 +22,10 @@ from exchange.commands.options import (
 from exchange.commands.partition_scope import current_scope
 from exchange.config.file import Config
 from exchange.output import Table, counted, joined, listed, report
-from oms.commands import HOME, CommandKind, KeepCash, ReleasePartition
+from oms.accounts.limit_shares import HIGHEST_WEIGHT, Share
+from oms.commands import HOME, CommandKind, KeepCash, ReleasePartition, SetLimitShares
 from oms.handlers.accounts import no_such
-from oms.price import format_exactly
+from oms.price import BASIS_POINTS, format_exactly
 
 _ROWS_SHOWN: Final = 100
 
@@ -115,6 +116,38 @@ def keep(config: Config, account: str, amount: str | None) -> None:
         f"{account} keeps {format_exactly(kept) if kept else 'no cash'} in partition "
         f"{config.partition}",
     )
+
+
+@acting_verb(cli, "partitions shares", "exchange partitions shares 3 1")
+@click.argument("weights", nargs=-1, type=click.IntRange(1, HIGHEST_WEIGHT), metavar="[WEIGHT]...")
+def shares(config: Config, weights: tuple[int, ...]) -> None:
+    """Show or set the shares of the partitions in limits.
+
+    Each limit on the gross value or on the number of orders is divided among the partitions. Give
+    one WEIGHT for each partition. The new proportions hold from the start of the next day.
+    """
+    _check_partitioned(config)
+    if weights:
+        act_or_fail(config, SetLimitShares(CommandKind.SET_LIMIT_SHARES, weights))
+    facts = ask(config, "limit_shares")
+    today, next_day = tuple(map(tuple, facts["in_force"])), (tuple(facts["next_day"]),)
+    rows = [
+        {
+            "partition": number,
+            "today_bps": Share(number, today).of(BASIS_POINTS),
+            "next_day_bps": Share(number, next_day).of(BASIS_POINTS),
+        }
+        for number in range(len(config.partitions))
+    ]
+    shown = (
+        {
+            "partition": row["partition"],
+            "today": f"{row['today_bps'] / 100:.2f}%",
+            "next day": f"{row['next_day_bps'] / 100:.2f}%",
+        }
+        for row in rows
+    )
+    report({"shares": rows}, Table("shares", shown))
 
 
 @acting_verb(cli, "partitions release", "exchange partitions release --partition 1")

@@ -81,9 +81,10 @@ def _follow_day(state: ExchangeState, day: Day) -> None:
 
 
 def share_facts(state: ExchangeState) -> dict[str, Any]:
-    """A query: the proportions that each partition is known to use, and those of the next day."""
+    """A query: the proportions that the partitions are known to use, and those of the next day."""
     summaries = state.summaries
-    return {"in_force": sorted(summaries.weights.items()), "next_day": summaries.next_weights}
+    in_force = sorted({*summaries.weights.values()}) or [(1,)]
+    return {"in_force": in_force, "next_day": summaries.next_weights or (1,)}
 
 
 def _read_shares(state: ExchangeState, target: int, name: str) -> _Shares:
