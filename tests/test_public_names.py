@@ -104,7 +104,7 @@ MEMBERS = {
     "replicated_exchange:Exchange": """
         config_path fix_address ouch_address web_url operations_url address trader credentials run
         provoke events services running leader kill kill_leader restart settle now advance
-        jump_to close
+        jump_to close partition_of
     """,
     "replicated_exchange:Order": "cancel replace wait is_open remaining",
     "cluster.client:ClusterClient": """

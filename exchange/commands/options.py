@@ -131,7 +131,8 @@ class _PartitionOption(click.Option):
 
     def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
         with contextlib.suppress(ConfigError, OSError):
-            if (about := partition_scope.help_of(ctx)) and load(None).partitions:
+            is_about_them = ctx.parent is not None and ctx.parent.info_name == "partitions"
+            if (about := partition_scope.help_of(ctx)) and (is_about_them or load(None).partitions):
                 return "--partition N", about
         return None
 

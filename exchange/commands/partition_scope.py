@@ -22,6 +22,7 @@ _NEEDS_ONE: Final = {
         "each partition numbers its own changes, as `exchange compliance approvals list` shows",
     ),
     "accounts reverse": "each partition numbers its own bookings, and payments are in partition 0",
+    "clearing accept-gap": "each partition has its own ledger",
     "partitions keep": "the cash is kept in one partition",
     "partitions release": "one partition is released",
 }
@@ -39,6 +40,7 @@ _OF_ALL: Final = (
     *("trades", "sessions", "compliance approvals list", "clearing rules"),
     *("market fair-access report", "market routes fills", "instruments dividends"),
     *("backup", "restore", "reset", "recovery confirm-restore", "cluster roll", "cluster upgrade"),
+    "clearing collect",
 )
 """The verbs that --partition narrows."""
 _HELP: Final = {

@@ -8,17 +8,19 @@ from typing import Any, Final, TypeAlias
 
 import click
 
-from cluster import system
+from cluster import admin, system
 from cluster.admin import Unreachable
-from exchange.commands.nodes import act_or_fail, on_nodes
+from exchange.commands.nodes import act_or_fail, concerned, on_nodes
 from exchange.commands.options import Failed, Function, acting_verb, cli, config_verb
 from exchange.commands.parameters import selection_argument
 from exchange.config.file import Config
 from exchange.config.keys import several
+from exchange.config.process_table import FIX
 from exchange.http_client import CONNECT_ERRORS, get_json
 from exchange.node_queries import configuration
 from exchange.output import Table, joined, report, say
-from oms.commands import AddReferenceData, CommandKind, Provoke
+from oms.commands import HOME, AddReferenceData, CommandKind, Provoke
+from oms.events.table import decode
 from oms.faults import (
     COUNT_MAX,
     COUNTERPARTY,
@@ -241,13 +243,35 @@ def _provoke(config: Config, session: str, fault: Fault) -> None:
         raise click.UsageError(problem)
     earlier = system.run(_faults(config, session))[session]
     if fault.name == FaultName.FILL:
-        _add_counterparty(config)
-    act_or_fail(config, Provoke(CommandKind.PROVOKE, session, *fault))
+        _add_counterparty(config.of_partition(HOME))
+    command = Provoke(CommandKind.PROVOKE, session, *fault)
+    act_or_fail(config, command, only=_partition_for(config, session, fault))
     after = max((row["number"] for row in earlier), default=0)
     row = system.run(_taken(config, session, fault, after))
     if row["state"] == "refused":
         raise Failed(row["result"])
     report({"session": session, **row}, f"{row['fault']}: {row['result'] or row['state']}")
+
+
+def _partition_for(config: Config, session: str, fault: Fault) -> int:
+    """The partition that has the order of a fault, or else the gateway. Raises ExitWith."""
+    tie, has_order = config.tie_of(session), fault.name in (FaultName.FILL, FaultName.CANCEL)
+    if tie is not None or fault.variant or not (has_order and config.partitions):
+        return tie or HOME
+
+    def is_open_in(each: Config) -> bool:
+        if not fault.subject:
+            return bool(on_nodes(each, admin.ask_leader, "session", session)["open_orders"])
+        asked = "known_orders", "", "", session, 0, fault.subject
+        return any(decode(one).leaves_qty for one in on_nodes(each, admin.ask_leader, *asked))
+
+    first, *others = [each.partition for each in concerned(config) if is_open_in(each)] or [HOME]
+    if others:
+        raise Failed(
+            f"{session} has such orders in partitions {joined([first, *others])}: select one with "
+            "--order or --partition"
+        )
+    return first
 
 
 def _add_counterparty(config: Config) -> None:
@@ -278,9 +302,11 @@ async def _taken(config: Config, session: str, fault: Fault, after: int) -> Row:
 async def _faults(config: Config, session: str | None) -> dict[str, list[Row]]:
     """The faults of one FIX session, or of all. The running gateways decide whether this is a test
     exchange, not the file. Raises ExitWith, UsageError and Unreachable."""
-    if config.addresses.fix_spare:  # a test exchange has none
+    places = config.all_partitions()
+    if any(each.addresses.fix_spare for each in places):  # a test exchange has none
         raise Failed(_NOT_FOR_TESTS)
-    addresses = config.addresses.fix_http
+    addresses = [*config.of_partition(HOME).addresses.fix_http]
+    addresses += [one.http for each in places[1:] for one in each.processes(FIX)]
     asked = (get_json(address, "/sessions") for address in addresses)
     answers = await asyncio.gather(*asked, return_exceptions=True)
     rows: dict[str, Row] = {}

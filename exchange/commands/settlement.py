@@ -14,9 +14,18 @@ from exchange.commands import options
 from exchange.commands.clearing import clearing
 from exchange.commands.clearing_reader import LedgerReader, refusal_by_the_ledger
 from exchange.commands.dates import DATE_OF_RULES, local_calendar
-from exchange.commands.nodes import act_in_parts, act_or_fail, ask, ask_all, end_if_waiting
+from exchange.commands.nodes import (
+    act_in_parts,
+    act_or_fail,
+    ask,
+    ask_all,
+    concerned,
+    end_if_waiting,
+    partition_with,
+)
 from exchange.commands.options import ExitWith, Failed, Function, acting_verb
 from exchange.commands.parameters import plain_price
+from exchange.commands.partition_scope import current_scope
 from exchange.commands.payments import ask_about, await_confirmation, is_terminal
 from exchange.config.file import Config
 from exchange.config.keys import Kind
@@ -34,6 +43,7 @@ if TYPE_CHECKING:
 
 _SHARES: Final = click.IntRange(1, 10**12)
 _ACCOUNTS_TOGETHER: Final = 200
+_COUNTS_OF_A_RUN: Final = ("trades", "netted", "delivered", "failed")
 
 
 def read_as(kind: Kind) -> Callable[[click.Context, click.Parameter, Any], Any]:
@@ -120,15 +130,14 @@ def settle(config: Config, date: int | None, no_wait: bool, force: bool) -> None
     if no_wait or not config.has_store:
         report({"date": date, "run": None}, f"the settlement of {date_text(date)} is ordered")
         return
-    reader = LedgerReader(config)
-    outcome = reader.outcome()
-    run = outcome["run"]
-    if run is None or run["date"] != date:  # another input has followed
-        runs = [each for each in reader.one("clearing_status")["runs"] if each["date"] == date]
-        if not runs:
-            problem = outcome["refusal"] or "see `exchange clearing status`"
-            raise Failed(f"the ledger has not settled {date_text(date)}: {problem}")
-        run = max(runs, key=lambda each: each["event_seq"])
+    reached = (
+        each for each in concerned(config) if each.partition not in current_scope().unreached
+    )
+    runs = [_run_of(each, date) for each in reached]
+    run = runs[0]
+    if config.partitions:
+        sums = {name: sum(each[name] for each in runs) for name in _COUNTS_OF_A_RUN}
+        run = {"date": date, **sums, "partitions": runs}
     await_confirmation(config)
     netting = (
         f"{counted(run['trades'], 'trade')} with {2 * run['trades']:,} deliveries, "
@@ -143,6 +152,21 @@ def settle(config: Config, date: int | None, no_wait: bool, force: bool) -> None
     if later := [date_text(each) for each in ask(config, "clearing")["due_dates"] if each > date]:
         lines.append(f"further trades are due on {', '.join(later)}")
     report({"date": date, "run": run}, *lines)
+
+
+def _run_of(config: Config, date: int) -> dict[str, Any]:
+    """The latest run of a date in the ledger of one partition. Raises ExitWith."""
+    reader = LedgerReader(config)
+    outcome = reader.outcome()
+    run: dict[str, Any] | None = outcome["run"]
+    if run is None or run["date"] != date:  # another input has followed
+        runs = [each for each in reader.one("clearing_status")["runs"] if each["date"] == date]
+        if not runs:
+            problem = outcome["refusal"] or "see `exchange clearing status`"
+            whose = f" of partition {config.partition}" if config.partitions else ""
+            raise Failed(f"the ledger{whose} has not settled {date_text(date)}: {problem}")
+        run = max(runs, key=lambda each: each["event_seq"])
+    return run | ({"partition": config.partition} if config.partitions else {})
 
 
 @acting_verb(clearing, "accept-gap", "exchange clearing accept-gap")
@@ -220,7 +244,7 @@ def _read_price(_: click.Context, __: click.Parameter, said: str) -> int:
 
 
 def _close_out(config: Config, given: CloseOut, kind: int, force: bool, reference: str) -> None:
-    _ask_ledger_first(config, given, force)
+    _ask_ledger_first(partition_with(config, given.symbol), given, force)
     act_or_fail(config, (kind, *astuple(given), reference))
     done, does = ("bought in", "pays") if kind == CommandKind.BUY_IN else ("sold out", "gets")
     amount, shares = given.quantity * given.price, f"{given.quantity:,} {given.symbol}"
@@ -279,7 +303,7 @@ def lend(
     """
     from posttrade.clearing import inputs
 
-    loan = lender, borrower, symbol, quantity
+    loan, config = (lender, borrower, symbol, quantity), partition_with(config, symbol)
     reader = _ask_ledger_first(config, inputs.Lend(*loan), force)
     events = act_or_fail(config, commands.LendShares(CommandKind.LEND_SHARES, *loan, reference))
     line = f"{lender} has lent {quantity:,} {symbol} to {borrower}"
@@ -299,26 +323,45 @@ def collect(config: Config, names: Sequence[str], dry_run: bool, reference: str)
 
     An account pays an amount below 0, and receives one above.
     """
+    accrued = [(each, _penalties(each)) for each in concerned(config)]
+    for name in names:
+        if ask(config, "account", name) is None:
+            raise Failed(f"there is no account {name!r}: `exchange accounts list` shows them")
+    chosen, waiting = list[dict[str, Any]](), list[int]()
+    for partition, found in accrued:
+        own = [each for each in found if not names or each["account"] in names]
+        chosen += own
+        waiting += [] if dry_run else _collect(partition, own, reference)
+    end_if_waiting(waiting)
+    title = "Penalties to collect" if dry_run else "Collected penalties"
+    shown = [each | {"amount": format_exactly(each["amount"])} for each in chosen]
+    table = Table(
+        title, shown, ["account", "amount", *(["partition"] if config.partitions else [])]
+    )
+    facts = {"penalties": chosen, "is_booked": bool(chosen) and not dry_run}
+    report(facts, table if chosen else "no penalties have accrued")
+
+
+def _penalties(config: Config) -> list[dict[str, Any]]:
+    """Those that have accrued in one partition. Raises ExitWith."""
     reader = LedgerReader(config)
     if not reader.catch_up():
         raise Failed("the ledger is not up to date, so the amounts are unknown: try again")
     _, *accrued = reader.ask("clearing_penalties")
-    for name in names:
-        if ask(config, "account", name) is None:
-            raise Failed(f"there is no account {name!r}: `exchange accounts list` shows them")
-    chosen = [each for each in accrued if not names or each["account"] in names]
-    rows = [(each["account"], each["amount"]) for each in chosen]
+    return [
+        each | ({"partition": config.partition} if config.partitions else {}) for each in accrued
+    ]
+
+
+def _collect(config: Config, penalties: list[dict[str, Any]], reference: str) -> list[int]:
+    """Return the numbers of the changes that wait. Raises ExitWith."""
+    rows = [(each["account"], each["amount"]) for each in penalties]
 
     def command(part: tuple[tuple[str, int], ...]) -> commands.CollectPenalties:
         own = f"{reference} {part[0][0]}"[-80:] if len(rows) > len(part) else reference
         return commands.CollectPenalties(CommandKind.COLLECT_PENALTIES, part, reference and own)
 
-    if not dry_run:
-        end_if_waiting(act_in_parts(config, rows, _ACCOUNTS_TOGETHER, command))
-    title = "Penalties to collect" if dry_run else "Collected penalties"
-    table = Table(title, [{"account": name, "amount": format_exactly(n)} for name, n in rows])
-    facts = {"penalties": chosen, "is_booked": bool(rows) and not dry_run}
-    report(facts, table if rows else "no penalties have accrued")
+    return act_in_parts(config, rows, _ACCOUNTS_TOGETHER, command)
 
 
 @acting_verb(

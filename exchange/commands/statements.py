@@ -16,7 +16,7 @@ from cluster.server.plain_text import no_formula
 from exchange.commands.accounts import accounts, amount_of
 from exchange.commands.dates import DATE, LOCAL_DATE, local_calendar
 from exchange.commands.events import event_reader
-from exchange.commands.nodes import act_or_fail
+from exchange.commands.nodes import act_or_fail, partition_with
 from exchange.commands.options import COUNT, Failed, acting_verb, config_verb, reraised
 from exchange.commands.payments import pay, payment_options
 from exchange.config.file import Config
@@ -25,7 +25,7 @@ from exchange.records.statements import Excerpt, read_excerpt
 from oms import commands
 from oms.accounts.statement import CASH, KINDS, UNEXPLAINED, Line, Statement
 from oms.commands import CommandKind
-from oms.events import AccountBooked, Event, EventKind
+from oms.events import AccountBooked, BookingReason, Event, EventKind
 from oms.handlers.accounts import NOT_COUNTED, no_such
 from oms.price import PAYMENT_DECIMALS, format_exactly, money_text
 from oms.settlement_dates import date_text
@@ -209,7 +209,7 @@ def transfer(
     command = commands.TransferAssets(CommandKind.TRANSFER_ASSETS, source, target, *moved)
     events, reference = pay(config, command, **guards), guards["reference"]
     facts = {"reference": reference, "is_repeated": not events} if reference else {}
-    _report_bookings(events, **facts)
+    _report_bookings(partition_with(config, symbol) if symbol else config, events, **facts)
 
 
 @acting_verb(accounts, "reverse", "exchange accounts reverse 4711")
@@ -223,7 +223,7 @@ def reverse(config: Config, booking: int, force: bool) -> None:
     `exchange accounts statement` shows the number of each booking. A booking can be reversed once.
     """
     command = commands.ReverseBooking(CommandKind.REVERSE_BOOKING, booking, force)
-    _report_bookings(act_or_fail(config, command))
+    _report_bookings(config, act_or_fail(config, command))
 
 
 @acting_verb(accounts, "block-payouts", "exchange accounts block-payouts ACC1 --note 'case 17'")
@@ -253,8 +253,12 @@ def _checked(note: str) -> str:
     return note
 
 
-def _report_bookings(events: list[Event], **facts: Any) -> None:
+def _report_bookings(config: Config, events: list[Event], **facts: Any) -> None:
+    """The balances and the numbers are those of one partition."""
+    partition = config.partition if config.partitions else None
+    facts |= {} if partition is None else {"partition": partition}
     booked = [AccountBooked(*each) for each in events if each[0] == EventKind.ACCOUNT_BOOKED]
+    booked = [each for each in booked if each.reason != BookingReason.PARTITION_MOVE]
     names = "number", "account", "amount", "symbol", "quantity", "cash", "position", "reference"
     sentences = (
         f"booking {each.number}: {each.account} has "
@@ -263,6 +267,7 @@ def _report_bookings(events: list[Event], **facts: Any) -> None:
             if each.symbol
             else f"{format_exactly(each.cash)} in cash"
         )
+        + (f" in partition {partition}" if partition is not None else "")
         for each in booked
     )
     rows = [{name: getattr(each, name) for name in names} for each in booked]

@@ -14,7 +14,7 @@ from cluster.errors import ClientRefused, NoQuorum
 from cluster.reader import EventReader, Position
 from gateway.all_partitions.nodes import AWAY, Partitions, local_number, unique_number
 from oms.commands import HOME, Command, CommandKind
-from oms.events import Event, EventKind
+from oms.events import CancelReason, Event, EventKind, OrderCanceled
 from oms.operators.outcomes import Outcome, TaskWatch, answer_to, result_of
 from oms.operators.reach import Reach, divided, is_followed, may_be_stop, reach_of, symbols_in
 
@@ -33,6 +33,7 @@ _EFFECTS: Final[dict[int, tuple[EventKind, ...]]] = {
     CommandKind.SET_STATUS: (EventKind.STATUS_SET,),
     CommandKind.SET_STATUS_AS_FIRM: (EventKind.STATUS_SET,),
     CommandKind.REMOVE_SESSIONS: (EventKind.SESSION_REMOVED,),
+    CommandKind.SET_FEES: (EventKind.ORDER_CANCELED,),
     CommandKind.MOVE_ACCOUNT: (EventKind.ACCOUNT_MOVED,),
 }
 """By the kind of a command: the events of the partitions that follow it, which its sender needs."""
@@ -120,8 +121,11 @@ async def give(
         if not given.answers:
             raise partitions.away[min(parts)]
     else:
+        unread = await _with_unread_stops(partitions, others) if reach == Reach.STOP else {}
         await partitions.of_those_there(note_start, others)
         given = await _in_turn(partitions, parts, submit)
+        if result_of(given.events).has_effect:
+            given.missing, given.must_repeat = unread, bool(unread)
     if reach == Reach.STOP:
         _drop_refused_lowerings(given)
     else:
@@ -132,8 +136,8 @@ async def give(
     sources = [n for n, events in given.answers.items() if result_of(events).has_effect]
     if has_followers and sources and (waits or kinds):
         changes_market = EventKind.TRADING_ACTION in kinds
-        timeout_s = options.get("timeout_s", admin.TIMEOUT_S)
-        given.missing |= await await_followers(partitions, sources, changes_market, timeout_s)
+        work_s = options.get("timeout_s", admin.TIMEOUT_S) if changes_market else 0.0
+        given.missing |= await await_followers(partitions, sources, work_s)
         for number in sorted(starts.keys() - given.missing.keys()):
             with suppress(*AWAY, ClientRefused):  # the command has succeeded all the same
                 effects = await _events_since(partitions, number, starts[number], kinds)
@@ -172,6 +176,15 @@ async def _route(partitions: Partitions, command: Command) -> tuple[dict[int, Co
         error = partitions.away[min(partitions.away)]
         raise type(error)(f"a new instrument needs all partitions, as one may have it; {error}")
     return parts or {only or HOME: command}, is_followed(command)
+
+
+async def _with_unread_stops(partitions: Partitions, others: list[int]) -> dict[int, str]:
+    """Home ends only the stops that it knows, so it first reads the other partitions. Return those
+    that it cannot read, each with the reason."""
+    if not await await_followers(partitions, others, targets=[HOME]):
+        return {}
+    reason = "partition {}: home has not read its stops, see `exchange status`"
+    return {number: reason.format(number) for number in others if number not in partitions.away}
 
 
 async def _in_turn(
@@ -220,11 +233,12 @@ def _drop_refused_lowerings(given: Given) -> None:
 async def await_followers(
     partitions: Partitions,
     sources: Iterable[int],
-    changes_market: bool = False,
-    timeout_s: float = admin.TIMEOUT_S,
+    work_s: float = 0.0,
+    targets: Iterable[int] = (),
 ) -> dict[int, str]:
-    """Wait until all partitions have applied what these have posted so far. Return those that have
-    made no progress for `timeout_s`, or are away, each with the reason."""
+    """Wait until the `targets`, by default all partitions, have applied what the `sources` have
+    posted so far, and for up to `work_s` until their changes of the market have ended. Return those
+    that are away, make no progress or are still busy, each with the reason."""
     posted = await partitions.of_those_there(lambda n: partitions.ask(n, "partition"), sources)
 
     async def follow(nodes: admin.Addresses, number: int, tls: admin.Tls) -> str:
@@ -234,7 +248,7 @@ async def await_followers(
             for peer in facts["peers"]
             if peer["number"] == number
         }
-        read, deadline_s = dict[int, Any](), system.monotonic() + timeout_s
+        read, deadline_s = dict[int, Any](), system.monotonic() + admin.TIMEOUT_S
         pause_s = _FIRST_PAUSE_S
         while True:
             try:
@@ -245,17 +259,20 @@ async def await_followers(
                 continue
             before, read = read, {each["number"]: tuple(each["read"]) for each in facts["peers"]}
             late = [source for source in wanted if read.get(source, ()) < wanted[source]]
-            if not late and not (changes_market and facts["is_changing"]):
+            if not late and not (work_s and facts["is_changing"]):
                 return ""
-            if any(before.get(source) != read.get(source) for source in late):
-                deadline_s = system.monotonic() + timeout_s
+            if any(
+                before.get(source, ()) < min(read.get(source, ()), wanted[source])
+                for source in wanted
+            ):
+                deadline_s = system.monotonic() + (admin.TIMEOUT_S if late else work_s)
             if system.monotonic() > deadline_s:
                 problem = "its relay does not deliver" if late else "it is still busy"
                 return f"partition {number}: {problem}, see `exchange status`"
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
 
-    targets = [number for number in partitions.nodes if posted.keys() != {number}]
+    targets = [number for number in targets or partitions.nodes if posted.keys() != {number}]
     found = await partitions.of_those_there(lambda n: partitions.at(n, follow, n), targets)
     reasons = {n: found[n] if n in found else str(partitions.away[n]) for n in targets}
     if not posted:
@@ -278,7 +295,9 @@ async def _events_since(
 
 
 def _effects_of(command: Command, events: list[Event]) -> list[Event]:
-    """A stop may arrive twice, and other parties may get a status meanwhile."""
+    """A stop may arrive twice, and other parties get statuses and cancel orders meanwhile."""
+    if command[0] == CommandKind.SET_FEES:
+        return [each for each in events if OrderCanceled(*each).reason == CancelReason.FEES_RAISED]
     if _EFFECTS[command[0]] != (EventKind.STATUS_SET,):
         return events
     return [each for each in events if tuple(each[1:5]) == ("", *command[1:4])][:1]

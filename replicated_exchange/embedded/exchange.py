@@ -155,7 +155,7 @@ class Exchange:
 
     @property
     def ouch_address(self) -> Address:
-        """Host and port of order entry over OUCH."""
+        """Host and port of order entry over OUCH. `address` has those of further partitions."""
         return self._config.addresses.ouch[0]
 
     @property
@@ -177,6 +177,26 @@ class Exchange:
         if key not in known:
             raise ValueError(f"there is no address {key!r}: the keys are {', '.join(known)}")
         return config.addresses_of(key)[0]
+
+    def partition_of(self, symbol: str) -> int:
+        """The partition that lists an instrument, for `address`, `events` and `kill_leader`."""
+
+        async def find() -> int | None:
+            await self._services.caught_up_if_possible()
+            states = (
+                (n, node.state)
+                for n, each in enumerate(self._services.partitions)
+                for node in each.nodes()
+            )
+            places = (
+                n if symbol in each.listings else each.partitions.elsewhere.get(symbol)
+                for n, each in states
+            )
+            return min((each for each in places if each is not None), default=None)
+
+        if (number := self._driver.run(find())) is None:
+            raise ValueError(f"no node that runs knows the instrument {symbol!r}")
+        return number
 
     def _partition(self, number: int) -> Services:
         if number not in range(count := len(self._services.partitions)):

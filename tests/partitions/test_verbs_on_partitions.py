@@ -297,3 +297,28 @@ async def test_traders_and_a_play_follow_the_symbol(tmp_path):
         file.write_text("34200.1,1,1,10,1000000,1\n34200.2,4,1,10,1000000,1\n")
         await exchange.verb("sim", "play", file, "--symbols", "TSLA", "--entry", "ouch")
         assert len((await exchange.verb("trades", "--symbol", "TSLA"))["trades"]) == 1
+
+
+async def test_a_settlement_reports_the_runs_of_all_ledgers(tmp_path):
+    async with two_partitions(tmp_path) as exchange:
+        for symbol in ("NVDA", "TSLA", "AAPL"):
+            await trade(exchange, symbol)
+        await exchange.verb("market", "end-day")
+        run = (await exchange.verb("clearing", "settle"))["run"]
+        assert (run["trades"], [each["trades"] for each in run["partitions"]]) == (3, [1, 2])
+        await exchange.verb("clearing", "buy-in", "ACC2", "NVDA", 10, "--price", 100)
+        assert not state_of(exchange, 1).ledger.accounts["ACC2"].positions["NVDA"].quantity
+        await exchange.verb("clearing", "collect")
+
+
+async def test_a_reinstatement_says_so_if_home_cannot_know_a_stop(tmp_path):
+    async with embedded_exchange(tmp_path, partitions=3) as exchange:
+        await exchange.kill("relay")
+        stop = await exchange.refusal("risk", "kill-switch", "--account", "ACC1")
+        assert "has not reached partition 0: its relay" in stop
+        lifted = await exchange.refusal("risk", "reinstate", "--account", "ACC1")
+        assert "partition 2: home has not read its stops" in lifted
+        assert "Give it again" in lifted
+        await exchange.restart("relay")
+        await exchange.verb("risk", "reinstate", "--account", "ACC1")
+        assert await exchange.verb("risk", "kill-switch", "--list") == []
