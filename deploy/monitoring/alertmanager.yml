@@ -26,24 +26,28 @@ inhibit_rules:
   - alertname=~"ExchangeNoLeader|ExchangeNodeDown|ExchangeNoSiteServes"
   equal:
   - exchange
+  - partition
 - source_matchers:
   - alertname="ExchangeSecondSiteCutOff"
   target_matchers:
   - alertname=~"ExchangeSecondSiteLags|ExchangeObserverLags"
   equal:
   - exchange
+  - partition
 - source_matchers:
   - alertname="ExchangeOrdersRefused"
   target_matchers:
   - alertname=~"ExchangeDiskFills"
   equal:
   - exchange
+  - partition
 - source_matchers:
   - alertname="ExchangeAnswersSlow"
   target_matchers:
   - alertname=~"ExchangeAnswerBudgetBurns"
   equal:
   - exchange
+  - partition
 receivers:
 - name: page
 - name: ticket

@@ -5,101 +5,101 @@ groups:
   rules:
   - record: exchange:answers:rate5m
     expr: |-
-      sum by (exchange) (
+      sum by (exchange, partition) (
         rate(exchange_fix_answer_seconds_count[5m])
         or rate(exchange_ouch_answer_seconds_count[5m])
       )
   - record: exchange:late_answers:ratio_rate5m
     expr: |-
-      1 - sum by (exchange) (
+      1 - sum by (exchange, partition) (
         rate(exchange_fix_answer_seconds_bucket{le="0.01"}[5m])
         or rate(exchange_ouch_answer_seconds_bucket{le="0.01"}[5m])
       ) / (exchange:answers:rate5m > 0)
   - record: exchange:answers:rate30m
     expr: |-
-      sum by (exchange) (
+      sum by (exchange, partition) (
         rate(exchange_fix_answer_seconds_count[30m])
         or rate(exchange_ouch_answer_seconds_count[30m])
       )
   - record: exchange:late_answers:ratio_rate30m
     expr: |-
-      1 - sum by (exchange) (
+      1 - sum by (exchange, partition) (
         rate(exchange_fix_answer_seconds_bucket{le="0.01"}[30m])
         or rate(exchange_ouch_answer_seconds_bucket{le="0.01"}[30m])
       ) / (exchange:answers:rate30m > 0)
   - record: exchange:answers:rate1h
     expr: |-
-      sum by (exchange) (
+      sum by (exchange, partition) (
         rate(exchange_fix_answer_seconds_count[1h])
         or rate(exchange_ouch_answer_seconds_count[1h])
       )
   - record: exchange:late_answers:ratio_rate1h
     expr: |-
-      1 - sum by (exchange) (
+      1 - sum by (exchange, partition) (
         rate(exchange_fix_answer_seconds_bucket{le="0.01"}[1h])
         or rate(exchange_ouch_answer_seconds_bucket{le="0.01"}[1h])
       ) / (exchange:answers:rate1h > 0)
   - record: exchange:answers:rate6h
     expr: |-
-      sum by (exchange) (
+      sum by (exchange, partition) (
         rate(exchange_fix_answer_seconds_count[6h])
         or rate(exchange_ouch_answer_seconds_count[6h])
       )
   - record: exchange:late_answers:ratio_rate6h
     expr: |-
-      1 - sum by (exchange) (
+      1 - sum by (exchange, partition) (
         rate(exchange_fix_answer_seconds_bucket{le="0.01"}[6h])
         or rate(exchange_ouch_answer_seconds_bucket{le="0.01"}[6h])
       ) / (exchange:answers:rate6h > 0)
   - record: exchange:nodes:count
     expr: |-
-      max by (exchange) (exchange_node_voters and (exchange_node_epoch == on (exchange) group_left () max by (exchange) (exchange_node_epoch)))
-      or count by (exchange) (up{job="exchange", kind="node"})
+      max by (exchange, partition) (exchange_node_voters and (exchange_node_epoch == on (exchange, partition) group_left () max by (exchange, partition) (exchange_node_epoch)))
+      or count by (exchange, partition) (up{job="exchange", kind="node"})
   - record: exchange:spare_nodes:count
     expr: |-
       (
-        sum by (exchange) (exchange_node_may_vote * exchange_node_has_leader)
+        sum by (exchange, partition) (exchange_node_may_vote * exchange_node_has_leader)
         or 0 * exchange:nodes:count
       ) - floor(exchange:nodes:count / 2) - 1
   - record: exchange:site_active:max
     expr: |-
-      max by (exchange, site) (
-        exchange_node_site_active and on (exchange, process) (exchange_node_epoch == on (exchange) group_left () max by (exchange) (exchange_node_epoch))
+      max by (exchange, partition, site) (
+        exchange_node_site_active and on (exchange, partition, process) (exchange_node_epoch == on (exchange, partition) group_left () max by (exchange, partition) (exchange_node_epoch))
       )
   - record: exchange:paired:up
     expr: |-
       label_replace(up{job="exchange"}, "pair", "$1", "process", "(.+?)(-spare)?")
-      and on (exchange, site, pair)
+      and on (exchange, partition, site, pair)
       label_replace(up{process=~".+-spare"}, "pair", "$1", "process", "(.+)-spare")
   - record: exchange:pair_serving:up
     expr: |-
       exchange:paired:up == 1
-      unless on (exchange, site, process) (exchange_spare_ready or exchange_process_waits)
+      unless on (exchange, partition, site, process) (exchange_spare_ready or exchange_process_waits)
   - record: exchange:ready_spares:count
     expr: |-
-      count by (exchange, site, pair) (
-        exchange:paired:up and on (exchange, site, process) exchange_spare_ready == 1
+      count by (exchange, partition, site, pair) (
+        exchange:paired:up and on (exchange, partition, site, process) exchange_spare_ready == 1
       )
-      or 0 * count by (exchange, site, pair) (exchange:pair_serving:up)
+      or 0 * count by (exchange, partition, site, pair) (exchange:pair_serving:up)
   - record: exchange:margin_calls:max
-    expr: max by (exchange) (max_over_time(exchange_node_calls_total[5m]))
+    expr: max by (exchange, partition) (max_over_time(exchange_node_calls_total[5m]))
   - alert: ExchangeMajorityLost
     expr: |-
-      sum by (exchange) (0 * up{job="exchange", kind="node"} and exchange_node_is_observer == 1 or up{job="exchange", kind="node"})
+      sum by (exchange, partition) (0 * up{job="exchange", kind="node"} and exchange_node_is_observer == 1 or up{job="exchange", kind="node"})
         <= exchange:nodes:count / 2
     for: 5s
     labels:
       severity: page
     annotations:
-      summary: Only {{ $value }} of the voters answer, which is not a majority.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Only {{ $value }} of the voters answer, which is not a majority.'
       runbook_url: docs/operate/runbooks.md#quorum-lost-temporarily
   - alert: ExchangeNoLeader
-    expr: max by (exchange) (exchange_node_has_leader) == 0
+    expr: max by (exchange, partition) (exchange_node_has_leader) == 0
     for: 5s
     labels:
       severity: page
     annotations:
-      summary: No node has a leader, so no order is acknowledged.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}No node has a leader, so no order is acknowledged.'
       runbook_url: docs/operate/runbooks.md#quorum-lost-temporarily
   - alert: ExchangeOneFailureFromOutage
     expr: exchange:spare_nodes:count == 0 and exchange:nodes:count > 2
@@ -107,7 +107,7 @@ groups:
     labels:
       severity: page
     annotations:
-      summary: The loss of one more node would stop trading.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The loss of one more node would stop trading.'
       runbook_url: docs/operate/runbooks.md#a-node-or-its-disk-is-lost
   - alert: ExchangeNodeDown
     expr: up{job="exchange", kind="node"} == 0
@@ -115,35 +115,35 @@ groups:
     labels:
       severity: ticket
     annotations:
-      summary: '{{ $labels.process }} does not answer.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $labels.process }} does not answer.'
       runbook_url: docs/operate/runbooks.md#a-node-or-its-disk-is-lost
   - alert: ExchangeStateHashesDiffer
     expr: |-
-      count by (exchange) (count_values by (exchange) ("hash", exchange_node_state_hash > 0)) > 1
+      count by (exchange, partition) (count_values by (exchange, partition) ("hash", exchange_node_state_hash > 0)) > 1
       and
-      min by (exchange) (exchange_node_state_hash_log_index > 0)
-        == max by (exchange) (exchange_node_state_hash_log_index)
+      min by (exchange, partition) (exchange_node_state_hash_log_index > 0)
+        == max by (exchange, partition) (exchange_node_state_hash_log_index)
     for: 30s
     labels:
       severity: page
     annotations:
-      summary: Nodes have different states after the same event.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Nodes have different states after the same event.'
       runbook_url: docs/operate/runbooks.md#state-hashes-differ
   - alert: ExchangeLeaderChangesOften
-    expr: round(max by (exchange) (increase(exchange_node_leader_changes_total[15m]))) >= 4
+    expr: round(max by (exchange, partition) (increase(exchange_node_leader_changes_total[15m]))) >= 4
     for: 0s
     labels:
       severity: ticket
     annotations:
-      summary: The leader has changed {{ $value | humanize }} times in 15 minutes.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The leader has changed {{ $value | humanize }} times in 15 minutes.'
       runbook_url: docs/operate/runbooks.md#the-leader-changes-often
   - alert: ExchangeFollowerLags
-    expr: max by (exchange, peer) (exchange_node_peer_lag_entries) > 1000
+    expr: max by (exchange, partition, peer) (exchange_node_peer_lag_entries) > 1000
     for: 5m
     labels:
       severity: ticket
     annotations:
-      summary: Node {{ $labels.peer }} lacks {{ $value }} log entries.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Node {{ $labels.peer }} lacks {{ $value }} log entries.'
       runbook_url: docs/operate/runbooks.md#a-disk-is-slow-or-hangs
   - alert: ExchangeClockWrong
     expr: abs(exchange_node_clock_error_seconds) > 0.001
@@ -151,7 +151,7 @@ groups:
     labels:
       severity: page
     annotations:
-      summary: The clock of {{ $labels.process }} is {{ $value | humanizeDuration }} off.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The clock of {{ $labels.process }} is {{ $value | humanizeDuration }} off.'
       runbook_url: docs/operate/runbooks.md#a-clock-is-wrong
   - alert: ExchangeSnapshotDoesNotLoad
     expr: exchange_node_snapshot_unloadable == 1
@@ -159,7 +159,7 @@ groups:
     labels:
       severity: page
     annotations:
-      summary: A snapshot of {{ $labels.process }} does not load, so its journal grows.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}A snapshot of {{ $labels.process }} does not load, so its journal grows.'
       runbook_url: docs/operate/runbooks.md#a-snapshot-does-not-load
   - alert: ExchangeSnapshotsFail
     expr: |-
@@ -169,7 +169,7 @@ groups:
     labels:
       severity: ticket
     annotations:
-      summary: '{{ $labels.process }} could not take a snapshot or finish a replay check.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $labels.process }} could not take a snapshot or finish a replay check.'
       runbook_url: docs/operate/runbooks.md#snapshots-or-checks-fail
   - alert: ExchangeSignerWaits
     expr: exchange_node_signer_waits == 1
@@ -177,102 +177,128 @@ groups:
     labels:
       severity: ticket
     annotations:
-      summary: '{{ $labels.process }} signs no checkpoints.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $labels.process }} signs no checkpoints.'
       runbook_url: docs/operate/runbooks.md#snapshots-or-checks-fail
   - alert: ExchangeObserverLags
     expr: |-
-      max by (exchange, peer) (
+      max by (exchange, partition, peer) (
         (exchange_node_observer_lag_seconds > 5
           or exchange_node_observer_connected == 0)
-        and on (exchange, process) exchange_node_is_leader == 1
+        and on (exchange, partition, process) exchange_node_is_leader == 1
       )
     for: 5m
     labels:
       severity: ticket
     annotations:
-      summary: Observer {{ $labels.peer }} is not connected, or lacks entries older than 5 s.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Observer {{ $labels.peer }} is not connected, or lacks entries older than 5 s.'
       runbook_url: docs/operate/runbooks.md#an-observer-or-the-second-site-is-behind
   - alert: ExchangeSecondSiteLags
-    expr: max by (exchange, site) (exchange_node_site_lag_seconds and on (exchange, process) exchange_node_is_leader == 1) > 5
+    expr: max by (exchange, partition, site) (exchange_node_site_lag_seconds and on (exchange, partition, process) exchange_node_is_leader == 1) > 5
     for: 30s
     labels:
       severity: page
     annotations:
-      summary: A promotion of site {{ $labels.site }} would lose {{ $value | humanizeDuration }}.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}A promotion of site {{ $labels.site }} would lose {{ $value | humanizeDuration }}.'
       runbook_url: docs/operate/runbooks.md#an-observer-or-the-second-site-is-behind
   - alert: ExchangeSecondSiteCutOff
-    expr: max by (exchange, site) (exchange_node_site_connected_nodes) == 0
+    expr: max by (exchange, partition, site) (exchange_node_site_connected_nodes) == 0
     for: 30s
     labels:
       severity: page
     annotations:
-      summary: No node of site {{ $labels.site }} reaches a voter.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}No node of site {{ $labels.site }} reaches a voter.'
       runbook_url: docs/operate/runbooks.md#an-observer-or-the-second-site-is-behind
   - alert: ExchangeWitnessSilent
-    expr: max by (exchange) (exchange_node_witness_reachable and on (exchange, process) exchange_node_is_leader == 1) == 0
+    expr: max by (exchange, partition) (exchange_node_witness_reachable and on (exchange, partition, process) exchange_node_is_leader == 1) == 0
     for: 1m
     labels:
       severity: page
     annotations:
-      summary: The witness does not answer the leader, so trading depends on the link between the sites.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The witness does not answer the leader, so trading depends on the link between the sites.'
       runbook_url: docs/operate/runbooks.md#the-witness-does-not-answer
   - alert: ExchangePromotionBlocked
-    expr: min by (exchange) (exchange_node_promotion_blocked) == 1
+    expr: min by (exchange, partition) (exchange_node_promotion_blocked) == 1
     for: 30s
     labels:
       severity: page
     annotations:
-      summary: The waiting site does not promote itself. `exchange status` has the reason.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The waiting site does not promote itself. `exchange status` has the reason.'
       runbook_url: docs/operate/runbooks.md#the-waiting-site-does-not-promote-itself
   - alert: ExchangeNoSiteServes
     expr: |-
-      group by (exchange) (up{job="exchange", site!=""})
-      unless on (exchange) group by (exchange, site) (exchange_gateway_ready{site!=""} == 1)
+      group by (exchange, partition) (up{job="exchange", site!=""})
+      unless on (exchange, partition) group by (exchange, partition, site) (exchange_gateway_ready{site!=""} == 1)
     for: 1m
     labels:
       severity: page
     annotations:
-      summary: No site that Prometheus watches has a gateway that serves clients.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}No site that Prometheus watches has a gateway that serves clients.'
       runbook_url: docs/operate/runbooks.md#no-site-or-both-sites-serve
   - alert: ExchangeBothSitesServe
-    expr: count by (exchange) (group by (exchange, site) (exchange_gateway_ready{site!=""} == 1)) > 1
+    expr: count by (exchange, partition) (group by (exchange, partition, site) (exchange_gateway_ready{site!=""} == 1)) > 1
     for: 15s
     labels:
       severity: page
     annotations:
-      summary: Gateways of both sites serve clients.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Gateways of both sites serve clients.'
       runbook_url: docs/operate/runbooks.md#no-site-or-both-sites-serve
   - alert: ExchangeWaitingProcessDown
-    expr: up{job="exchange"} == 0 and on (exchange, site) exchange:site_active:max == 0
+    expr: up{job="exchange"} == 0 and on (exchange, partition, site) exchange:site_active:max == 0
     for: 5m
     labels:
       severity: ticket
     annotations:
-      summary: '{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} does not answer, so it would be missing after a promotion.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} does not answer, so it would be missing after a promotion.'
       runbook_url: docs/operate/runbooks.md#a-process-is-down-or-not-ready
   - alert: ExchangeSiteNotWatched
-    expr: exchange:site_active:max unless on (exchange, site) up{job="exchange"}
+    expr: exchange:site_active:max unless on (exchange, partition, site) up{job="exchange"}
     for: 5m
     labels:
       severity: ticket
     annotations:
-      summary: Prometheus has no gateway of site {{ $labels.site }} as a target.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Prometheus has no gateway of site {{ $labels.site }} as a target.'
       runbook_url: docs/operate/runbooks.md#no-site-or-both-sites-serve
   - alert: ExchangeEpochsDiffer
-    expr: exchange_node_epoch < on (exchange) group_left () max by (exchange) (exchange_node_epoch)
+    expr: exchange_node_epoch < on (exchange, partition) group_left () max by (exchange, partition) (exchange_node_epoch)
     for: 5m
     labels:
       severity: ticket
     annotations:
-      summary: '{{ $labels.process }} is still in epoch {{ $value }}.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $labels.process }} is still in epoch {{ $value }}.'
       runbook_url: docs/operate/runbooks.md#a-node-is-in-an-old-epoch
+  - alert: ExchangeRelayDown
+    expr: up{job="exchange", kind="relay"} == 0
+    for: 15s
+    labels:
+      severity: page
+    annotations:
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $labels.process }} does not answer.'
+      runbook_url: docs/operate/runbooks.md#a-relay-is-down-or-behind
+  - alert: ExchangeRelayBehind
+    expr: |-
+      min by (exchange, partition) (exchange_relay_behind_seconds) > 5
+      and on (exchange, partition) max by (exchange, partition) (exchange_node_has_leader) == 1
+    for: 30s
+    labels:
+      severity: page
+    annotations:
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Cash, common data and stops of another partition are {{ $value }} s late.'
+      runbook_url: docs/operate/runbooks.md#a-relay-is-down-or-behind
+  - alert: ExchangePartitionCompares
+    expr: max by (exchange, partition) (exchange_node_uncompared_partitions and on (exchange, partition, process) exchange_node_is_leader == 1) > 0
+    for: 1m
+    labels:
+      severity: page
+    annotations:
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}No order is accepted until the cash has been compared with the other partitions.'
+      runbook_url: docs/operate/runbooks.md#a-partition-compares-its-cash
   - alert: ExchangeOrdersRefused
-    expr: max by (exchange) (exchange_node_short_disks) > 0
+    expr: max by (exchange, partition) (exchange_node_short_disks) > 0
     for: 0s
     labels:
       severity: page
     annotations:
-      summary: New orders are refused, because the disk of a node is nearly full.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}New orders are refused, because the disk of a node is nearly full.'
       runbook_url: docs/operate/runbooks.md#a-disk-is-full
   - alert: ExchangeDiskLow
     expr: |-
@@ -282,7 +308,7 @@ groups:
     labels:
       severity: page
     annotations:
-      summary: The disk of {{ $labels.process }} has only {{ $value | humanize1024 }}B free.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The disk of {{ $labels.process }} has only {{ $value | humanize1024 }}B free.'
       runbook_url: docs/operate/runbooks.md#a-disk-is-full
   - alert: ExchangeDiskFills
     expr: |-
@@ -293,7 +319,7 @@ groups:
     labels:
       severity: page
     annotations:
-      summary: At the rate of the last hour, {{ $labels.process }} refuses orders within 4 hours.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}At the rate of the last hour, {{ $labels.process }} refuses orders within 4 hours.'
       runbook_url: docs/operate/runbooks.md#a-disk-is-full
   - alert: ExchangeDiskSlow
     expr: histogram_quantile(0.99, rate(exchange_node_fsync_duration_seconds_bucket[5m])) > 0.02
@@ -301,7 +327,7 @@ groups:
     labels:
       severity: ticket
     annotations:
-      summary: One journal write in 100 of {{ $labels.process }} takes {{ $value | humanizeDuration }}.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}One journal write in 100 of {{ $labels.process }} takes {{ $value | humanizeDuration }}.'
       runbook_url: docs/operate/runbooks.md#a-disk-is-slow-or-hangs
   - alert: ExchangeAnswersSlow
     expr: |-
@@ -312,7 +338,7 @@ groups:
     labels:
       severity: page
     annotations:
-      summary: '{{ $value | humanizePercentage }} of the answers take more than 10 ms.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $value | humanizePercentage }} of the answers take more than 10 ms.'
       runbook_url: docs/operate/runbooks.md#answers-are-slow
   - alert: ExchangeAnswerBudgetBurns
     expr: |-
@@ -323,11 +349,11 @@ groups:
     labels:
       severity: ticket
     annotations:
-      summary: '{{ $value | humanizePercentage }} of the answers take more than 10 ms.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $value | humanizePercentage }} of the answers take more than 10 ms.'
       runbook_url: docs/operate/runbooks.md#answers-are-slow
   - alert: ExchangeFailoverSlow
     expr: |-
-      max by (exchange) (
+      max by (exchange, partition) (
         increase(exchange_gateway_leaderless_seconds_count[15m])
         - ignoring (le) increase(exchange_gateway_leaderless_seconds_bucket{le="1.0"}[15m])
       ) > 0.5
@@ -335,44 +361,44 @@ groups:
     labels:
       severity: ticket
     annotations:
-      summary: A gateway was without a leader for more than 1 s.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}A gateway was without a leader for more than 1 s.'
       runbook_url: docs/operate/runbooks.md#the-leader-changes-often
   - alert: ExchangeProcessDown
     expr: |-
-      up{job="exchange", kind!~"node|posttrade"} == 0
-      unless on (exchange, site) exchange:site_active:max == 0
-      unless on (exchange, site, process) (
-        exchange:paired:up and on (exchange, site, pair) exchange:pair_serving:up
+      up{job="exchange", kind!~"node|posttrade|relay"} == 0
+      unless on (exchange, partition, site) exchange:site_active:max == 0
+      unless on (exchange, partition, site, process) (
+        exchange:paired:up and on (exchange, partition, site, pair) exchange:pair_serving:up
       )
     for: 15s
     labels:
       severity: page
     annotations:
-      summary: '{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} does not answer.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} does not answer.'
       runbook_url: docs/operate/runbooks.md#a-process-is-down-or-not-ready
   - alert: ExchangeProcessNotReady
     expr: |-
       (
         exchange_gateway_ready == 0 or exchange_marketdata_ready == 0 or exchange_process_waits
-        or (exchange_spare_ready unless on (exchange, site, process) (
-        exchange:paired:up and on (exchange, site, pair) exchange:pair_serving:up
+        or (exchange_spare_ready unless on (exchange, partition, site, process) (
+        exchange:paired:up and on (exchange, partition, site, pair) exchange:pair_serving:up
       ))
       )
-      and on (exchange) max by (exchange) (exchange_node_has_leader) == 1
-      unless on (exchange, site) exchange:site_active:max == 0
+      and on (exchange, partition) max by (exchange, partition) (exchange_node_has_leader) == 1
+      unless on (exchange, partition, site) exchange:site_active:max == 0
     for: 1m
     labels:
       severity: page
     annotations:
-      summary: '{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} runs, but serves no clients.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} runs, but serves no clients.'
       runbook_url: docs/operate/runbooks.md#a-process-is-down-or-not-ready
   - alert: ExchangeNoSpare
-    expr: exchange:ready_spares:count == 0 and on (exchange) max by (exchange) (exchange_node_has_leader) == 1
+    expr: exchange:ready_spares:count == 0 and on (exchange, partition) max by (exchange, partition) (exchange_node_has_leader) == 1
     for: 5m
     labels:
       severity: page
     annotations:
-      summary: '{{ $labels.pair }} has no spare, so one more failure stops it.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $labels.pair }} has no spare, so one more failure stops it.'
       runbook_url: docs/operate/runbooks.md#a-process-has-no-spare
   - alert: ExchangeSpareDoubtsSessions
     expr: exchange_spare_doubted_sessions > 0
@@ -380,68 +406,68 @@ groups:
     labels:
       severity: ticket
     annotations:
-      summary: If {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} takes over, {{ $value }} FIX clients must reset their numbers.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}If {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} takes over, {{ $value }} FIX clients must reset their numbers.'
       runbook_url: docs/operate/runbooks.md#a-process-has-no-spare
   - alert: ExchangeFeedLineSilent
     expr: |-
       rate(exchange_marketdata_line_datagrams_total[1m]) == 0
-      and on (exchange) max by (exchange) (rate(exchange_marketdata_next_sequence_number[1m])) > 0
-      and on (exchange) exchange:nodes:count > 1
+      and on (exchange, partition) max by (exchange, partition) (rate(exchange_marketdata_next_sequence_number[1m])) > 0
+      and on (exchange, partition) exchange:nodes:count > 1
     for: 5m
     labels:
       severity: ticket
     annotations:
-      summary: '{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} receives nothing on line {{ $labels.line }}.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} receives nothing on line {{ $labels.line }}.'
       runbook_url: docs/operate/runbooks.md#a-feed-line-is-silent
   - alert: ExchangeReaderDown
     expr: |-
       up{job="exchange", kind="posttrade"} == 0
-      unless on (exchange, site) exchange:site_active:max == 0
-      unless on (exchange, site, process) (
-        exchange:paired:up and on (exchange, site, pair) exchange:pair_serving:up
+      unless on (exchange, partition, site) exchange:site_active:max == 0
+      unless on (exchange, partition, site, process) (
+        exchange:paired:up and on (exchange, partition, site, pair) exchange:pair_serving:up
       )
     for: 15s
     labels:
       severity: page
     annotations:
-      summary: The post-trade process does not answer, so its records fall behind.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The post-trade process does not answer, so its records fall behind.'
       runbook_url: docs/operate/runbooks.md#a-reader-is-stopped-or-behind
   - alert: ExchangeReaderWaits
     expr: |-
-      exchange_posttrade_waits == 1 and on (exchange) max by (exchange) (exchange_node_has_leader) == 1
-      unless on (exchange, site, process) exchange_spare_ready == 0
+      exchange_posttrade_waits == 1 and on (exchange, partition) max by (exchange, partition) (exchange_node_has_leader) == 1
+      unless on (exchange, partition, site, process) exchange_spare_ready == 0
     for: 1m
     labels:
       severity: page
     annotations:
-      summary: The part {{ $labels.part }} of {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} cannot write.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The part {{ $labels.part }} of {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} cannot write.'
       runbook_url: docs/operate/runbooks.md#a-reader-is-stopped-or-behind
   - alert: ExchangeReaderLags
     expr: |-
       exchange_posttrade_event_seq{part!="archive"}
-        < on (exchange) group_left () max by (exchange) (exchange_node_event_seq offset 1m)
-      unless on (exchange, site, process) exchange_spare_ready == 0
+        < on (exchange, partition) group_left () max by (exchange, partition) (exchange_node_event_seq offset 1m)
+      unless on (exchange, partition, site, process) exchange_spare_ready == 0
     for: 2m
     labels:
       severity: page
     annotations:
-      summary: The part {{ $labels.part }} of {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} is more than a minute behind.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The part {{ $labels.part }} of {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} is more than a minute behind.'
       runbook_url: docs/operate/runbooks.md#a-reader-is-stopped-or-behind
   - alert: ExchangeArchiveWaits
-    expr: max by (exchange) (exchange_node_archive_warning) == 1
+    expr: max by (exchange, partition) (exchange_node_archive_warning) == 1
     for: 5m
     labels:
       severity: ticket
     annotations:
-      summary: The nodes keep events that the archive lacks, so their disks fill.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The nodes keep events that the archive lacks, so their disks fill.'
       runbook_url: docs/operate/runbooks.md#the-archive-waits
   - alert: ExchangeEventsAreHeld
-    expr: max by (exchange, part) (exchange_node_hold_warning) == 1
+    expr: max by (exchange, partition, part) (exchange_node_hold_warning) == 1
     for: 5m
     labels:
       severity: ticket
     annotations:
-      summary: The nodes keep or have deleted events that the part {{ $labels.part }} lacks.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The nodes keep or have deleted events that the part {{ $labels.part }} lacks.'
       runbook_url: docs/operate/runbooks.md#the-nodes-hold-events-for-the-store
   - alert: ExchangeLedgerDiffers
     expr: exchange_posttrade_differences > 0
@@ -449,7 +475,7 @@ groups:
     labels:
       severity: page
     annotations:
-      summary: The clearing ledger differs from the accounts in {{ $value }} balances.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The clearing ledger differs from the accounts in {{ $value }} balances.'
       runbook_url: docs/operate/runbooks.md#the-ledger-differs
   - alert: ExchangeLedgerIncomplete
     expr: exchange_posttrade_is_incomplete == 1
@@ -457,7 +483,7 @@ groups:
     labels:
       severity: page
     annotations:
-      summary: The clearing ledger lacks events, so it does not know all fails and loans.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The clearing ledger lacks events, so it does not know all fails and loans.'
       runbook_url: docs/operate/runbooks.md#the-ledger-lacks-events
   - alert: ExchangeDeadLetters
     expr: delta(exchange_posttrade_dead_letters[1h]) > 0
@@ -465,7 +491,7 @@ groups:
     labels:
       severity: ticket
     annotations:
-      summary: The bridge to Kafka has published events as dead letters.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The bridge to Kafka has published events as dead letters.'
       runbook_url: docs/operate/runbooks.md#messages-were-not-delivered
   - alert: ExchangeNotificationsFail
     expr: increase(exchange_posttrade_given_up_total[1h]) > 0
@@ -473,7 +499,7 @@ groups:
     labels:
       severity: ticket
     annotations:
-      summary: Notifications have failed after their last attempt.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Notifications have failed after their last attempt.'
       runbook_url: docs/operate/runbooks.md#messages-were-not-delivered
   - alert: ExchangeAccessLogIncomplete
     expr: |-
@@ -484,37 +510,37 @@ groups:
     labels:
       severity: ticket
     annotations:
-      summary: The access log of {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} is incomplete.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The access log of {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} is incomplete.'
       runbook_url: docs/operate/runbooks.md#the-access-log-is-incomplete
   - alert: ExchangeNoFills
     expr: |-
-      sum by (exchange) (increase(exchange_orders_total{outcome="accepted"}[5m])) > 100
-      and sum by (exchange) (increase(exchange_trades_total[5m])) == 0
-      and max by (exchange) (exchange_marketdata_instruments{state="trading"}) > 0
+      sum by (exchange, partition) (increase(exchange_orders_total{outcome="accepted"}[5m])) > 100
+      and sum by (exchange, partition) (increase(exchange_trades_total[5m])) == 0
+      and max by (exchange, partition) (exchange_marketdata_instruments{state="trading"}) > 0
     for: 10m
     labels:
       severity: ticket
     annotations:
-      summary: Orders arrive in continuous trading, but none trades.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Orders arrive in continuous trading, but none trades.'
       runbook_url: docs/operate/runbooks.md#orders-are-rejected-or-do-not-trade
   - alert: ExchangeManyRejections
     expr: |-
-      sum by (exchange) (rate(exchange_orders_total{outcome="rejected"}[5m]))
-        / sum by (exchange) (rate(exchange_orders_total[5m])) > 0.5
-      and sum by (exchange) (increase(exchange_orders_total[5m])) > 100
+      sum by (exchange, partition) (rate(exchange_orders_total{outcome="rejected"}[5m]))
+        / sum by (exchange, partition) (rate(exchange_orders_total[5m])) > 0.5
+      and sum by (exchange, partition) (increase(exchange_orders_total[5m])) > 100
     for: 5m
     labels:
       severity: ticket
     annotations:
-      summary: '{{ $value | humanizePercentage }} of the new orders are rejected.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $value | humanizePercentage }} of the new orders are rejected.'
       runbook_url: docs/operate/runbooks.md#orders-are-rejected-or-do-not-trade
   - alert: ExchangeMarginCallsOpen
-    expr: max by (exchange) (exchange_node_open_calls) > 0
+    expr: max by (exchange, partition) (exchange_node_open_calls) > 0
     for: 1h
     labels:
       severity: ticket
     annotations:
-      summary: Margin calls have been open for an hour; now there are {{ $value }}.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Margin calls have been open for an hour; now there are {{ $value }}.'
       runbook_url: docs/operate/runbooks.md#margin-calls-stay-open
   - alert: ExchangeDebtsNotCovered
     expr: exchange_posttrade_debtors > 0
@@ -522,43 +548,43 @@ groups:
     labels:
       severity: ticket
     annotations:
-      summary: '{{ $value }} accounts owe money from settlement that they cannot pay.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $value }} accounts owe money from settlement that they cannot pay.'
       runbook_url: docs/operate/runbooks.md#a-debt-is-not-covered
   - alert: ExchangeMarksFarFromMarket
-    expr: max by (exchange) (exchange_node_far_marks) > 0
+    expr: max by (exchange, partition) (exchange_node_far_marks) > 0
     for: 15m
     labels:
       severity: ticket
     annotations:
-      summary: The marks of {{ $value }} instruments are far from the market.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The marks of {{ $value }} instruments are far from the market.'
       runbook_url: docs/operate/runbooks.md#a-mark-is-far-from-the-market
   - alert: ExchangeChildWithoutAnswer
-    expr: max by (exchange) (exchange_node_overdue_children and on (exchange, process) exchange_node_is_leader == 1) > 0
+    expr: max by (exchange, partition) (exchange_node_overdue_children and on (exchange, partition, process) exchange_node_is_leader == 1) > 0
     for: 10s
     labels:
       severity: page
     annotations:
-      summary: '{{ $value }} child orders at other venues wait for an operator.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $value }} child orders at other venues wait for an operator.'
       runbook_url: docs/operate/runbooks.md#a-child-has-no-answer
   - alert: ExchangeVenueReportRefused
     expr: |-
-      max by (exchange) (exchange_node_refused_venue_reports_total)
-        > max by (exchange) (
+      max by (exchange, partition) (exchange_node_refused_venue_reports_total)
+        > max by (exchange, partition) (
           max_over_time(exchange_node_refused_venue_reports_total[1h] offset 10m)
         )
     for: 0s
     labels:
       severity: page
     annotations:
-      summary: A venue has reported a fill that is not booked.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}A venue has reported a fill that is not booked.'
       runbook_url: docs/operate/runbooks.md#a-child-has-no-answer
   - alert: ExchangeVenueAway
-    expr: max by (exchange) (exchange_node_unusable_venues and on (exchange, process) exchange_node_is_leader == 1) > 0
+    expr: max by (exchange, partition) (exchange_node_unusable_venues and on (exchange, partition, process) exchange_node_is_leader == 1) > 0
     for: 5m
     labels:
       severity: ticket
     annotations:
-      summary: The prices of {{ $value }} other venues cannot be used.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The prices of {{ $value }} other venues cannot be used.'
       runbook_url: docs/operate/runbooks.md#a-child-has-no-answer
   - alert: ExchangeCertificateExpires
     expr: |-
@@ -590,13 +616,13 @@ groups:
       runbook_url: docs/operate/runbooks.md#upgrade
   - alert: ExchangeUpgradeUnfinished
     expr: |-
-      min by (exchange) (exchange_node_newest_rules)
-        > max by (exchange) (exchange_node_active_rules)
+      min by (exchange, partition) (exchange_node_newest_rules)
+        > max by (exchange, partition) (exchange_node_active_rules)
     for: 2h
     labels:
       severity: ticket
     annotations:
-      summary: All nodes know rules {{ $value }}, and the exchange still runs under older ones.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}All nodes know rules {{ $value }}, and the exchange still runs under older ones.'
       runbook_url: docs/operate/runbooks.md#upgrade
   - alert: ExchangeNotWatched
     expr: absent(up{job="exchange"})
@@ -604,5 +630,5 @@ groups:
     labels:
       severity: page
     annotations:
-      summary: Prometheus has no target of an exchange, so no other alert can fire.
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Prometheus has no target of an exchange, so no other alert can fire.'
       runbook_url: docs/operate/runbooks.md#prometheus-has-no-targets

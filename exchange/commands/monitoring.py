@@ -19,6 +19,7 @@ from exchange.output import Table, joined, report, wants_json, warn
 
 _NAME = r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}"
 _DEFAULTS = files.Setup._field_defaults
+_PARTITIONS_DASHBOARD = f"{files.DASHBOARDS}/partitions.json"
 _DATA_SOURCE = "grafana/provisioning/datasources/exchange.yml"
 
 
@@ -107,7 +108,9 @@ def monitoring(
             click.echo(files.yaml_text(job), nl=False)
         return
     folder = folder.absolute()
-    setup = files.Setup(name, folder, **choices)
+    # The dashboards also serve the other exchanges of the folder.
+    has_partitions = bool(config.partitions) or (folder / _PARTITIONS_DASHBOARD).exists()
+    setup = files.Setup(name, folder, **choices, has_partitions=has_partitions)
     rows = [_write(folder, file) for file in files.files(watched, setup)]
     _warn_of_unused_options(setup)
     _warn_of_other_names(setup, watched)

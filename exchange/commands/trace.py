@@ -16,8 +16,17 @@ from cluster import system
 from cluster.errors import Unreachable
 from cluster.extras import missing_extra
 from exchange.commands.dates import local_calendar, time_range, time_range_options
-from exchange.commands.options import EXIT_OK, EXIT_USAGE, ExitWith, Failed, cli, config_verb
+from exchange.commands.options import (
+    EXIT_OK,
+    EXIT_USAGE,
+    ExitWith,
+    Failed,
+    cli,
+    config_verb,
+    named_partition,
+)
 from exchange.config.file import Config
+from exchange.lifecycle import chosen_partitions
 from exchange.output import (
     Table,
     counted,
@@ -78,7 +87,12 @@ def trace(
     """
     if not config.trace.one_in:
         raise ExitWith(EXIT_USAGE, "trace.one_in is 0: set it to 1000, and restart the processes")
-    gateways = [each.name for each in config.processes() if each.kind.takes_orders]
+    gateways = [
+        each.full_name(process.name)
+        for each in config.all_partitions()
+        for process in each.processes()
+        if process.kind.takes_orders
+    ]
     if only["gateway"] not in (None, *gateways):
         raise click.UsageError(f"--gateway {only['gateway']}: choose from {', '.join(gateways)}")
     if otlp and zipkin:
@@ -97,7 +111,7 @@ def trace(
             and (name is None or _is_named(each, name))
         )
 
-    collector = Collector(config)
+    collector = Collector(chosen_partitions(config, named_partition()))
     if follow:
         signal.signal(signal.SIGTERM, signal.default_int_handler)
         logging.getLogger("opentelemetry").setLevel(logging.CRITICAL)  # it repeats each failure

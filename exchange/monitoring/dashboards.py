@@ -277,19 +277,63 @@ DASHBOARDS: Final = {
               "Empty without an archive."),
     )),
 }
+_PARTITION: Final = "partition {{partition}}"
+_OF_PARTITIONS: Final = (
+    _states("Leaders", {_PARTITION: "max by (partition) (exchange_node_has_leader{@})"
+                                    ' or 0 * max by (partition) (up{@, kind="node"})'},
+            "no leader", "has a leader", is_0_bad=True),
+    _states("Relays", {_PARTITION + " {{process}}": 'up{@, kind="relay"}'}, "down", "answers",
+            is_0_bad=True),
+    Panel("Orders per second", "short",
+          {_PARTITION: "sum by (partition) (rate(exchange_orders_total{@}[~]))"}),
+    Panel("Trades per second", "short",
+          {_PARTITION: "sum by (partition) (rate(exchange_trades_total{@}[~]))"}),
+    Panel("Lag of the relays", "s",
+          {_PARTITION: "min by (partition) (exchange_relay_behind_seconds{@})"},
+          "The time since the partition last had all messages of the others."),
+    Panel("Relayed messages per second", "short",
+          {_PARTITION: "max by (partition) (rate(exchange_relay_messages_total{@}[~]))"},
+          "An order that its part can pay for causes none."),
+    Panel("Partitions with which the cash must be compared", "none",
+          {_PARTITION: "max by (partition) (exchange_node_uncompared_partitions{@})"},
+          "Above 0, the partition takes no orders."),
+)
 # fmt: on
 
 
-def dashboards() -> Iterator[tuple[str, dict[str, Any]]]:
-    """The name and the JSON model of each dashboard."""
+def dashboards(*, has_partitions: bool = False) -> Iterator[tuple[str, dict[str, Any]]]:
+    """The name and the JSON model of each dashboard. With partitions, one compares them, and each
+    other shows the chosen one."""
     for name, (title, panels) in DASHBOARDS.items():
-        yield name, _dashboard(name, title, panels)
+        shown = tuple(map(_of_one_partition, panels)) if has_partitions else panels
+        yield name, _dashboard(name, title, shown, chooses_partition=has_partitions)
+    if has_partitions:
+        yield "partitions", _dashboard("partitions", "Exchange: partitions", _OF_PARTITIONS)
 
 
-def _dashboard(name: str, title: str, panels: tuple[Panel, ...]) -> dict[str, Any]:
+def _of_one_partition(panel: Panel) -> Panel:
+    """The alerts of all partitions stay in view."""
+    queries = {
+        legend: query.replace("@", '@, partition="$partition"')
+        if "ALERTS" not in query
+        else query.replace("alertname, ", "alertname, partition, ")
+        for legend, query in panel.queries.items()
+    }
+    return panel._replace(queries=queries)
+
+
+def _dashboard(
+    name: str, title: str, panels: tuple[Panel, ...], *, chooses_partition: bool = False
+) -> dict[str, Any]:
+    source: dict[str, Any]
     source = {"name": "datasource", "label": "Source", "type": "datasource", "query": "prometheus"}
     exchange = {"name": "exchange", "label": "Exchange", "type": "query", "datasource": _SOURCE}
     values = {"query": 'label_values(up{job="exchange"}, exchange)', "refresh": 2, "sort": 1}
+    variables = [source, exchange | values]
+    if chooses_partition:
+        query = 'label_values(up{exchange="$exchange"}, partition)'
+        own = {"name": "partition", "label": "Partition", "query": query}
+        variables.append(exchange | values | own)
     return {
         "uid": f"exchange-{name}",
         "title": title,
@@ -303,7 +347,7 @@ def _dashboard(name: str, title: str, panels: tuple[Panel, ...]) -> dict[str, An
             {"type": "dashboards", "title": "Exchange", "tags": ["exchange"]}
             | {"includeVars": True, "keepTime": True}
         ],
-        "templating": {"list": [source, exchange | values]},
+        "templating": {"list": variables},
         "panels": list(_laid_out(panels)),
     }
 

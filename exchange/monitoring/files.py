@@ -40,6 +40,7 @@ class Setup(NamedTuple):
     alertmanager: str = "127.0.0.1:9093"
     runbooks: str = RUNBOOKS
     interval_s: int = 5
+    has_partitions: bool = False
 
 
 class File(NamedTuple):
@@ -57,19 +58,28 @@ class Target(NamedTuple):
     process: Process
     address: str
     site: str
+    full_name: str
+    partition: str
+    """Empty on an exchange with one partition."""
 
     @property
     def name(self) -> str:
-        return f"{self.process.name} at {self.site}" if self.site else self.process.name
+        return f"{self.full_name} at {self.site}" if self.site else self.full_name
 
 
 def watched(config: Config, *other_sites: Config) -> list[Target]:
     """The processes of a file, and those that only the other sites' files have. The only port of
     the operations page is for browsers."""
-    found = [(config, process) for process in config.processes()]
+    found = [(each, one) for each in config.all_partitions() for one in each.processes()]
     found += [(other, one) for other in other_sites for one in other.processes() if one.client_id]
     return [
-        Target(process, _address(file, process), file.sites.here if process.client_id else "")
+        Target(
+            process,
+            _address(file, process),
+            file.sites.here if process.client_id else "",
+            file.full_name(process.name),
+            str(file.partition) if file.partitions else "",
+        )
         for file, process in found
         if process.kind is not OPERATIONS
     ]
@@ -81,9 +91,10 @@ def targets(watched: Sequence[Target], name: str) -> list[dict[str, Any]]:
         {
             "targets": [address],
             "labels": {"exchange": name, "kind": process.kind.name, "process": process.name}
-            | ({"site": site} if site else {}),
+            | ({"site": site} if site else {})
+            | ({"partition": partition} if partition else {}),
         }
-        for process, address, site in watched
+        for process, address, site, _, partition in watched
     ]
 
 
@@ -132,7 +143,7 @@ def files(watched: Sequence[Target], setup: Setup) -> Iterator[File]:
     for kind, content in _provisioning(setup).items():
         text = yaml_text({"apiVersion": 1, **content}, _OWN)
         yield File(f"grafana/provisioning/{kind}/exchange.yml", text, is_own=True)
-    for name, model in dashboards():
+    for name, model in dashboards(has_partitions=setup.has_partitions):
         yield File(f"{DASHBOARDS}/{name}.json", _json(model))
 
 
@@ -180,7 +191,7 @@ def _alertmanager() -> dict[str, Any]:
             {
                 "source_matchers": [f'alertname="{source}"'],
                 "target_matchers": [f'alertname=~"{"|".join(others)}"'],
-                "equal": ["exchange"],
+                "equal": ["exchange", "partition"],
             }
             for source, others in SUPERSEDED.items()
         ],

@@ -3,15 +3,20 @@
 Each target has the labels job="exchange", `exchange`, `kind` and `process` (files.py). Every rule
 keeps `exchange`, so one Prometheus can watch several exchanges. With two sites, the processes that
 are neither nodes nor the witness also have `site`.
+
+With partitions, each target also has `partition`. The queries are written for one partition, and
+`rule_file` adds that label wherever they group or match by `exchange`.
 """
 
 from __future__ import annotations
 
+import re
 import textwrap
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from cluster.topology import LAG_S_MAX
+from gateway.relay.problems import BEHIND_S_MAX
 
 RUNBOOKS: Final = "docs/operate/runbooks.md"
 PAGE, TICKET = "page", "ticket"
@@ -32,6 +37,9 @@ _UNREADY_SPARE: Final = "on (exchange, site, process) exchange_spare_ready == 0"
 """ExchangeNoSpare reports it, and the records of the process that serves are not affected."""
 _PROCESS: Final = "{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }}"
 _WINDOWS: Final = ("5m", "30m", "1h", "6h")
+_PARTITION: Final = "{{ with $labels.partition }}Partition {{ . }}: {{ end }}"
+_OF_ALL_PARTITIONS: Final = ("ExchangeCertificate", "ExchangeVersionsDiffer")
+"""The starts of the names of the alerts that concern the exchange as a whole."""
 
 
 class Alert(NamedTuple):
@@ -272,6 +280,28 @@ ALERTS: Final = (
         "{{ $labels.process }} is still in epoch {{ $value }}.",
         "exchange_node_epoch < on (exchange) group_left () max by (exchange) (exchange_node_epoch)",
     ),
+    # --- partitions ---
+    Alert(
+        "ExchangeRelayDown", PAGE, "15s", "a-relay-is-down-or-behind",
+        "the relay of a partition does not answer",
+        "{{ $labels.process }} does not answer.",
+        'up{job="exchange", kind="relay"} == 0',
+    ),
+    Alert(
+        "ExchangeRelayBehind", PAGE, "30s", "a-relay-is-down-or-behind",
+        "a partition with a leader has lacked messages of another one for more than 5 s",
+        "Cash, common data and stops of another partition are {{ $value }} s late.",
+        f"""
+        min by (exchange) (exchange_relay_behind_seconds) > {BEHIND_S_MAX:g}
+        and on (exchange) {_LED}
+        """,
+    ),
+    Alert(
+        "ExchangePartitionCompares", PAGE, "1m", "a-partition-compares-its-cash",
+        "a partition has not compared its cash with all others since its start or its restore",
+        "No order is accepted until the cash has been compared with the other partitions.",
+        f"max by (exchange) (exchange_node_uncompared_partitions {_ON_LEADER}) > 0",
+    ),
     # --- disks ---
     Alert(
         "ExchangeOrdersRefused", PAGE, "0s", "a-disk-is-full",
@@ -343,7 +373,7 @@ ALERTS: Final = (
         "and no spare serves in its place",
         f"{_PROCESS} does not answer.",
         f"""
-        up{{job="exchange", kind!~"node|posttrade"}} == 0
+        up{{job="exchange", kind!~"node|posttrade|relay"}} == 0
         unless {_AT_WAITING_SITE}
         unless {_OF_SERVED_PAIR}
         """,
@@ -575,22 +605,30 @@ SUPERSEDED: Final = {
     "ExchangeOrdersRefused": ("ExchangeDiskFills",),
     "ExchangeAnswersSlow": ("ExchangeAnswerBudgetBurns",),
 }
-"""While the first alert fires, Alertmanager does not send the others for the same exchange."""
+"""While the first alert fires, Alertmanager does not send the others for the same partition."""
 
 
 def rule_file(runbooks: str = RUNBOOKS) -> dict[str, Any]:
     """The content of the rule file. `runbooks` is the address of docs/operate/runbooks.md. One
     group has all rules, so an alert sees the recordings of the same moment."""
     rules: list[dict[str, Any]] = [
-        {"record": name, "expr": _tidy(query)} for name, query in _recordings()
+        {"record": name, "expr": _by_partition(_tidy(query))} for name, query in _recordings()
     ]
     for alert in ALERTS:
-        annotations = {"summary": alert.summary, "runbook_url": f"{runbooks}#{alert.runbook}"}
+        query, summary = _tidy(alert.query), alert.summary
+        if not alert.name.startswith(_OF_ALL_PARTITIONS):
+            query, summary = _by_partition(query), _PARTITION + summary
+        annotations = {"summary": summary, "runbook_url": f"{runbooks}#{alert.runbook}"}
         rules.append(
-            {"alert": alert.name, "expr": _tidy(alert.query), "for": alert.holds}
+            {"alert": alert.name, "expr": query, "for": alert.holds}
             | {"labels": {"severity": alert.severity}, "annotations": annotations}
         )
     return {"groups": [{"name": "exchange", "rules": rules}]}
+
+
+def _by_partition(query: str) -> str:
+    """A label that no series has does not change a result."""
+    return re.sub(r"\b(by|on) \(exchange\b", r"\g<0>, partition", query)
 
 
 def _tidy(query: str) -> str:

@@ -40,7 +40,7 @@ from oms.operators import routing
 from oms.operators.competition import due_end
 from oms.operators.outcomes import Outcome
 from oms.operators.records import Record, begin_record, end_record
-from oms.partitions.queries import partition_warnings
+from oms.partitions.queries import partition_facts, partition_metrics, partition_warnings
 from oms.partitions.summaries import breaker_warnings
 from oms.queries.clearing import payout_warnings
 from oms.queries.margin import call_metrics
@@ -176,7 +176,8 @@ class ExchangeService(Service):
 
     def metrics(self) -> Sequence[tuple[str, str, str, int]]:
         state = self.state
-        return [*call_metrics(state), *routing.routing_metrics(state), *signup_metrics(state)]
+        of_members = *call_metrics(state), *routing.routing_metrics(state), *signup_metrics(state)
+        return [*of_members, *partition_metrics(state)]
 
     def status(self) -> Mapping[str, Any]:
         """The zone is "" on an exchange that has none yet, and None before the first entry."""
@@ -185,6 +186,7 @@ class ExchangeService(Service):
             "time_zone": dates.zone if self.state.is_loaded else None,
             "trade_date": dates.date,
             "far_marks": {"total": len(far), "symbols": far[:_FAR_MARKS_NAMED]},
+            **({"partition": partition_facts(self.state)} if self.state.partitions.peers else {}),
         }
 
     def follow_rules(self, version: int) -> None:

@@ -52,10 +52,12 @@ class Trace:
     entry_commands: int
     feed_messages: int
     clock_shift_ns: int
+    partition: int | None = None
 
     def as_json(self) -> dict[str, Any]:
         spans = [span._asdict() | {"duration_ns": span.duration_ns} for span in self.spans]
         facts = {name: getattr(self, name) for name in _FACTS}
+        facts |= {} if self.partition is None else {"partition": self.partition}
         times = {"start_ns": self.root.start_ns, "duration_ns": self.root.duration_ns}
         return (
             {"trace_id": self.trace_id, "gateway": self.root.process, **self.request._asdict()}

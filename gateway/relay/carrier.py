@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
+from cluster import system
 from cluster.client import ClusterClient, ConnectionState, EventBatch
 from cluster.errors import ClientRefused
 from oms.commands import Command, CommandKind, TakeMessages
@@ -45,7 +46,13 @@ class Carrier:
         self._news = asyncio.Event()
         self.is_level = False
         """Whether the source has answered, and its last message has been taken."""
-        self._problem = ""
+        self._level_s = system.monotonic()
+        self.problem = ""
+
+    @property
+    def behind_s(self) -> float:
+        """The time since the partition last had all messages of the source."""
+        return 0.0 if self.is_level else system.monotonic() - self._level_s
 
     async def run(self) -> None:
         """Carry until canceled. A restored source refuses its client, and gets a new one."""
@@ -71,10 +78,10 @@ class Carrier:
             self._news.set()
 
     def _note(self, problem: str) -> None:
-        if problem != self._problem:
+        if problem != self.problem:
             log = logger.warning if problem else logger.info
             log("partition %d: %s", self.source, problem or "its messages arrive again")
-        self._problem = problem
+        self.problem = problem
 
     async def _follow(self, client: ClusterClient) -> None:
         position: Any = None
@@ -82,6 +89,8 @@ class Carrier:
         pause_s = _AGAIN_S
         while client.state is not ConnectionState.REFUSED:
             self._news.clear()
+            asked_s = system.monotonic()
+            self._level_s = asked_s if self.is_level else self._level_s
             try:
                 position = position or await self._ask(self._own, "messages_read", self.source)
                 page = await self._ask(client, "messages", self._target, *position)
@@ -92,6 +101,8 @@ class Carrier:
                     position = await self._ask(self._own, "messages_read", self.source)
                     if position != before or not page[-1]:
                         pause_s = _AGAIN_S
+                        if TakeMessages(0, "", *page).is_last:  # under load it is never level
+                            self._level_s = asked_s
                     else:  # long work keeps the partition from taking them
                         await asyncio.sleep(pause_s)
                         pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)

@@ -62,10 +62,15 @@ class RelayServer:
             "Other partitions that do not answer, or whose messages have not all been taken",
             lambda: sum(not each.is_level for each in self.carriers),
         )
-        self._metrics.register(counters, {"partitions_behind": behind})
+        lag = Gauge(
+            "Time since the partition last had all messages of the others",
+            lambda: int(max(each.behind_s for each in self.carriers)),
+        )
+        self._metrics.register(counters, {"partitions_behind": behind, "behind_seconds": lag})
         application = web.Application()
         application.router.add_get("/healthz", self._healthz)
         application.router.add_get("/readyz", self._readyz)
+        application.router.add_get("/status", self._status)
         application.router.add_get("/metrics", self._serve_metrics)
         self._http = HttpServer(application, settings.http_names)
 
@@ -135,6 +140,13 @@ class RelayServer:
     async def _readyz(self, request: web.Request) -> web.Response:
         obstacle = await self._obstacle()
         return web.Response(text=f"{obstacle or 'ready'}\n", status=503 if obstacle else 200)
+
+    async def _status(self, request: web.Request) -> web.Response:
+        sources = [
+            {"partition": one.source, "behind_s": round(one.behind_s, 3), "problem": one.problem}
+            for one in self.carriers
+        ]
+        return web.json_response({"partition": self.settings.partition, "sources": sources})
 
     async def _serve_metrics(self, request: web.Request) -> web.Response:
         page = generate_latest(self._metrics.registry) + process_metrics.page()

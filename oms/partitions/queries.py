@@ -42,6 +42,14 @@ def partition_warnings(state: ExchangeState) -> list[str]:
     ]
 
 
+def partition_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
+    """(name, help, type, value) of each; none on an exchange with one partition."""
+    partitions = state.partitions
+    about = "Partitions with which this one must compare its cash before it takes orders"
+    row = "uncompared_partitions", about, "gauge", len(partitions.comparing)
+    return [row] if partitions.peers else []
+
+
 def placed_page(state: ExchangeState, first: int = 0) -> dict[str, Any]:
     """Rows of (symbol, partition) of all instruments that this partition knows of. A symbol that
     appears twice belongs to the partition of its later row."""

@@ -36,6 +36,11 @@ def of(processes: str | tuple[str, ...], series: dict[str, str], site: str = "")
     return named
 
 
+def partition(number: int, processes: tuple[str, ...], series: dict[str, str]) -> dict[str, str]:
+    labelled = f'{{partition="{number}",'
+    return {name.replace("{", labelled): each for name, each in of(processes, series).items()}
+
+
 def down(*processes: str) -> dict[str, str]:
     """From 5m on, the processes do not answer."""
     series = (name for name in HEALTHY if any(f'process="{each}"' in name for each in processes))
@@ -290,6 +295,16 @@ CASES = (
     Case("an upgrade is not finished", of(FIX, {'build_info{version="2",rules="5"}': ONE})
          | of(NODES, {"node_newest_rules": steady(6)}),
          {119: "", 120: "VersionsDiffer UpgradeUnfinished"}),
+    Case("a partition has lost its leader, and the other has one",
+         partition(1, NODES, {"up": ONE, "node_has_leader": from_5m(1, 0)}),
+         {4: "", 6: "NoLeader"}),
+    Case("the event numbers of a partition are far ahead",
+         partition(1, NODES, {"node_event_seq": steady(1e15, 10)}), {9: ""}),
+    Case("a relay is down", of("relay", {"up": from_5m(1, 0)}), {4: "", 6: "RelayDown"}),
+    Case("a relay is behind", of("relay", {"relay_behind_seconds": from_5m(0, 9, 60)}),
+         {4: "", 6: "RelayBehind"}),
+    Case("a partition compares its cash", of(NODES, {"node_uncompared_partitions": from_5m(0, 1)}),
+         {5: "", 6: "PartitionCompares"}),
     Case("there is no target", dict.fromkeys(HEALTHY, "_"), {2: "NotWatched"}),
 )
 # fmt: on

@@ -45,7 +45,7 @@ class Lab:
 
     def __init__(self, exchange: EmbeddedExchange) -> None:
         self.exchange, self.path = exchange, exchange.config.source
-        self.collector = Collector(self.exchange.config)
+        self.collector = Collector([self.exchange.config])
         self.traces: list[Trace] = []
 
     def json(self, *words: str) -> Any:

@@ -1,7 +1,7 @@
 """docs/reference/metrics.md has every metric and every alert. `--rewrite` writes the page.
 
-The metrics are scraped from two sites with a process of every kind. Those of the post-trade
-process need destinations such as Kafka, so they come from its table.
+The metrics are scraped from two sites and from partitions, with a process of every kind. Those of
+the post-trade process need destinations such as Kafka, so they come from its table.
 """
 
 from __future__ import annotations
@@ -12,10 +12,11 @@ from collections import defaultdict
 
 import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
+from support.embedded import embedded_exchange
 from support.markdown import ROOT
 
 from cluster import metrics, process_metrics
-from exchange.config.process_table import OPERATIONS, PROCESSES
+from exchange.config.process_table import NODE, OPERATIONS, PROCESSES, RELAY
 from exchange.http_client import get_json, get_text
 from exchange.monitoring.rules import ALERTS, SUPERSEDED
 from exchange.wiring.running import build_labels
@@ -61,8 +62,9 @@ SECTIONS = {
     ),
     "exchange_node_": (
         "Nodes",
-        "The metrics about the archive, readers, observers, sites, the witness and other venues "
-        "exist only where the exchange has these. For the lag of followers and observers, use the "
+        "The metrics about the archive, readers, observers, sites, the witness, other venues and "
+        "partitions exist only where the exchange has these. "
+        "For the lag of followers and observers, use the "
         "leader's values. For replicated figures such as margin calls, take the maximum of all "
         "nodes.",
     ),
@@ -73,6 +75,7 @@ SECTIONS = {
     "exchange_ouch_": ("OUCH gateways", ""),
     "exchange_web_": ("Web gateways", UNTIMED),
     "exchange_router_": ("Order router", UNTIMED),
+    "exchange_relay_": ("Relays", f"Only [partitions](partitions.md) have relays. {UNTIMED}"),
     "exchange_marketdata_": ("Market data", ""),
     "exchange_posttrade_": (
         "Post-trade process",
@@ -164,6 +167,10 @@ async def test_the_page_has_the_metrics_of_a_process_of_every_kind(tmp_path, req
                 pages.append(await get_text(process.http, "/metrics"))
                 kinds.add(process.kind)
         parts = (await get_json(east.config.addresses.posttrade, "/status"))["parts"].values()
+    async with embedded_exchange(tmp_path / "partitions", partitions=2) as exchange:
+        for process in exchange.config.processes(NODE, RELAY):
+            pages.append(await get_text(process.http, "/metrics"))
+            kinds.add(process.kind)
     assert kinds == set(PROCESSES)
     numbers = {key for part in parts for key in part if isinstance(part[key], int | float)}
     assert numbers <= FIGURES.keys(), "each number of a part needs a help text"
