@@ -9,10 +9,18 @@ from typing import Final
 
 import click
 
-from exchange.commands.options import EXIT_OK, EXIT_PROBLEM, cli, config_verb, reraised
+from exchange.commands.options import (
+    EXIT_OK,
+    EXIT_PROBLEM,
+    cli,
+    config_verb,
+    named_partition,
+    reraised,
+)
 from exchange.config.file import Config
 from exchange.config.keys import HIGHEST_PORT
 from exchange.doctor.check import Check
+from exchange.lifecycle import chosen_partitions
 from exchange.output import counted, joined, report
 
 _NTP_PORT: Final = 123
@@ -61,8 +69,11 @@ def doctor(
     """
     from exchange.doctor.examination import NAMES, examine, named
     from exchange.doctor.machine import Machine
+    from exchange.doctor.partitions import examine_all, machines_of
 
-    known = [each.name for each in config.processes()]
+    partitions = chosen_partitions(config, named_partition())
+    known = [each.full_name(one.name) for each in partitions for one in each.processes()]
+    processes = tuple(name if "/" in name else config.full_name(name) for name in processes)
     if unknown := set(processes) - set(known):
         raise click.UsageError(f"--process {min(unknown)}: the processes are {joined(known)}")
     with reraised(ValueError, click.UsageError):
@@ -70,9 +81,12 @@ def doctor(
     if not wanted:
         raise click.UsageError("--only and --skip leave no check: remove one of them")
     machine = Machine(config, processes, time_server)
-    checks = list(examine(machine, wanted))
+    machines, local = machines_of(machine, [each.partition for each in partitions])
+    checks = [
+        *(examine_all(machines, local, wanted) if config.partitions else examine(machine, wanted))
+    ]
     failed, left = sum(not each.ok for each in checks), sum(each.skipped for each in checks)
-    names = [each.name for each in machine.processes]
+    names = [each.config.full_name(one.name) for each in local for one in each.processes]
     report(
         {"ok": not failed, "processes": names, "checks": [each._asdict() for each in checks]},
         *textwrap.wrap(f"processes: {joined(names) or 'none'}", _WIDTH, break_on_hyphens=False),

@@ -5,15 +5,18 @@ from __future__ import annotations
 import contextlib
 import select
 import sys
+from pathlib import Path
 from typing import Final
 
 import click
 
 from cluster import system
 from cluster.server.plain_text import plain
-from exchange.commands.options import COUNT, Failed, cli, config_option, verb
+from exchange.commands.options import COUNT, Failed, cli, config_option, named_partition, verb
 from exchange.commands.parameters import selection_argument
 from exchange.config.file import Config
+from exchange.config.partitions import FOLDER_PREFIX
+from exchange.lifecycle import chosen_partitions
 from exchange.log_reader import LogReader, merged
 from exchange.output import config_words, joined, program
 
@@ -40,12 +43,21 @@ def logs(config: Config, processes: tuple[str, ...], follow: bool, lines: int) -
     `up` is the log of `exchange up --detach`. Several logs are merged by time, and each line then
     starts with its process.
     """
-    folder = config.data_dir / "log"
+    folder, partitions = config.data_dir / "log", chosen_partitions(config, named_partition())
 
     def written() -> set[str]:
-        return {path.stem for path in folder.glob("*.log")}
+        return {
+            each.full_name(path.stem)
+            for each in partitions
+            for path in (each.data_dir / "log").glob("*.log")
+        }
 
-    known = sorted({*written(), *(each.name for each in config.processes())})
+    def path_of(name: str) -> Path:
+        partition, own_name = config.named(name)
+        return partition.data_dir / "log" / f"{own_name}.log"
+
+    configured = (each.full_name(one.name) for each in partitions for one in each.processes())
+    known = sorted({*written(), *configured})
     for word in processes:
         if not any(_selects(word, name) for name in known):
             raise click.UsageError(f"{word!r} is not a process; the processes are {joined(known)}")
@@ -61,7 +73,7 @@ def logs(config: Config, processes: tuple[str, ...], follow: bool, lines: int) -
         raise Failed(f"{folder} has no log{whose}. Each machine keeps its own logs; {start}")
     expected = chosen(set(known))
     width = max(map(len, expected)) if len(expected) > 1 else 0
-    readers = {name: LogReader(folder / f"{name}.log", lines) for name in expected}
+    readers = {name: LogReader(path_of(name), lines) for name in expected}
     try:
         with contextlib.suppress(KeyboardInterrupt):
             while True:
@@ -72,15 +84,19 @@ def logs(config: Config, processes: tuple[str, ...], follow: bool, lines: int) -
                     return
                 system.sleep(_POLL_S)
                 for name in chosen(written() - set(readers)):
-                    readers[name] = LogReader(folder / f"{name}.log", sys.maxsize)
+                    readers[name] = LogReader(path_of(name), sys.maxsize)
     finally:
         for reader in readers.values():
             reader.close()
 
 
 def _selects(word: str, name: str) -> bool:
-    """Docker Compose calls node-1 node1."""
-    return f"{name}-".startswith(f"{word}-") or word == name.replace("node-", "node")
+    """Docker Compose calls node-1 node1. A word without a partition selects in all of them."""
+    partition, _, name = name.rpartition("/")
+    partition = partition or f"{FOLDER_PREFIX}0"
+    word = word.removeprefix(f"{partition}/")
+    is_named = word in (partition, name.replace("node-", "node"))
+    return is_named or f"{name}-".startswith(f"{word}-")
 
 
 def _has_reader_gone() -> bool:

@@ -21,6 +21,7 @@ from exchange.config.keys import keys_of, toml_text
 from exchange.config.members import InstrumentSection
 from exchange.config.settings import AUTHORITY, certificate_names, trading_days
 from exchange.config.warnings import exchange_warnings, port_warnings, warnings
+from exchange.lifecycle import chosen_partitions
 from exchange.new_folder import PASSWORDS, SPARES, WITH_ARCHIVE, write_exchange_folder
 from exchange.output import (
     LONGEST_LIST,
@@ -184,15 +185,20 @@ def check_config(config: Config, processes: tuple[str, ...]) -> None:
     from exchange.certificates import certificates_of
     from exchange.stored_configuration import check_feed_session
 
-    names = certificate_names(config)
-    if unknown := set(processes) - set(names):
+    partitions = chosen_partitions(config, options.named_partition())
+    names = {e.full_name(name): (e, name) for e in partitions for name in certificate_names(e)}
+    chosen = [name if "/" in name else config.full_name(name) for name in processes] or names
+    if unknown := set(chosen) - set(names):
         raise click.UsageError(f"--process {min(unknown)}: the processes are {', '.join(names)}")
-    unwise = warnings(config, processes)
-    for node_id in config.node_ids:
-        check_feed_session(config, node_id)
+    unwise = []
+    for each in partitions:
+        if own := [names[name][1] for name in chosen if names[name][0] is each]:
+            unwise += warnings(each, own if processes else ())
+        for node_id in each.node_ids:
+            check_feed_session(each, node_id)
     facts: dict[str, Any] = dict(config_rows(config, None if wants_json() else LONGEST_LIST))
-    for process in processes or names:
-        for found in certificates_of(config, process):
+    for process in chosen:
+        for found in certificates_of(*names[process]):
             facts[f"{found.path.name} is valid until"] = f"{found.not_after:%Y-%m-%d}"
     days = trading_days(config)
     if days is not None and (schedule := days.schedule_at(system.time_ns())) is not None:
@@ -202,7 +208,9 @@ def check_config(config: Config, processes: tuple[str, ...]) -> None:
             phases[f"{begins:%Y-%m-%d %H:%M:%S}"] = TradingState(trading_state).name.lower()
     rows = [{"key": key, "value": json.dumps(value)} for key, value in facts.items()]
     report(facts, Table(str(config.source or f"no ./{FILE_NAME}: built-in defaults"), rows))
-    for sentence in [*unwise, *port_warnings(config), *_differences(config)]:
+    for each in partitions:
+        unwise += [*port_warnings(each), *map(each.labelled, _differences(each))]
+    for sentence in dict.fromkeys(unwise):
         say(f"warning: {sentence}")
 
 

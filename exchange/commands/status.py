@@ -14,13 +14,15 @@ from exchange.commands.options import (
     EXIT_UNREACHABLE,
     cli,
     config_verb,
+    named_partition,
 )
 from exchange.config.differences import zone_warning
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import aliases_in, leader_of, node_statuses, without_aliases
-from exchange.output import Table, report
+from exchange.lifecycle import chosen_partitions
+from exchange.output import Table, joined, report
 from exchange.pair_status import pair_lines, pair_statuses
 from exchange.records.posttrade_status import (
     hold_warnings,
@@ -28,9 +30,18 @@ from exchange.records.posttrade_status import (
     post_trade_lines,
     post_trade_status,
 )
+from exchange.relay_status import relay_statuses
 from exchange.traders_status import read_status, status_line
+from gateway.relay.problems import relay_problems
+from oms.commands.partitions import HOME
 
 STATUS_HASH = 10  # what fits into 80 columns
+_AWAY = (
+    "this partition is away, so its instruments do not trade and its cash is frozen. Start its "
+    "nodes",
+    "home is away, so its instruments do not trade, its cash is frozen, and deposits, common "
+    "changes and reinstatements are refused. Start its nodes",
+)
 
 
 @config_verb(cli, "status", "exchange status --json")
@@ -43,6 +54,35 @@ def status(config: Config) -> int:
 
     Exit 3 when no node answers, 4 when the answering nodes have no quorum.
     """
+    if config.partitions:
+        return _report_partitions(config)
+    facts, parts, code = _examine(config)
+    report(facts, *parts)
+    return code
+
+
+def _report_partitions(config: Config) -> int:
+    """The keys at the top of the JSON are those of the first partition, which is home."""
+    found, shown, codes = [], list[str | Table](), []
+    for each in chosen_partitions(config, named_partition()):
+        facts, (table, *lines), code = _examine(each)
+        relays = system.run(relay_statuses(each))
+        if code != EXIT_OK:
+            lines.insert(0, f"WARNING: {_AWAY[each.partition == HOME]}")
+        if each.partition and any("`exchange " in line for line in lines):
+            lines.append(f"These commands need --partition {each.partition}.")
+        if code == EXIT_OK:
+            problems = [f"WARNING: {problem}" for problem in relay_problems(relays)]
+            lines += problems or [f"{joined(relays)}: up to date"]
+        found.append({"partition": each.partition, **facts, "relays": relays})
+        shown += ["", table._replace(title=each.labelled(table.title)), *lines]
+        codes.append(code)
+    report(found[0] | {"partitions": found}, *shown[1:])
+    return codes[0] if len(set(codes)) == 1 else EXIT_NO_QUORUM
+
+
+def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, ...]], int]:
+    """The facts of one partition, the same for people, and the exit code."""
     facts = _status(config)
     answering = [node for node in facts["nodes"] if node["reachable"]]
     leader = f"leader: node {facts['leader']}" if facts["quorum"] else "NO QUORUM"
@@ -104,10 +144,8 @@ def status(config: Config) -> int:
     if (traders := read_status(config)) is not None:
         facts["traders"] = traders
         lines.append(status_line(traders))
-    report(facts, Table(title, map(_status_row, facts["nodes"])), *lines)
-    if not answering:
-        return EXIT_UNREACHABLE
-    return EXIT_OK if facts["quorum"] else EXIT_NO_QUORUM
+    code = EXIT_OK if facts["quorum"] else EXIT_NO_QUORUM if answering else EXIT_UNREACHABLE
+    return facts, (Table(title, map(_status_row, facts["nodes"])), *lines), code
 
 
 def _mark_warnings(total: int = 0, symbols: Sequence[str] = ()) -> list[str]:

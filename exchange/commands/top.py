@@ -10,6 +10,7 @@ import signal
 import sys
 import threading
 from datetime import tzinfo
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -27,9 +28,15 @@ from exchange.commands.options import (
     check_symbol,
     cli,
     config_verb,
+    named_partition,
 )
 from exchange.config.file import Config
+from exchange.lifecycle import chosen_partitions
 from exchange.output import print_json, wants_json
+
+if TYPE_CHECKING:
+    from exchange.top.joint_monitor import JointMonitor
+    from exchange.top.monitor import Monitor
 
 _DEPTH = 10
 _WIDTH = 100
@@ -63,17 +70,23 @@ def top(config: Config, symbol: str | None, interval: float, once: bool) -> int:
     return system.run(_show(config, local_calendar(config).zone, symbol, interval))
 
 
-async def _show(config: Config, zone: tzinfo, symbol: str | None, interval_s: float) -> int:
+def _monitor(config: Config) -> Monitor | JointMonitor:
+    from exchange.top.joint_monitor import JointMonitor
     from exchange.top.monitor import Monitor
 
+    partitions = chosen_partitions(config, named_partition())
+    return JointMonitor(partitions) if config.partitions else Monitor(config)
+
+
+async def _show(config: Config, zone: tzinfo, symbol: str | None, interval_s: float) -> int:
     try:
         from exchange.top.screen import Top
     except ImportError as error:
         sentence = missing_extra("without --once, this command", "top")
         raise ExitWith(EXIT_USAGE, sentence) from error
-    async with Monitor(config) as monitor:
+    async with _monitor(config) as monitor:
         if symbol is not None:
-            symbol = _known(symbol, (await monitor.market(None, 1, 1))["instruments"])
+            symbol = _known(symbol, await monitor.market(None, 1, 1))
         screen = Top(monitor, zone, symbol, interval_s)
         # Textual restores the terminal only if the application ends by itself.
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT):
@@ -96,11 +109,10 @@ async def _print_once(config: Config, zone: tzinfo, symbol: str | None, interval
     from rich.console import Console
 
     from exchange.top import panels
-    from exchange.top.monitor import Monitor
 
-    async with Monitor(config) as monitor:
+    async with _monitor(config) as monitor:
         if symbol is not None:
-            symbol = _known(symbol, (await monitor.market(None, 1, 1))["instruments"])
+            symbol = _known(symbol, await monitor.market(None, 1, 1))
         await monitor.cluster()
         await asyncio.sleep(interval_s)
         cluster, market = await asyncio.gather(
@@ -118,10 +130,10 @@ async def _print_once(config: Config, zone: tzinfo, symbol: str | None, interval
     return EXIT_OK if cluster["quorum"] else EXIT_NO_QUORUM
 
 
-def _known(symbol: str, instruments: list[dict[str, str]] | None) -> str:
-    """Raises UsageError for an unknown symbol. Without market data every symbol passes."""
-    symbols = [each["symbol"] for each in instruments or ()]
+def _known(symbol: str, market: dict[str, Any]) -> str:
+    """Raises UsageError for an unknown symbol. Without all market data every symbol passes."""
+    symbols = [each["symbol"] for each in market["instruments"] or ()]
     symbol = symbol if symbol in symbols else symbol.upper()
-    if symbols:
+    if symbols and not market.get("missing_partitions"):
         check_symbol(symbol, symbols)
     return symbol

@@ -30,6 +30,7 @@ OLD_IN_FILE: Final = (
 _NEW_CLUSTER: Final = "this key applies only to a new cluster with empty data folders"
 _APPLY: Final = "`exchange config apply` adds what is new in the file"
 _CHANGE: Final = "`exchange config apply --changes` applies the file"
+_OTHER_ROUTING: Final = f"[routing] and [[venues]]: the exchange has other values; {_CHANGE}"
 _PROTECT: Final = "`exchange market protect` applies the file"
 _TEXTS: Final[dict[str, Callable[[int], str]]] = {
     "tick_size": format_price,
@@ -52,6 +53,9 @@ def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
     theirs = _by_name(held.sessions)
     found = _compare("instruments", instruments, _by_name(held.instruments), "cannot be traded")
     found += not_routed(config, [each.symbol for each in held.instruments])
+    if config.partition:  # it gets the members and the common rules from home
+        routing = [_OTHER_ROUTING] if has_other_routing(config, held) else []
+        return [*found, *_of_fair_access(config, held), *routing, *_of_protection(config, held)]
     found += _compare("accounts", accounts, _by_name(held.accounts), "cannot be used")
     for name in ("fix_sessions", "ouch_users"):
         some = {who: ours[who] for who in config.by_name(name)}
@@ -64,7 +68,7 @@ def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
         )
     found += _of_fair_access(config, held)
     if has_other_routing(config, held):
-        found.append(f"[routing] and [[venues]]: the exchange has other values; {_CHANGE}")
+        found.append(_OTHER_ROUTING)
     found += _of_signup(config, SignupRules(*held.signup))
     return [*found, *_of_protection(config, held), *kyc_differences(config, held)]
 

@@ -15,6 +15,7 @@ from rich.text import Text
 
 from cluster import topology
 from cluster.server.plain_text import plain
+from exchange.config.partitions import FOLDER_PREFIX
 
 Facts = Mapping[str, Any]
 Cell = str | tuple[str, str]
@@ -22,6 +23,7 @@ Cell = str | tuple[str, str]
 
 _BAD, _WARN, _GOOD, _HEAD = "bold red", "yellow", "green", "dim"
 _NONE: Final = "-"
+_PARTITIONS_IN_FULL: Final = 2
 _LEVELS: Final = " ▁▂▃▄▅▆▇"
 """Without the full block, so that the charts of two lines do not touch."""
 _STATES: Final = {"T": "trading", "H": "halted", "P": "paused", "Q": "quoting"}
@@ -76,8 +78,13 @@ def headline(cluster: Facts, zone: tzinfo, width: int, is_paused: bool = False) 
     nodes, processes = cluster["nodes"], cluster["processes"]
     answering = sum(node["reachable"] for node in nodes)
     state = Text(f"leader: node {cluster['leader']}", f"bold {_GOOD}")
+    partitions = cluster.get("partitions", ())
+    if partitions:
+        state = Text(f"{len(partitions)}/{len(partitions)} partitions", f"bold {_GOOD}")
     if not cluster["quorum"]:
-        state = Text("NO QUORUM" if answering else "NO NODE ANSWERS", f"{_BAD} reverse")
+        away = ", ".join(str(each["partition"]) for each in partitions if not each["quorum"])
+        lack = f"NO QUORUM IN PARTITION {away}" if away else "NO QUORUM"
+        state = Text(lack if answering else "NO NODE ANSWERS", f"{_BAD} reverse")
     ready = sum(each["ready"] for each in processes)
     line = Text("  ").join(
         [
@@ -107,18 +114,34 @@ def problems(cluster: Facts) -> list[Text]:
     return [Text(f"! {plain(line)}", _WARN) for line in (*lines, *cluster["warnings"])]
 
 
+def with_few_nodes(cluster: Facts) -> Facts:
+    """For a screen: of many partitions, only the leaders and the nodes that do not answer."""
+    if len(cluster.get("partitions", ())) <= _PARTITIONS_IN_FULL:
+        return cluster
+    kept = [each for each in cluster["nodes"] if each.get("role", "leader") == "leader"]
+    return {**cluster, "nodes": kept}
+
+
+def _labelled(row: Facts, name: object) -> str:
+    """1/2 is node 2 of partition 1."""
+    return f"{row['partition']}/{name}" if "partition" in row else str(name)
+
+
 def nodes(cluster: Facts, width: int) -> list[Text]:
     heading = ("node", "role", "term", "commit", "lag", "cmds/s", "fsync p99", "disk free", "up")
     rows: list[Sequence[Cell]] = [(*heading, "events")]
+    leaders = {each["partition"]: each["leader"] for each in cluster.get("partitions", ())}
     for node in cluster["nodes"]:
+        label = _labelled(node, node["node_id"])
+        leader = leaders.get(node.get("partition"), cluster["leader"])
         if not node["reachable"]:
-            rows.append((str(node["node_id"]), ("DOWN", _BAD), *[""] * 8))
+            rows.append((label, ("DOWN", _BAD), *[""] * 8))
             continue
         fsync_us = node["fsync_p99_us"]
         rows.append(
             (
-                str(node["node_id"]),
-                (node["role"], "bold" if node["node_id"] == cluster["leader"] else ""),
+                label,
+                (node["role"], "bold" if node["node_id"] == leader else ""),
                 *(f"{node[name]:,}" for name in ("term", "commit_index", "lag")),
                 _number(node["commands_per_s"]),
                 _NONE if fsync_us is None else f"{_ms(fsync_us)} ms",
@@ -165,6 +188,7 @@ def latency(cluster: Facts, width: int, height: int) -> list[Text]:
     for each in (*(one for one in gateways if one in busiest), commit, apply, fsync):
         name = each["stage"]
         label = f"{name.removeprefix('gateway-')} answer" if each in gateways else name
+        label = _labelled(each, label)
         rows.append((label, _ms(each["p50_us"]), _ms(each["p99_us"]), f"{each['count']:,}"))
     return _grid(rows, "<>>>", width)
 
@@ -251,22 +275,23 @@ def _missing(market: Facts) -> Text:
     return Text("not available" if market["instruments"] else "no instruments", _HEAD)
 
 
-def is_market_current(cluster: Facts) -> bool:
-    """Whether a market-data process reports its books as complete."""
-    return any(
-        one["name"].startswith("marketdata") and one["ready"] for one in cluster["processes"]
-    )
+def is_market_current(cluster: Facts, market: Facts) -> bool:
+    """Whether a market-data process reports the book as complete."""
+    number = market.get("partition")
+    name = f"{FOLDER_PREFIX}{number}/marketdata" if number else "marketdata"
+    return any(one["name"].startswith(name) and one["ready"] for one in cluster["processes"])
 
 
 def report(cluster: Facts, market: Facts, zone: tzinfo, width: int, depth: int) -> Iterable[Text]:
     """All panels below each other, for a pipe or a ticket."""
     yield headline(cluster, zone, width)
     yield from problems(cluster)
+    title = ladder_title(market, is_market_current(cluster, market))
     sections = {
         "Nodes": nodes(cluster, width),
         "Per second": rates(cluster, [], width),
         "Latency, ms": latency(cluster, width, 100),
-        ladder_title(market, is_market_current(cluster)): ladder(market, 50, 2 * depth + 1),
+        title: ladder(market, 50, 2 * depth + 1),
         "Trades": trades(market, zone, 40, depth + 1),
     }
     for title, lines in sections.items():

@@ -18,6 +18,7 @@ from textual.widgets import Footer, Input
 
 from cluster import system
 from exchange.top import panels
+from exchange.top.joint_monitor import JointMonitor
 from exchange.top.monitor import LATENCY_WINDOW_S, Facts, Monitor
 
 _HISTORY: Final = 300
@@ -84,7 +85,7 @@ class Top(App[None]):
     ]
 
     def __init__(
-        self, monitor: Monitor, zone: tzinfo, symbol: str | None, interval_s: float
+        self, monitor: Monitor | JointMonitor, zone: tzinfo, symbol: str | None, interval_s: float
     ) -> None:
         super().__init__()
         self._zone = zone
@@ -101,7 +102,8 @@ class Top(App[None]):
 
         yield Lines("headline", self._headline)
         yield Lines("problems", of_cluster(lambda facts, _, height: _first(facts, height)))
-        yield Lines("nodes", of_cluster(lambda facts, w, _: panels.nodes(facts, w)), "Nodes")
+        nodes = of_cluster(lambda facts, w, _: panels.nodes(panels.with_few_nodes(facts), w))
+        yield Lines("nodes", nodes, "Nodes")
         with Horizontal(id="figures"):
             rates = of_cluster(lambda facts, w, _: panels.rates(facts, self._history, w))
             yield Lines("rates", rates, "Per second")
@@ -166,10 +168,11 @@ class Top(App[None]):
                 lines.styles.height = min(problems, most)
             elif lines.id == "nodes":
                 frame = 2 if self.size.height >= _HIGH else 1
-                rows = len(cluster["nodes"]) + len(panels.member_lines(cluster)) if cluster else 3
+                few = panels.with_few_nodes(cluster) if cluster else None
+                rows = len(few["nodes"]) + len(panels.member_lines(few)) if few else 3
                 lines.styles.height = frame + 1 + rows
             elif lines.id == "ladder":
-                is_current = cluster is None or panels.is_market_current(cluster)
+                is_current = cluster is None or panels.is_market_current(cluster, self._market)
                 lines.border_title = Text(panels.ladder_title(self._market, is_current))
             lines.refresh()
 

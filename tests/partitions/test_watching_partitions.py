@@ -1,0 +1,89 @@
+"""status, logs, top, doctor, config check, traces and monitoring of an exchange with partitions."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+
+import pytest
+
+from exchange.http_client import get_text
+from gateway.relay.problems import relay_problems
+from harness.local import local_exchange, new_local_exchange
+from tests.support.embedded import embedded_exchange, verb
+
+
+@pytest.mark.embedded
+async def test_the_commands_show_all_partitions_and_name_the_one_that_is_away(tmp_path):
+    async with embedded_exchange(tmp_path, partitions=2) as exchange:
+        await exchange.settle()
+        status = await exchange.verb("status")
+        assert [(e["partition"], e["quorum"]) for e in status["partitions"]] == [(0, 1), (1, 1)]
+        assert "partition-1/relay: up to date" in await exchange.output("status")
+        top = await exchange.verb("top", "nvda", "--once")
+        assert (top["book"]["symbol"], top["partition"], len(top["instruments"])) == ("NVDA", 1, 8)
+        assert [each["partition"] for each in top["nodes"]] == [0, 0, 0, 1, 1, 1]
+        assert not top["warnings"]
+        logs = await exchange.output("logs", "relay")
+        assert {line.split()[0] for line in logs.splitlines()} == {"relay", "partition-1/relay"}
+        assert "partition-1" not in await exchange.output("logs", "partition-0/node")
+        assert "differs" not in (await exchange.command("config", "check")).stderr
+
+        await exchange.kill("partition-1/relay")
+        assert "`exchange run process partition-1/relay`" in await exchange.output("status")
+        for node in (1, 2):
+            await exchange.kill(f"partition-1/node-{node}")
+        await asyncio.sleep(8)
+        status = await exchange.command("status")
+        assert status.returncode == 4
+        assert "partition 1: NO QUORUM" in status.stdout
+        assert "this partition is away" in status.stdout
+        assert " s behind partition 1" in status.stdout
+        assert (await exchange.command("status", "--partition", "0")).returncode == 0
+        top = await exchange.command("top", "--once")
+        assert top.returncode == 4
+        assert "NO QUORUM IN PARTITION 1" in top.stdout
+        assert "no answer from partition-1/relay" in top.stdout
+        doctor = await exchange.command("doctor", "--only", "peers", as_json=True)
+        failed = {each["name"]: each["found"] for each in doctor.json()["checks"] if not each["ok"]}
+        assert failed["peers.quorum"].startswith("partition 1: ")
+        assert "partition 0: The relay is" in failed["peers.processes"]
+        metrics = await get_text(exchange.config.addresses.relay[0], "/metrics")
+        assert "exchange_relay_behind_seconds 0.0" not in metrics
+        assert "exchange_relay_behind_seconds " in metrics
+
+
+def test_one_relay_that_is_up_to_date_is_enough():
+    def status(behind_s):
+        return {"sources": [{"partition": 1, "behind_s": behind_s, "problem": ""}]}
+
+    assert not [*relay_problems({"relay": status(60), "relay-2": status(0)})]
+    titles = [each.title for each in relay_problems({"relay": status(60), "relay-2": None})]
+    assert titles[0] == "relay-2 does not answer"
+    assert titles[1].startswith("The relay is 60 s behind partition 1")
+
+
+@pytest.mark.embedded
+def test_the_targets_and_the_dashboards_have_the_partition(tmp_path):
+    source = new_local_exchange(tmp_path / "x", partitions=2).config.source
+    assert verb("cluster", "monitoring", tmp_path / "m", "--config", source).returncode == 0
+    labels = [each["labels"] for each in json.loads((tmp_path / "m/targets/x.json").read_text())]
+    assert [each["partition"] for each in labels if each["process"] == "relay"] == ["0", "1"]
+    dashboards = tmp_path / "m/grafana/dashboards"
+    assert "exchange_relay_behind_seconds" in (dashboards / "partitions.json").read_text()
+    for panel in json.loads((dashboards / "nodes.json").read_text())["panels"]:
+        assert all('partition="$partition"' in each["expr"] for each in panel["targets"])
+
+
+@pytest.mark.long
+async def test_up_runs_the_processes_of_all_partitions(tmp_path):
+    async with local_exchange(tmp_path, tls=True, partitions=2) as exchange:
+        assert [each["partition"] for each in exchange.ready["partitions"]] == [0, 1]
+        leader = await exchange.partition(1).leader()
+        facts = (await exchange.partition(1).statuses())[leader]["partition"]
+        assert (facts["number"], facts["comparing"]) == (1, [])
+        assert exchange.pid("partition-1/relay") == exchange.ready["pids"]["partition-1/relay"]
+        await exchange.kill("partition-1/relay")
+        await exchange.restart("partition-1/relay")
+    assert [each["process"] for each in exchange.exited] == ["partition-1/relay"]
+    assert not any(map(exchange.pid, exchange.ready["pids"]))
