@@ -14,6 +14,7 @@ from cluster import admin
 from cluster.resolver import Resolver
 from cluster.settings import Address
 from exchange.config.file import Config
+from exchange.config.partitions import check_none_removed
 from exchange.config.process_table import Process
 from exchange.config.settings import client_tls, node_addresses
 from exchange.exchange_ids import configured_exchange
@@ -53,7 +54,8 @@ class RulesCheck:
         self._has_passed = False
 
     async def ask(self, *, is_patient: bool = False) -> None:
-        """Ask the nodes once. Raises OldProgram; without a leader it does nothing."""
+        """Ask the nodes once. Raises OldProgram, or ConfigError if the file lacks a partition.
+        Without a leader it does nothing."""
         nodes = node_addresses(self._config).items()  # the process may have learned of new ones
         self._questions = [asyncio.create_task(self._rules_at(*node)) for node in nodes]
         timeout_s = None if is_patient else _ANSWER_S
@@ -79,6 +81,8 @@ class RulesCheck:
             async with asyncio.timeout(_LATE_ANSWER_S):
                 status = await self._status(node, address)
             if status.get("ready") and self._cluster_id in ("", status.get("cluster_id")):
+                peers = status.get("partition", {}).get("peers", ())
+                check_none_removed(self._config, len(peers))
                 return int(status.get("active_rules", 0))
         return None
 

@@ -232,6 +232,7 @@ COMMANDS = {
     "market time-zone": ("exchange.commands.market", "Take trade dates from the time zone in exchange.toml."),
     "orders": ("exchange.commands.records", "List open orders, or show one order with its history."),
     "partitions": ("exchange.command_tree", "Divide the instruments among several matching engines."),
+    "partitions add": ("exchange.commands.add_partition", "Give the exchange a further partition for new instruments."),
     "partitions check": ("exchange.commands.partitions", "Compare the common data and the cash of all partitions."),
     "partitions keep": ("exchange.commands.partitions", "Show or set the cash that an account keeps in a partition."),
     "partitions list": ("exchange.commands.partitions", "Show each partition with its instruments."),

@@ -4,6 +4,7 @@ own. All other keys of the file hold for every partition."""
 from __future__ import annotations
 
 import re
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
@@ -70,6 +71,7 @@ _PORTS: Final = Kind(
     '{ relay = "10.0.1.1:9205" }',
     lambda ports: f"{{{', '.join(_port_lines(ports))}}}",
 )
+_SORTED: Final = keys.NAMES._replace(read=lambda names: tuple(sorted(keys.NAMES.read(names))))
 SYMBOLS: Final = Kind(keys.matching(_RANGE.pattern), 'FIRST-LAST, or ""', '"N-Z"')
 
 
@@ -84,7 +86,7 @@ class PartitionSection:
     """The range of the instruments that this partition gets when they are added. "N-Z" has all
     symbols that start with N to Z. The last table that has a symbol wins, and home gets the
     rest."""
-    excluded: Annotated[tuple[str, ...], keys.NAMES] = ()
+    excluded: Annotated[tuple[str, ...], _SORTED] = ()
     """Symbols in that range that an earlier partition has already."""
     sessions: Annotated[tuple[str, ...], keys.NAMES] = ()
     """FIX and drop copy sessions that are tied to this partition. All others are common."""
@@ -95,7 +97,8 @@ class PartitionSection:
     def has(self, symbol: str) -> bool:
         first, _, last = self.symbols.partition("-")
         is_within = bool(first) and first <= symbol and symbol[: len(last)] <= last
-        return is_within and symbol not in self.excluded
+        place = bisect_left(self.excluded, symbol)  # it may have thousands
+        return is_within and self.excluded[place : place + 1] != (symbol,)
 
 
 def partition_of(partitions: Sequence[PartitionSection], symbol: str) -> int:
@@ -106,7 +109,10 @@ def check_partitions(config: Any) -> None:
     """Raise ConfigError for tables that describe no exchange. `config` is the file's Config."""
     partitions: Sequence[PartitionSection] = config.partitions
     if [each.number for each in partitions] != list(range(len(partitions))) or not partitions[1:]:
-        problem = "there must be at least two tables, numbered from 0 in their order"
+        problem = (
+            "there must be at least two tables, numbered from 0 in their order. A partition cannot "
+            "be removed"
+        )
         raise ConfigError("partitions.number", problem, "number = 0")
     if config.sites.of_nodes:
         problem = (
@@ -132,6 +138,17 @@ def check_partitions(config: Any) -> None:
         if each.number != HOME and (common := given.keys() & _OF_HOME):
             problem = "this process serves all partitions: put its address into [addresses]"
             raise ConfigError(f"{where}.addresses.{min(common)}", problem)
+
+
+def check_none_removed(config: Any, others: int) -> None:
+    """Raise ConfigError if the file lacks a partition. The log knows so many beside its own."""
+    if others and others >= len(config.partitions):
+        problem = (
+            f"the exchange has {others + 1} partitions, and this file has "
+            f"{len(config.partitions) or 'none'}. A partition cannot be removed, because it holds "
+            "cash and positions: put its table back, or use the current copy of the file"
+        )
+        raise ConfigError("partitions", problem)
 
 
 def _needed_keys(config: Any, section: PartitionSection) -> Iterator[str]:

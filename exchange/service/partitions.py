@@ -9,7 +9,7 @@ from cluster.service import Command
 from oms.commands import CommandKind, SetPartitions
 from oms.state.exchange_state import ExchangeState
 
-_FIRST_RULES = 6
+FIRST_RULES = 6
 
 
 def with_partitions(number: int, count: int, scheduled: LeaderTask | None) -> LeaderTask:
@@ -18,7 +18,7 @@ def with_partitions(number: int, count: int, scheduled: LeaderTask | None) -> Le
     def due_commands(
         state: ExchangeState, now_ns: int, clients: Sequence[str]
     ) -> Sequence[Command]:
-        may_add = state.is_loaded and state.rules.version >= _FIRST_RULES
+        may_add = state.is_loaded and state.rules.version >= FIRST_RULES
         if may_add and len(state.partitions.peers) < count - 1:
             return (SetPartitions(CommandKind.SET_PARTITIONS, number, count, is_new=False),)
         return () if scheduled is None else scheduled(state, now_ns, clients)

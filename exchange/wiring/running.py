@@ -35,6 +35,7 @@ from exchange.config.differences import DIFFERS, differences, zone_warning
 from exchange.config.exposure import check_exposure
 from exchange.config.file import FILE_NAME, Config
 from exchange.config.keys import ConfigError
+from exchange.config.partitions import check_none_removed
 from exchange.config.process_table import FIX, NODE, OPERATIONS, OUCH, POST_TRADE, Process
 from exchange.config.sites import check_here
 from exchange.config.warnings import exchange_warnings
@@ -237,7 +238,7 @@ async def _under_known_rules(
 async def _serve_once(config: Config, process: Process, make: Factory, stop: asyncio.Event) -> bool:
     """Run a service once; returns True if it returned by itself."""
     try:
-        service = make()
+        service: Any = make()
         # The start may wait for other processes, so a signal must interrupt it too.
         if not await _finishes_before(service.start(), stop):
             return False
@@ -254,6 +255,8 @@ async def _serve_once(config: Config, process: Process, make: Factory, stop: asy
             sys.setswitchinterval(_THREAD_SWITCH_S)
     comparison = asyncio.create_task(_log_differences(config, process, service))
     try:
+        if process.kind is NODE:
+            check_none_removed(config, len(service.state.partitions.peers))
         try:
             mark = processes.started_mark_path(config, process.name)
             write_file(mark, b"%d\n" % os.getpid(), is_synced=False)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from cluster import admin, system
+from cluster.codec import GRANT
 from cluster.errors import ClientRefused, NoQuorum
 from cluster.reader import EventReader, Position
 from gateway.all_partitions.nodes import AWAY, Partitions, local_number, unique_number
@@ -93,7 +94,7 @@ async def give(
         parts, has_followers = await _route(partitions, command)
     except _Refused as refusal:
         return Given({HOME: [_refusal(str(refusal))]})
-    reach = reach_of(command)
+    reach = Reach.COMMON if command[0] == GRANT else reach_of(command)
     kinds = _EFFECTS.get(command[0], ()) if reach in (Reach.COMMON, Reach.STOP) else ()
     others = [number for number in partitions.nodes if number != HOME]
     starts: dict[int, int] = {}
@@ -152,6 +153,8 @@ def _refusal(problem: str) -> Event:
 
 async def _route(partitions: Partitions, command: Command) -> tuple[dict[int, Command], bool]:
     """The commands by partition, and whether the other partitions follow their effect."""
+    if command[0] == GRANT:
+        return {HOME: command}, True
     reach, only, kind = reach_of(command), partitions.only, command[0]
     if kind == CommandKind.APPROVE_CHANGE:
         partition, number = local_number(command[1])

@@ -105,6 +105,7 @@ class Market:
         self._names: dict[str, str] = {}
         self._by_locate: dict[bytes, Instrument] = {}
         self._total = 0
+        self._has_none = False  # a new partition, whose feed has started without instruments
         self._day_number = 0
         """The number of the last System Event."""
         self._unconfirmed: dict[Instrument, None] = {}
@@ -246,7 +247,7 @@ class Market:
     @property
     def is_complete(self) -> bool:
         """Whether the details of all instruments have arrived."""
-        return len(self.listed) >= self._total > 0
+        return len(self.listed) >= self._total > 0 or self._has_none
 
     def outdate_details(self) -> None:
         """Mark all pages as stale, and the one on which a new instrument would be."""
@@ -273,6 +274,7 @@ class Market:
             if unread != index and page.total > self._total:
                 self.stale_pages[unread] = None
         self._total = page.total
+        self._has_none = not self._total and page.next_sequence_number > 1
         taken = set()
         for row in page.rows:
             instrument = self._instrument(row.symbol)
