@@ -188,6 +188,12 @@ KINDS: Final = (
         *_SESSIONS,
     ),
     Kind(
+        "a common FIX gateway's position in each further partition",
+        tuple(f"{folder}/progress-[1-7]" for folder in _FIX),
+        Format.UNCHECKED,
+        *_SESSIONS,
+    ),
+    Kind(
         "which reports FIX clients have received",
         tuple(f"{folder}/receipts" for folder in _FIX),
         Format.UNCHECKED,

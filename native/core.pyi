@@ -398,6 +398,21 @@ def fix_commands(
     """Translate at most `most` of the frames that `fix_frames` has found. Returns where it has
     stopped, the number of commands, that of the cancels among them, and the packed commands."""
 
+def fix_routed_commands(
+    templates: Templates,
+    rules: bytes,
+    data: bytes,
+    start: int,
+    stop: int,
+    placement: dict[str, int],
+    rooms: list[int],
+    allowance: tuple[int, int, int, int, int],
+    /,
+) -> tuple[int, int, int, list[tuple[int, int, bytes]]]:
+    """The same for a common session. It stops at a symbol that `placement` lacks, or whose
+    partition has got as many commands as `rooms` allows. The last value has a row for each
+    partition: the number of commands, the MsgSeqNum of the first, and the packed commands."""
+
 def fix_reports(
     templates: Templates,
     events: Events,

@@ -138,6 +138,20 @@ def check_partitions(config: Any) -> None:
         if each.number != HOME and (common := given.keys() & _OF_HOME):
             problem = "this process serves all partitions: put its address into [addresses]"
             raise ConfigError(f"{where}.addresses.{min(common)}", problem)
+    _check_spares(config, tied)
+
+
+def _check_spares(config: Any, tied: set[str]) -> None:
+    """A spare rebuilds the stores from one log, and a common session has several."""
+    of_home = replace(config.addresses, **dict(config.partitions[HOME].addresses))
+    for clients, key in (("fix_sessions", "fix_spare"), ("drop_copy_sessions", "drop_copy_spare")):
+        if getattr(of_home, key) and (common := config.by_name(clients).keys() - tied):
+            problem = (
+                f"{min(common)} reaches all partitions, and the gateway of such a session can have "
+                "no spare: remove this address, or tie each session to a partition with `sessions` "
+                "in [[partitions]]"
+            )
+            raise ConfigError(f"addresses.{key}", problem)
 
 
 def check_none_removed(config: Any, others: int) -> None:

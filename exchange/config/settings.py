@@ -322,8 +322,22 @@ def _fix_gateway(config: Config, process: Process, **clients: Any) -> FixGateway
         market_zone=config.trading_day.time_zone if config.trading_day.enabled else None,
         sender_comp_id=fix.comp_id,
         has_spare=config.spare_of(process) is not None,
+        is_partitioned=bool(config.partitions),
         **clients,
     )
+
+
+def _with_ties(config: Config, own: FixGatewaySettings) -> FixGatewaySettings:
+    """Home's gateway reaches all partitions, unless it has only sessions that are tied to home."""
+    if not config.partitions:
+        return own
+    sessions = {
+        name: replace(each, is_tied=config.tie_of(name) is not None)
+        for name, each in own.sessions.items()
+    }
+    is_tied = bool(sessions) and all(each.is_tied for each in sessions.values())
+    is_common = not (config.partition or own.has_spare or is_tied)
+    return replace(own, sessions=sessions, partitions=len(config.partitions) if is_common else 0)
 
 
 def fix_gateway_settings(
@@ -337,7 +351,7 @@ def fix_gateway_settings(
     elsewhere = {n: gateways[each.gateway - 1] for n, each in served.items() if n not in sessions}
     for name in (each.comp_id for each in config.fix_sessions if each.comp_id not in served):
         elsewhere[name] = f"partition {config.tie_of(name) or HOME} ({config.fix_address(name)})"
-    return _fix_gateway(config, process, sessions=sessions, elsewhere=elsewhere)
+    return _with_ties(config, _fix_gateway(config, process, sessions=sessions, elsewhere=elsewhere))
 
 
 def drop_copy_settings(config: Config, *, is_spare: bool = False) -> FixGatewaySettings:
@@ -349,7 +363,8 @@ def drop_copy_settings(config: Config, *, is_spare: bool = False) -> FixGatewayS
         for name, item in config.served(kinds.DROP_COPY).items()
     }
     [first] = config.places(kinds.DROP_COPY)
-    return _fix_gateway(config, (is_spare and config.spare_of(first)) or first, sessions=readers)
+    process = (is_spare and config.spare_of(first)) or first
+    return _with_ties(config, _fix_gateway(config, process, sessions=readers))
 
 
 def session_gateway_settings(config: Config, process: Process) -> FixGatewaySettings:

@@ -108,6 +108,12 @@ def _with_stores(config: Config, process: Process, gateway: Callable[..., Servic
     from exchange.wiring.notes import notes_of
 
     read = partial(settings.session_gateway_settings, process=process)
+    if config.partitions and read(config).partitions:
+        from exchange.wiring.partitions import connectors
+        from gateway.fix.partitions.server import COMMON
+
+        others = connectors(config, process)
+        gateway = partial(COMMON[gateway], connectors=others, partition_of=config.partition_of)
     with_notes = partial(gateway, notes=partial(notes_of, config, process))
     single = _reloadable(config, process, with_notes, read)
     client = partial(_cluster_client(config, process), fills_gaps=True)
@@ -130,6 +136,7 @@ def market_data_gateway(config: Config, process: Process) -> Factory:
         lines=settings.lines_of(config, process),
         silent_after_ms=config.marketdata.silent_after_ms,
         max_waiting_trades=config.fix.max_backlog_messages,
+        where=f"partition {config.partition}" if config.partitions else "",
     )
 
     def settings_of(now: Config) -> Any:

@@ -157,6 +157,7 @@ class ClientSession:
         self.waits = False
         """Whether commands wait in the state machine (SessionWaits). None counts as answered."""
         self.notes = Notes(has_extension_packs=settings.extension_packs)
+        self.notes.names_partitions = gateway.is_partitioned
         self.listings = Listings()
         self.opening: int | None = None
         self.opening_since_ns = 0
@@ -290,6 +291,7 @@ class ClientSession:
         if self.redelivery is None:
             self.store.reset(event_seq, numbering)
             self.receipt.confirm(self.store.last_event_seq)
+            self.receipt.further = dict(self.store.further)
         else:
             numbering = numbering._replace(
                 next_logon=min(numbering.next_logon, NextLogon.GETS_NEWS)
@@ -379,6 +381,7 @@ class ClientSession:
 
     def ask_for_receipt(self, now_ns: int) -> None:
         """Send a TestRequest(1) whose answer proves the receipt of all reports so far."""
+        self.receipt.asked_further = dict(self.store.further)
         request_id = self.receipt.ask(self.store.last_event_seq, self.fix.next_out, now_ns)
         self.fix.ask_for_receipt(request_id, now_ns)
 
@@ -387,6 +390,7 @@ class ClientSession:
         own = self.receipt
         if other.version and other.event_seq >= own.event_seq and self.connection is None:
             own.event_seq, own.version = other.event_seq, other.version
+            own.further = other.further | own.further
             must_reset = self.store.numbering.next_logon == NextLogon.RESETS
             if (must_reset or self.is_unused) and other.version != self.fix.dictionary.name:
                 self.set_version(other.version)  # its reports need not be made again

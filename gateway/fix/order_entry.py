@@ -30,6 +30,7 @@ import dataclasses
 import logging
 from collections.abc import Awaitable, Collection, Mapping
 from functools import partial
+from operator import attrgetter
 from typing import Any, Final
 
 import native
@@ -66,6 +67,7 @@ from gateway.fix.restores import (
     FOLDER_IS_LOST,
     MUST_RESET,
     NextLogon,
+    has_lost_reports,
     is_acceptable,
     is_too_low,
     must_reset,
@@ -120,7 +122,8 @@ _SESSION_CONTINUES: Final = int(EventKind.SESSION_CONTINUES)
 _SESSION_REMOVED: Final = int(EventKind.SESSION_REMOVED)
 _SESSION_RESTORED: Final = int(EventKind.SESSION_RESTORED)
 _TRADING_DAY_STARTED: Final = int(EventKind.TRADING_DAY_STARTED)
-_NOT_REACHED: Final = "the exchange is unavailable"
+_HELD: Final = attrgetter("held")
+NOT_REACHED: Final = "the exchange is unavailable"
 """The logged reason for disconnecting a client whose Logon the cluster does not answer."""
 _STILL_WAITS: Final = "earlier requests of the session are still queued"
 _UNAVAILABLE: Final = "The exchange is temporarily unavailable"
@@ -150,6 +153,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     clients_field = "sessions"
     needs_all_past_events = False
     _reporter: Reporter = staticmethod(application_message)
+    _session_class: type[ClientSession] = ClientSession
     _core_reads = _core_writes = True
     """See Connection. False in a subclass that changes what the twins do."""
 
@@ -199,7 +203,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self.settings = settings
         for comp_id, client in settings.sessions.items():
             if comp_id in stores:
-                self.sessions[comp_id] = ClientSession(
+                self.sessions[comp_id] = self._session_class(
                     client, settings, stores[comp_id], self.counters, self.receipts.of(comp_id)
                 )
             self.sessions[comp_id].settings = client
@@ -248,7 +252,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         numbers, whereas the sessions of a new exchange have none."""
         if self.is_rebuilding:
             for session in self.sessions.values():
-                has_past = bool(session.store.last_event_seq or session.receipt.version)
+                store = session.store
+                has_past = bool(store.last_event_seq or store.further or session.receipt.version)
                 session.receipt.is_owed |= session.is_unused and has_past
             self.receipts.write()
             self.is_rebuilding = False
@@ -269,6 +274,11 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         past: list[PastEvent],
     ) -> None:
         """Serve these clients, and report the past events of new sessions. Raises Refused."""
+        if wanted.partitions > self.settings.partitions:
+            raise Refused(
+                f"the file has common sessions of {wanted.partitions} partitions, which the "
+                "gateway did not reach at its start: restart it"
+            )
         now_ns = self.clock_ns()
         self._follow_schedule(now_ns)
         elsewhere = {**self.settings.elsewhere, **wanted.elsewhere}
@@ -367,7 +377,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     def _accept_first(self, connection: Connection, message: FixMessage, now_ns: int) -> bool:
         self._follow_schedule(now_ns)
         if self._is_full():
-            self._admission.refuse(connection, f"{_NOT_REACHED} and the queue is full", now_ns)
+            self._admission.refuse(connection, f"{NOT_REACHED} and the queue is full", now_ns)
             return True
         session = self._admission.admit(connection, message, now_ns)
         if session is not None:
@@ -549,7 +559,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if is_complete:
             self._open(session, is_reset=True, now_ns=now_ns)
         else:
-            self._act(session, session.fix.turn_away(_NOT_REACHED), now_ns)
+            self._act(session, session.fix.turn_away(NOT_REACHED), now_ns)
         self._flush(session, now_ns)
         if connection is not None:
             connection.drain()
@@ -564,7 +574,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         """Ask the cluster to open the session of a valid Logon; _decide_opening() follows. With
         `is_reset` or a pending reset, the cluster forgets the earlier MsgSeqNums."""
         if self._outage.is_long:
-            self._act(session, session.fix.turn_away(_NOT_REACHED), now_ns)
+            self._act(session, session.fix.turn_away(NOT_REACHED), now_ns)
             return
         command = OpenSession(
             int(CommandKind.OPEN_SESSION),
@@ -589,6 +599,10 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             ended = session.fix.logout("The exchange did not open the session", now_ns)
             self._act(session, ended, now_ns)
         elif verdict.event[0] == _SESSION_OPENED:
+            if session.store.numbering.reset_pending:
+                # The cluster has forgotten the earlier numbers. The store must record that before
+                # an order with a new number becomes a command.
+                session.set_numbering(session.store.numbering._replace(reset_pending=False))
             self._accept_logon(session, verdict, now_ns)
         else:
             session.is_open_in_cluster = False
@@ -601,10 +615,6 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     def _accept_logon(self, session: ClientSession, opened: TimedEvent, now_ns: int) -> None:
         self.counters.logons += 1
         session.news_logon_seq = 0
-        if session.store.numbering.reset_pending:
-            # The cluster has forgotten the earlier numbers. The store must record that before an
-            # order with a new number becomes a command.
-            session.set_numbering(session.store.numbering._replace(reset_pending=False))
         if (connection := session.connection) is not None:
             connection.is_logged_on = True
             connection.core_reads, connection.core_writes = self._core_reads, self._core_writes
@@ -649,7 +659,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         """Take a SessionRestored. A drop copy gets one for each session that it watches."""
         restored = decode(event)
         lost = restored.last_event_seq, restored.next_event_seq
-        if lost[0] < session.store.last_event_seq < lost[1] and lost not in session.receipt.lost:
+        if has_lost_reports(session.store, restored) and lost not in session.receipt.lost:
             session.receipt.lost.append(lost)
             self.receipts.write()
         if restored.restored_s <= session.store.numbering.restored_s:
@@ -816,12 +826,15 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             if session.connection is not None:
                 self._on_time_of(session, session.connection, now_ns)
         self._admission.on_time(now_ns)
-        # Events that are read but not stored must be read again after a crash.
-        is_holding = any(session.held for session in self.sessions.values())
-        if self.last_event_seq > self._progress.event_seq and not is_holding:
-            self._progress.write(self.last_event_seq)
+        self._write_progress()
         self._follow_cluster(now_ns)
         self._retention.tick(self.sessions.values(), self.settings, now_ns)
+
+    def _write_progress(self) -> None:
+        """Events that are read but not stored must be read again after a crash."""
+        is_holding = any(map(_HELD, self.sessions.values()))
+        if self.last_event_seq > self._progress.event_seq and not is_holding:
+            self._progress.write(self.last_event_seq)
 
     def _follow_schedule(self, now_ns: int) -> None:
         """End sessions with their hours, and restart their numbers with a new period. To be called
@@ -848,9 +861,10 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             self._log_out(session, text, now_ns)
             connection.abort()
             return
-        receipt = session.receipt
+        receipt, store = session.receipt, session.store
+        has_new = store.last_event_seq > receipt.event_seq or store.further != receipt.further
         if (
-            (receipt.is_owed or session.store.last_event_seq > receipt.event_seq)
+            (receipt.is_owed or has_new)
             and 0 < self.receipt_ns <= now_ns - receipt.asked_ns
             and fix.state is SessionState.ACTIVE
             and not fix.is_silent
@@ -859,7 +873,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         ended = fix.on_time(now_ns)
         timeout_ns = self.settings.logon_timeout_s * NS_PER_SECOND
         if fix.state is SessionState.OPENING and now_ns - session.opening_since_ns > timeout_ns:
-            ended = fix.turn_away(_STILL_WAITS if session.waits else _NOT_REACHED)
+            ended = fix.turn_away(_STILL_WAITS if session.waits else NOT_REACHED)
         self._act(session, ended, now_ns)
         self._flush(session, now_ns)
 
@@ -880,7 +894,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             if session.fix.state is SessionState.ACTIVE:
                 self._send_news(session, headline, line, now_ns)
             elif session.fix.state is SessionState.OPENING:
-                self._act(session, session.fix.turn_away(_NOT_REACHED), now_ns)
+                self._act(session, session.fix.turn_away(NOT_REACHED), now_ns)
             self._flush(session, now_ns)
         self._resume_stalled()
 

@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from cluster.gaps import SHARD_NUMBERS
 from cluster.server.small_files import is_missing_or_empty, write_file
 from gateway.fix.checksum_line import checked, with_checksum
 from protocols.fix_dictionary import VERSIONS
@@ -32,7 +33,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class Receipt:
-    """The state of one session. The first four fields are stored."""
+    """The state of one session. The first five fields are stored."""
 
     event_seq: int = 0
     """The client has all reports up to this event, or has waived them by a reset of its own."""
@@ -43,8 +44,11 @@ class Receipt:
     """The FIX version of the client's latest Logon."""
     lost: list[tuple[int, int]] = field(default_factory=list)
     """The store has reports of events between these pairs, which a restore has lost."""
+    further: dict[int, int] = field(default_factory=dict)
+    """For a common session, `event_seq` is that of home, and these are of the other partitions."""
     asked: int | None = None
     """The event of the latest TestRequest on this connection."""
+    asked_further: dict[int, int] = field(default_factory=dict)
     asked_ns: int = 0
     asked_seq: int = 0
     """The MsgSeqNum of the first TestRequest on this connection."""
@@ -56,9 +60,12 @@ class Receipt:
     def is_lost(self, event_seq: int) -> bool:
         return any(kept < event_seq < resumed for kept, resumed in self.lost)
 
+    def is_proven(self, event_seq: int) -> bool:
+        return event_seq <= self.further.get(event_seq // SHARD_NUMBERS, self.event_seq)
+
     def is_missing(self, event_seq: int) -> bool:
         """Whether a stored message of this event (0: of none) is due after a demanded reset."""
-        return event_seq > self.event_seq and not self.is_lost(event_seq)
+        return not (self.is_proven(event_seq) or self.is_lost(event_seq))
 
     def logged_on(self, version: str, before_logon: int, now_ns: int) -> None:
         self.version, self.before_logon, self.before_logout = version, before_logon, 0
@@ -68,14 +75,18 @@ class Receipt:
         """Note that message `seq` is a TestRequest, and return its TestReqID(112). The ID names the
         event, because a slow client answers several requests late."""
         self.asked, self.asked_ns, self.asked_seq = event_seq, now_ns, self.asked_seq or seq
-        return f"{_REQUEST_ID}{event_seq}"
+        return _REQUEST_ID + "-".join(map(str, (event_seq, *self.asked_further.values())))
 
     def take_answer(self, request_id: str, unsent_from: int) -> None:
         """Take the TestReqID(112) of a Heartbeat(0). It proves nothing while a resend of earlier
         messages is under way."""
-        found = re.fullmatch(f"{_REQUEST_ID}([0-9]{{1,19}})", request_id)
+        found = re.fullmatch(f"{_REQUEST_ID}([0-9]{{1,19}})((?:-[0-9]{{1,19}})*)", request_id)
         if found and self.asked is not None and unsent_from > self.asked_seq:
             self.confirm(min(int(found[1]), self.asked))
+            for event_seq in map(int, found[2].split("-")[1:]):
+                partition = event_seq // SHARD_NUMBERS
+                if event_seq <= self.asked_further.get(partition, -1):
+                    self.further[partition] = max(self.further.get(partition, 0), event_seq)
 
     def take_logout(self) -> None:
         """The client has confirmed the gateway's Logout. Engines do that even with an open gap."""
@@ -87,20 +98,28 @@ class Receipt:
 
     def doubt(self, event_seq: int) -> None:
         """A report of this event has been stored behind those of later events."""
+        if (partition := event_seq // SHARD_NUMBERS) in self.further:
+            self.further[partition] = min(self.further[partition], event_seq - 1)
         self.event_seq = min(self.event_seq, event_seq - 1)
         self.asked, self.asked_seq, self.before_logout = None, 0, 0
 
 
 def encoded(receipts: Mapping[str, Receipt]) -> bytes:
-    rows = {name: (r.event_seq, r.is_owed, r.version, r.lost) for name, r in receipts.items()}
+    rows = {
+        name: (r.event_seq, r.is_owed, r.version, r.lost, *r.further.values())
+        for name, r in receipts.items()
+    }
     return with_checksum(_MAGIC, json.dumps(rows, separators=(",", ":")).encode())
 
 
 def decoded(data: bytes) -> dict[str, Receipt]:
     """Raises ValueError."""
     return {
-        name: Receipt(seq, is_owed, version * (version in VERSIONS), [(a, b) for a, b in lost])
-        for name, (seq, is_owed, version, lost) in json.loads(checked(_MAGIC, data)).items()
+        name: Receipt(
+            *(seq, is_owed, version * (version in VERSIONS), [(a, b) for a, b in lost]),
+            {each // SHARD_NUMBERS: each for each in more},
+        )
+        for name, (seq, is_owed, version, lost, *more) in json.loads(checked(_MAGIC, data)).items()
     }
 
 

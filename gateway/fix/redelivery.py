@@ -48,13 +48,14 @@ def first_missing(store: SessionStore, receipt: Receipt, most: int) -> tuple[int
     def may_be_behind(seq: int) -> bool:
         sample = store.read_sent(seq, min(seq + _SAMPLE, store.next_out) - 1)
         first = next((each.event_seq for each in sample if each.event_seq), None)
-        return first is None or first > receipt.event_seq
+        return first is None or not receipt.is_proven(first)
 
-    if store.last_event_seq <= receipt.event_seq:
+    if all(map(receipt.is_proven, (store.last_event_seq, *store.further.values()))):
         return store.next_out, True
     oldest = max(store.oldest_seq, store.next_out - most)
     passed = bisect_left(range(oldest, store.next_out), True, key=may_be_behind)
-    return oldest + passed, passed > 0 or oldest == store.oldest_seq
+    # A store that was built again has the reports of several partitions in another order.
+    return oldest + (0 if store.further else passed), passed > 0 or oldest == store.oldest_seq
 
 
 class Redelivery:

@@ -97,9 +97,15 @@ def must_reset(numbering: Numbering) -> str:
     return _MOVED if numbering.has_moved else MUST_RESET
 
 
+def has_lost_reports(store: SessionStore, restored: SessionRestored) -> bool:
+    """Whether a store ends with reports of events that a restore or a rescue has lost."""
+    resumed = restored.next_event_seq
+    return restored.last_event_seq < store.last_event_of(resumed) < resumed
+
+
 def next_logon_after(restored: SessionRestored, store: SessionStore, was_cut: bool) -> NextLogon:
     """The demand of a restore or a rescue. `was_cut` is the result of is_cut()."""
-    if restored.last_event_seq < store.last_event_seq < restored.next_event_seq:
+    if has_lost_reports(store, restored):
         return NextLogon.RESETS
     if not restored.is_rescue:
         return _next_logon_of_copy(was_cut)

@@ -82,8 +82,13 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         if self._notes is not None:
             every_s = _RECEIPT_WITH_SITES_S if self._notes.site else _RECEIPT_S
             order_entry.receipt_ns = every_s * NS_PER_SECOND
+        self._metrics.register(order_entry.counters, self._gauges())
+        return order_entry
+
+    def _gauges(self) -> dict[str, Gauge]:
+        order_entry = self._fix
         sessions = order_entry.sessions.values()
-        gauges = {
+        return {
             "sessions_active": Gauge(
                 "Sessions that are logged on",
                 lambda: sum(session.fix.state is SessionState.ACTIVE for session in sessions),
@@ -97,8 +102,6 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
                 lambda: order_entry.last_event_seq,
             ),
         }
-        self._metrics.register(order_entry.counters, gauges)
-        return order_entry
 
     @property
     def _handshake_timeout_s(self) -> float:

@@ -56,8 +56,10 @@ class FeedFollower:
         *,
         silent_after_ms: int,
         max_waiting_trades: int,
+        where: str = "",
     ) -> None:
-        """The owner of `cluster` starts and closes it."""
+        """The owner of `cluster` starts and closes it. `where` is that of Subscriptions."""
+        self._where = where
         self._cluster = cluster
         self._node_ids = node_ids
         self._lines = lines
@@ -131,7 +133,7 @@ class FeedFollower:
             if not self._cluster.is_level:
                 await asyncio.sleep(10 * _STEP_S)
                 continue
-            await run.start(self._max_waiting_trades)
+            await run.start(self._max_waiting_trades, self._where)
             self._runs += 1
             log.error("the books are read again: %s", await run.broken)
             await run.close()
@@ -167,12 +169,13 @@ class _Run:
         self._polled_s = system.monotonic()
         """When the leader last reported the feed's position."""
 
-    async def start(self, max_waiting_trades: int) -> None:
+    async def start(self, max_waiting_trades: int, where: str) -> None:
         """Return once a node has supplied the books."""
         names = await self._names.read()
         depth = await self._nodes.books(trades_kept=1)
         call_soon = asyncio.get_running_loop().call_soon
-        hub = self.hub = Subscriptions(Market(depth), max_waiting_trades, system.time_ns, call_soon)
+        hub = Subscriptions(Market(depth), max_waiting_trades, system.time_ns, call_soon, where)
+        self.hub = hub
         hub.market.take_names(names)
         self._polled_s = system.monotonic()
         self.receiver.continue_at(depth.next_sequence_number)

@@ -64,22 +64,29 @@ def no_status(symbol: str, dictionary: FixDictionary, text: str) -> str:
 
 
 def list_fragment(
-    instruments: Sequence[Instrument], dictionary: FixDictionary, total: int, is_last: bool
+    instruments: Sequence[Instrument],
+    dictionary: FixDictionary,
+    total: int,
+    is_last: bool,
+    where: str = "",
 ) -> str:
-    """SecurityList(y) behind SecurityResponseID(322)."""
+    """SecurityList(y) behind SecurityResponseID(322). `where` names the partition."""
     body = f"560=0\x01393={total}\x01893={'Y' if is_last else 'N'}\x01146={len(instruments)}\x01"
     for each in instruments:
         body += _instrument(each, dictionary)
         if dictionary is FIX50SP2:
             body += f"1205=1\x011206=0\x011208={format_price(each.tick_size)}\x01"
             body += f"1234=1\x011093=2\x011231={each.lot_size}\x01"
+            body += where and f"58={where}\x01"
         else:
-            ended = f", {_ENDED}" if each.has_ended else ""
-            body += f"561={each.lot_size}\x0158=tick {format_price(each.tick_size)}{ended}\x01"
+            text = f"tick {format_price(each.tick_size)}{_remarks(each, where)}"
+            body += f"561={each.lot_size}\x0158={text}\x01"
     return body
 
 
-def definition(instrument: Instrument, dictionary: FixDictionary, total: int, is_list: bool) -> str:
+def definition(
+    instrument: Instrument, dictionary: FixDictionary, total: int, is_list: bool, where: str = ""
+) -> str:
     """SecurityDefinition(d) behind SecurityResponseID(322). FIX 4.4 has no response type for a
     list."""
     tick = format_price(instrument.tick_size)
@@ -87,8 +94,7 @@ def definition(instrument: Instrument, dictionary: FixDictionary, total: int, is
     body += f"393={total}\x01" if dictionary is FIX42 else ""
     body += _instrument(instrument, dictionary)
     body += f"969={tick}\x01" if dictionary is FIX50SP2 else ""
-    ended = f", {_ENDED}" if instrument.has_ended else ""
-    body += f"58=tick {tick}, lot {instrument.lot_size}{ended}\x01"
+    body += f"58=tick {tick}, lot {instrument.lot_size}{_remarks(instrument, where)}\x01"
     return body + (f"561={instrument.lot_size}\x01" if dictionary is FIX44 else "")
 
 
@@ -96,6 +102,10 @@ def no_definition(dictionary: FixDictionary, response_type: int, text: str) -> s
     """The same for a request that selects no instrument, or that is not supported."""
     total = "393=0\x01" if dictionary is FIX42 else ""
     return f"323={response_type}\x01{total}58={text}\x01"
+
+
+def _remarks(instrument: Instrument, where: str) -> str:
+    return "".join(f", {each}" for each in (where, _ENDED * instrument.has_ended) if each)
 
 
 def _instrument(instrument: Instrument, dictionary: FixDictionary) -> str:

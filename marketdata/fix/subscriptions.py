@@ -102,8 +102,11 @@ class Subscriptions:
         max_waiting_trades: int,
         clock_ns: Callable[[], int],
         call_soon: Callable[[Callable[[], None]], object],
+        where: str = "",
     ) -> None:
         self.market = market
+        self.where = where
+        """The partition, as lists of instruments name it; "" if there is only one."""
         self.max_waiting_trades = max_waiting_trades
         self.subscribers: dict[Subscriber, None] = {}
         self.delay = ""
@@ -583,13 +586,14 @@ class Subscriber:
     ) -> None:
         """Send the answer to another request than V."""
         dictionary, head, first = self.peer.dictionary, request.head, instruments[0]
+        where = self._hub.where
         if request.msg_type == STATUS:
             self._send("f", head + securities.status(first, dictionary, self._hub.now, is_update))
         elif request.msg_type == LIST:
-            body = securities.list_fragment(instruments, dictionary, total, is_last)
+            body = securities.list_fragment(instruments, dictionary, total, is_last, where)
             self._send("y", self._response(head) + body)
         else:
-            body = securities.definition(first, dictionary, total, request.is_for_all)
+            body = securities.definition(first, dictionary, total, request.is_for_all, where)
             self._send("d", self._response(head) + body)
 
     def _response(self, head: str) -> str:

@@ -21,7 +21,7 @@ enum {
 };
 
 /* request_templates.Slot */
-enum { NO_SLOT = 0, MSG_SEQ_NUM = 1, SENDING_TIME = 2, MEMO = 14 };
+enum { NO_SLOT = 0, MSG_SEQ_NUM = 1, SENDING_TIME = 2, SYMBOL = 5, MEMO = 14 };
 
 /* oms.attribution */
 enum { FIX_MEMO = 'F', LONGEST_FIX_MEMO = 1024 };
@@ -38,6 +38,21 @@ typedef struct {
     const Rule *of_tag;
     size_t count;
 } Rules;
+
+/* oms.commands.partitions */
+enum { PARTITIONS_MAX = 8 };
+
+/* The commands of a common session for one partition. */
+typedef struct {
+    Py_ssize_t room, count;
+    unsigned long long first_seq;
+    Output commands;
+} Route;
+
+typedef struct {
+    PyObject *placement; /* symbol -> partition */
+    Route of_partition[PARTITIONS_MAX];
+} Routes;
 
 typedef enum { FOR_PYTHON, IS_CONSTANT, IS_VARIABLE } Verdict;
 
@@ -158,8 +173,30 @@ static bool is_expected(const Message *message, const Allowance *allowance)
            sent_ns >= allowance->earliest_ns && sent_ns <= allowance->latest_ns;
 }
 
-Py_ssize_t translate_fix(Templates *templates, Text table, Text *data, Py_ssize_t most,
-                         Allowance *allowance, Output *commands)
+/* Count a message for the partition of its symbol, and return where its command goes. NULL if the
+ * symbol is unknown or the partition has no room. */
+static Output *route_of(Routes *routes, const Message *message)
+{
+    if (!has_variable(message, SYMBOL))
+        return NULL;
+    Text text = message->values[SYMBOL].text;
+    PyObject *symbol = PyUnicode_FromStringAndSize((const char *)text.at, (Py_ssize_t)text.size);
+    PyObject *found = symbol ? PyDict_GetItemWithError(routes->placement, symbol) : NULL;
+    Py_XDECREF(symbol);
+    long partition = found ? PyLong_AsLong(found) : -1;
+    if (partition < 0 || partition >= PARTITIONS_MAX)
+        return NULL;
+    Route *route = &routes->of_partition[partition];
+    if (route->count >= route->room)
+        return NULL;
+    if (route->count++ == 0)
+        route->first_seq = message->values[MSG_SEQ_NUM].number;
+    return &route->commands;
+}
+
+/* The commands go to `routes` if there are any, and otherwise to `commands`. */
+static Py_ssize_t translate(Templates *templates, Text table, Text *data, Py_ssize_t most,
+                            Allowance *allowance, Output *commands, Routes *routes)
 {
     Rules rules = {(const Rule *)table.at, table.size / sizeof(Rule)};
     Message message;
@@ -173,13 +210,19 @@ Py_ssize_t translate_fix(Templates *templates, Text table, Text *data, Py_ssize_
             !is_expected(&message, allowance))
             break;
         const Template *template = find_template(templates, &message);
-        if (template == NULL)
+        if (template == NULL || (routes && (commands = route_of(routes, &message)) == NULL))
             break;
         write_command(commands, template, &message);
         *data = text_behind(*data, frame.size);
         --*left;
     }
     return count;
+}
+
+Py_ssize_t translate_fix(Templates *templates, Text table, Text *data, Py_ssize_t most,
+                         Allowance *allowance, Output *commands)
+{
+    return translate(templates, table, data, most, allowance, commands, NULL);
 }
 
 PyObject *fix_commands(PyObject *Py_UNUSED(module), PyObject *args)
@@ -203,4 +246,47 @@ PyObject *fix_commands(PyObject *Py_UNUSED(module), PyObject *args)
     }
     return Py_BuildValue("nnnN", start + (rest.at - all.at), count,
                          cancels_before - allowance.cancels, finish_output(&commands));
+}
+
+PyObject *fix_routed_commands(PyObject *Py_UNUSED(module), PyObject *args)
+{
+    Templates *templates;
+    PyObject *table, *data, *rooms;
+    Py_ssize_t start, stop;
+    Allowance allowance;
+    Routes routes = {0};
+    if (!PyArg_ParseTuple(args, "O!SSnnO!O!(KLLnn)", &TemplatesType, &templates, &table, &data,
+                          &start, &stop, &PyDict_Type, &routes.placement, &PyList_Type, &rooms,
+                          &allowance.next_in, &allowance.earliest_ns, &allowance.latest_ns,
+                          &allowance.orders, &allowance.cancels))
+        return NULL;
+    Text all = slice_of(data, start, stop), rest = all;
+    Py_ssize_t partitions = Py_MIN(PyList_GET_SIZE(rooms), PARTITIONS_MAX);
+    for (Py_ssize_t each = 0; each < partitions; each++) {
+        routes.of_partition[each].room = PyLong_AsSsize_t(PyList_GET_ITEM(rooms, each));
+        routes.of_partition[each].commands.expected = all.size / 2;
+        if (PyErr_Occurred())
+            return NULL;
+    }
+    Py_ssize_t cancels_before = allowance.cancels;
+    Py_ssize_t count = translate(templates, text_of_bytes(table), &rest, PY_SSIZE_T_MAX, &allowance,
+                                 NULL, &routes);
+    PyObject *made = PyErr_Occurred() ? NULL : PyList_New(partitions);
+    for (Py_ssize_t each = 0; each < partitions; each++) {
+        Route *route = &routes.of_partition[each];
+        if (made == NULL) {
+            Py_XDECREF(route->commands.bytes);
+            continue;
+        }
+        PyObject *row =
+            Py_BuildValue("nKN", route->count, route->first_seq, finish_output(&route->commands));
+        if (row == NULL)
+            Py_CLEAR(made);
+        else
+            PyList_SET_ITEM(made, each, row);
+    }
+    if (made == NULL)
+        return NULL;
+    return Py_BuildValue("nnnN", start + (rest.at - all.at), count,
+                         cancels_before - allowance.cancels, made);
 }

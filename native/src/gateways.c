@@ -25,6 +25,7 @@ int ascii_text(PyObject *object, void *text)
 static PyMethodDef functions[] = {
     {"fix_frames", fix_frames, METH_VARARGS, NULL},
     {"fix_commands", fix_commands, METH_VARARGS, NULL},
+    {"fix_routed_commands", fix_routed_commands, METH_VARARGS, NULL},
     {"fix_reports", fix_reports, METH_VARARGS, NULL},
     {"fix_stored_frames", fix_stored_frames, METH_VARARGS, NULL},
     {"ouch_commands", ouch_commands, METH_VARARGS, NULL},

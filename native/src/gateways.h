@@ -10,6 +10,7 @@
 
 PyObject *fix_frames(PyObject *module, PyObject *args);
 PyObject *fix_commands(PyObject *module, PyObject *args);
+PyObject *fix_routed_commands(PyObject *module, PyObject *args);
 PyObject *fix_reports(PyObject *module, PyObject *args);
 PyObject *fix_stored_frames(PyObject *module, PyObject *args);
 

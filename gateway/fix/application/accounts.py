@@ -62,8 +62,9 @@ def _whose(account: str, firm: str, account_type: int) -> str:
     return f"453=1\x01448={firm}\x01447=D\x01452=1\x011={account}\x01581={kind}\x01"
 
 
-def positions(event: Event, event_seq: int, transact_time: str) -> Message:
-    """The message of a PositionListed. The first event of an answer gives the count."""
+def positions(event: Event, event_seq: int, transact_time: str, lacking: str = "") -> Message:
+    """The message of a PositionListed. The first event of an answer gives the count, and warns with
+    the text `lacking` if there is one."""
     listed = PositionListed(*event)
     head = f"721={event_seq}\x01710={listed.request_id}\x01"
     whose = _whose(listed.account, listed.firm, listed.account_type)
@@ -72,13 +73,14 @@ def positions(event: Event, event_seq: int, transact_time: str) -> Message:
             refused = f"727=0\x01728={NOT_SUPPORTED}\x01729={_REJECTED}\x01"
             return POSITIONS_ACK, f"{head}{refused}{whose}58={NOT_COUNTED}\x01"
         result = _VALID if listed.total else _NONE_FOUND
-        status, warning = _COMPLETED, ""
+        warnings = [lacking] if lacking else []
         if listed.omitted:
-            status = _WITH_WARNINGS
-            warning = (
-                f"58=The first {listed.total} of {listed.total + listed.omitted} positions follow; "
-                "request the others by Symbol(55)\x01"
+            warnings.append(
+                f"The first {listed.total} of {listed.total + listed.omitted} positions follow; "
+                "request the others by Symbol(55)"
             )
+        status = _WITH_WARNINGS if warnings else _COMPLETED
+        warning = f"58={'. '.join(warnings)}\x01" if warnings else ""
         found = f"727={listed.total}\x01728={result}\x01729={status}\x01"
         return POSITIONS_ACK, f"{head}{found}{whose}{warning}"
     long, short = max(listed.quantity, 0), max(-listed.quantity, 0)

@@ -36,12 +36,14 @@ class Notes:
     belong to the copy or to the original, so answers do not remove entries.
     """
 
-    __slots__ = ("_texts", "copies", "has_extension_packs", "names")
+    __slots__ = ("_texts", "copies", "has_extension_packs", "names", "names_partitions")
 
     def __init__(self, *, has_extension_packs: bool = True) -> None:
         self.copies: dict[str, int] = {}
         self.names: Mapping[str, str] = {}
         """The names of the instruments, which no event has."""
+        self.names_partitions = False
+        """Whether a list of instruments names their partitions."""
         self.has_extension_packs = has_extension_packs
         """Whether the client's dictionary has LastUpdateTime(779) in a snapshot of a book."""
         self._texts: dict[str, deque[str]] = {}

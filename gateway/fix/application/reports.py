@@ -23,6 +23,7 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from cluster.gaps import SHARD_NUMBERS
 from gateway.fix.application.accounts import collateral, limit_news, positions, status_news
 from gateway.fix.application.allocations import allocation_ack
 from gateway.fix.application.bookings import booking_news
@@ -476,15 +477,18 @@ def _status_reported(event: Event, at: _Occasion) -> Message:
 
 
 def _listed(event: Event, at: _Occasion) -> Message:
-    """One order of the answer to an OrderMassStatusRequest(AF)."""
+    """One order of the answer to an OrderMassStatusRequest(AF). An answer that is joined from
+    several partitions has the total -1 until all have answered."""
     listed = OrderListed(*event)
+    total = f"911={listed.total}\x01" if listed.total >= 0 else ""
     is_last = "N" if listed.remaining else "Y"
-    more = f"584={listed.request_id}\x01911={listed.total}\x01912={is_last}\x01"
+    more = f"584={listed.request_id}\x01{total}912={is_last}\x01"
     if listed.order_id:
         if listed.terms:
             more = terms_text(listed.terms, at.dialect) + _waiting_exit(listed, at.dialect) + more
         return EXECUTION_REPORT, _status(event, at, more)
-    more += "58=No open order of this session matches the request\x01"
+    further = "further " if listed.total else ""
+    more += f"58=No {further}open order of this session matches the request\x01"
     return EXECUTION_REPORT, _no_order(listed, at, "", more)
 
 
@@ -630,14 +634,16 @@ def _security_list(event: Event, at: _Occasion) -> Message:
         return SECURITY_LIST, f"{body}560={_NO_INSTRUMENT}\x01"
     is_last = "N" if listed.remaining else "Y"
     body += f"560=0\x01393={listed.total}\x01893={is_last}\x01146={len(listed.rows)}\x01"
+    where = f"partition {at.event_seq // SHARD_NUMBERS}" if at.notes.names_partitions else ""
     for symbol, _, lot_size, tick_size, _, _ in listed.rows:
         tick = format_price(tick_size)
         body += f"55={symbol}\x01{security_desc(at.notes.names.get(symbol, ''))}"
         if at.dialect.defines(1205):  # groups for ticks and lots
             body += f"1205=1\x011206=0\x011208={tick}\x01"
             body += f"1234=1\x011093={_ROUND_LOT}\x011231={lot_size}\x01"
+            body += where and f"58={where}\x01"
         else:
-            body += f"561={lot_size}\x0158=tick {tick}\x01"
+            body += f"561={lot_size}\x0158=tick {tick}{where and ', '}{where}\x01"
     return SECURITY_LIST, body
 
 

@@ -63,6 +63,8 @@ class FixSessionSettings(FixClientSettings):
     """Number of the gateway in addresses.fix that the client connects to."""
     copies_of: Annotated[tuple[str, ...], NO_KEY] = ()
     """For a drop copy session: the trading sessions whose reports it receives."""
+    is_tied: Annotated[bool, NO_KEY] = False
+    """Whether it reaches only the partition of its gateway, in an exchange that has several."""
     extension_packs: bool = True
     """Whether the client's dictionary of FIX.5.0SP2 has the extension packs, which require
     LastUpdateTime(779) in a snapshot of a book. true fits QuickFIX 1.16, and false QuickFIX/J
@@ -127,5 +129,9 @@ class FixGatewaySettings(FixSettings, ProcessSettings):
     """Time zone of ExpireDate(432) until the exchange has a zone; None: that of `schedule`."""
     has_spare: bool = False
     """Whether the gateway is one of two processes with its name (gateway/fix/spare)."""
+    is_partitioned: bool = False
+    """Whether the exchange has several partitions."""
+    partitions: int = 0
+    """Their number, if this is a gateway for common sessions (gateway/fix/partitions)."""
     gateway_id: str = "fix-1"
     sender_comp_id: str = "EXCH"

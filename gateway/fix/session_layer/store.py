@@ -26,6 +26,11 @@ with `sync` also a power failure. Format of a store file, integers little-endian
                             client is logged on and gets them at once
         5 continued         u64 seq of the file's first message; without this record it is 1
         6 answered          u64 seq that a message of a closed file has answered
+        7 passed            u64 event_seq up to which its partition has nothing more to report
+        8 mark              u64 value, name
+
+Only the store of a common session (gateway/fix/partitions) has the kinds 7 and 8. From its first
+mark on, it keeps the last event of each partition apart.
 
 Version 2 of the format has the kinds 1 to 3, and version 3 the kinds 1 to 4.
 
@@ -53,6 +58,7 @@ from crc32c import crc32c
 
 import native
 from cluster import system
+from cluster.gaps import SHARD_NUMBERS
 from cluster.server.small_files import is_missing_or_empty, write_file
 from gateway.fix.session_layer import closed_files
 from gateway.fix.session_layer.closed_files import ClosedFile, ClosedFiles
@@ -98,6 +104,9 @@ _KIND_NUMBERING = 3
 _KIND_UNSENT = 4
 _KIND_CONTINUED = 5
 _KIND_ANSWERED = 6
+_KIND_PASSED = 7
+_KIND_MARK = 8
+_MARKS_MAX = 10_000
 _NS_PER_SECOND = 10**9
 _DAY_S = 86_400
 
@@ -157,6 +166,9 @@ class SessionStore:
     `highest_answered`. `last_event_seq` is the newest event with a stored message. `resets` counts
     restarts of the numbers. `unsent_from` is the first message that has not been on a socket, 0
     while the client is logged on. `size` is that of the file after the next flush.
+
+    A common session also has `marks`, which outlast a reset. Its `last_event_seq` is that of home,
+    and `further` has those of the other partitions.
     """
 
     __slots__ = (
@@ -178,6 +190,8 @@ class SessionStore:
         self._clock_ns = clock_ns
         self._is_read_only = is_read_only
         self._pending: list[bytes] = []
+        self.marks: dict[str, int] = {}
+        self.further: dict[int, int] = {}
         if not is_read_only and (is_missing_or_empty(path) or _is_unwritten(path)):
             self._start_without_file()
         self._file = os.open(path, os.O_RDONLY if is_read_only else os.O_RDWR | os.O_APPEND)
@@ -233,6 +247,7 @@ class SessionStore:
         self.unsent_from = 0
         self.answered: set[int] = set()
         self.numbering = Numbering()
+        self.marks, self.further = {}, {}
         self._offsets = array("Q")  # of the record of each message, from `_first_seq` on
         self.size = FIRST_RECORD_AT
         with mmap.mmap(self._file, 0, access=mmap.ACCESS_READ) as data:
@@ -274,7 +289,10 @@ class SessionStore:
         that the gateway answers with it by itself, 0 for none."""
         assert seq == self.next_out, f"{self.path}: message {seq} follows {self.next_out - 1}"
         self.next_out = seq + 1
-        self.last_event_seq = max(self.last_event_seq, event_seq)
+        if self.marks:
+            self._pass(event_seq)
+        else:
+            self.last_event_seq = max(self.last_event_seq, event_seq)
         if answered_seq:
             self.answered.add(answered_seq)
             self.highest_answered = max(self.highest_answered, answered_seq)
@@ -309,6 +327,40 @@ class SessionStore:
         received."""
         self.unsent_from = from_seq
         self._append(_SEQ.pack(_KIND_UNSENT, from_seq))
+
+    def append_passed(self, event_seq: int) -> None:
+        """Skip this event and the earlier ones of its partition when they are read again."""
+        self._pass(event_seq)
+        self._append(_SEQ.pack(_KIND_PASSED, event_seq))
+
+    def append_mark(self, name: str, value: int) -> None:
+        """Keep a number under a name. Beyond _MARKS_MAX names, the oldest is dropped."""
+        if self.marks.get(name) != value:
+            self._mark(name, value)
+            self._append(_SEQ.pack(_KIND_MARK, value) + name.encode())
+
+    def last_event_of(self, event_seq: int) -> int:
+        """The newest event with a stored message in the partition of this event."""
+        partition = event_seq // SHARD_NUMBERS if self.marks else 0
+        return self.further.get(partition, 0) if partition else self.last_event_seq
+
+    def _pass(self, event_seq: int) -> None:
+        if partition := event_seq // SHARD_NUMBERS if self.marks else 0:
+            self.further[partition] = max(self.further.get(partition, 0), event_seq)
+        else:
+            self.last_event_seq = max(self.last_event_seq, event_seq)
+
+    def _mark(self, name: str, value: int) -> None:
+        self.marks.pop(name, None)
+        self.marks[name] = value
+        if len(self.marks) > _MARKS_MAX:
+            del self.marks[next(iter(self.marks))]
+
+    def _common_records(self) -> bytes:
+        """The state of a common session, for the next file."""
+        marks = (_SEQ.pack(_KIND_MARK, value) + name.encode() for name, value in self.marks.items())
+        passed = (_SEQ.pack(_KIND_PASSED, event_seq) for event_seq in self.further.values())
+        return b"".join(map(record, (*marks, *passed)))
 
     def _append(self, payload: bytes) -> None:
         assert len(payload) <= MAX_PAYLOAD, f"{self.path}: a record of {len(payload)} bytes"
@@ -347,6 +399,7 @@ class SessionStore:
             *(_SEQ.pack(_KIND_ANSWERED, seq) for seq in sorted(self.answered)),
         )
         content = _header(self.resets, self.last_event_seq) + b"".join(map(record, state))
+        content += self._common_records()
         write_file(self.path, content, OWNER_ONLY, is_synced=self._sync)
         self._open_again()
         self.next_out = self._first_seq = next_out
@@ -435,7 +488,8 @@ class SessionStore:
     def continue_in(self, file: NextFile, event_seq: int, numbering: Numbering) -> None:
         """As reset(), with the messages of `file` as the first ones. Its size costs no time."""
         resets, last_event_seq = self.resets + 1, max(event_seq, self.last_event_seq)
-        file.replace_store(_header(resets, last_event_seq), numbering, sync=self._sync)
+        header = _header(resets, last_event_seq)
+        file.replace_store(header, numbering, self._common_records(), sync=self._sync)
         self._pending.clear()
         self._open_again()
         self.resets, self.last_event_seq, self.numbering = resets, last_event_seq, numbering
@@ -450,6 +504,7 @@ class SessionStore:
     ) -> None:
         def records() -> Iterator[bytes]:
             yield _header(resets, last_event_seq) + record(_numbering_payload(numbering))
+            yield self._common_records()
             for seq, (event_seq, frame) in enumerate(reports, 1):
                 if seq == 1:
                     yield record(_SEQ.pack(_KIND_UNSENT, seq))
@@ -464,7 +519,10 @@ class SessionStore:
             if seq != self.next_out:
                 raise StoreError(f"{self.path}: message {seq} follows {self.next_out - 1}")
             self.next_out = seq + 1
-            self.last_event_seq = max(self.last_event_seq, event_seq)
+            if self.marks:
+                self._pass(event_seq)
+            else:
+                self.last_event_seq = max(self.last_event_seq, event_seq)
             if answered_seq > self.received_through:
                 self.answered.add(answered_seq)
             self._offsets.append(position)
@@ -488,6 +546,10 @@ class SessionStore:
             self.next_out = self._first_seq = _SEQ.unpack_from(payload)[1]
         elif kind == _KIND_ANSWERED:
             self.answered.add(_SEQ.unpack_from(payload)[1])
+        elif kind == _KIND_PASSED:
+            self._pass(_SEQ.unpack_from(payload)[1])
+        elif kind == _KIND_MARK:
+            self._mark(payload[_SEQ.size :].decode(), _SEQ.unpack_from(payload)[1])
         else:
             raise StoreError(f"{self.path}: unknown kind {kind} of the record at byte {position}")
 
@@ -505,6 +567,7 @@ class NextFile:
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
         self._file = open(os.open(self._path, flags, OWNER_ONLY), "wb")  # noqa: SIM115
         self._file.write(bytes(FIRST_RECORD_AT))
+        self.size += self._file.write(store._common_records())  # a mark precedes the messages
 
     @property
     def next_out(self) -> int:
@@ -519,9 +582,12 @@ class NextFile:
         self.offsets.append(self.size)
         self.size += self._file.write(record(payload))
 
-    def replace_store(self, header: bytes, numbering: Numbering, *, sync: bool) -> None:
+    def replace_store(
+        self, header: bytes, numbering: Numbering, records: bytes, *, sync: bool
+    ) -> None:
         """For SessionStore.continue_in."""
         with self._file as file:
+            self.size += file.write(records)
             for payload in (_numbering_payload(numbering), _SEQ.pack(_KIND_UNSENT, 1)):
                 self.size += file.write(record(payload))
             file.seek(0)
@@ -545,7 +611,7 @@ class NextFile:
 
 def check_store(path: Path) -> int:
     """Read a store and its closed files without changing them, and return the newest event that
-    they report. Raises StoreError for damage."""
+    they report; for a common session, that of home. Raises StoreError for damage."""
     store = SessionStore(path, is_read_only=True)
     store.close()
     store._closed.check()

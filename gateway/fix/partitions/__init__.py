@@ -1,0 +1,1 @@
+"""The gateways for FIX sessions that reach all partitions (docs/internals/partitions.md)."""

@@ -1,0 +1,579 @@
+"""Order entry for sessions that reach all partitions.
+
+Exactly once, in: each partition remembers only its own highest MsgSeqNum. After a crash the gateway
+requests all messages after the store's `received_through`, and skips one if the number of its
+partition covers it. If 7 and 9 have reached home and 8 has not reached partition 1, the client
+resends 7 to 9, and only 8 is submitted. While partition 1 is down, 8 is parked, because it may be
+in that log. A new request for it is rejected, and those for other partitions pass both.
+
+A Logon is answered when all available partitions have opened the session. The others open it when
+they are back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Sequence
+from itertools import count
+from typing import Any, Final, cast
+
+from cluster import system
+from cluster.client import COMMANDS_PER_FRAME
+from gateway.audience import Numbered
+from gateway.fix.application.allocations import Rejection, rejected
+from gateway.fix.application.open_requests import MAX_LISTINGS
+from gateway.fix.application.reports import ORDER_REPORTS
+from gateway.fix.application.requests import NOT_AVAILABLE, OTHER, Answer, business_reject
+from gateway.fix.application.terms import OTHER_REASON, Refusal
+from gateway.fix.application.texts import Facts, Message, reject_text
+from gateway.fix.client_session import ClientSession, TimedEvent, Times, Unanswered
+from gateway.fix.connection import Connection
+from gateway.fix.inbox import Inbox
+from gateway.fix.order_entry import NOT_REACHED
+from gateway.fix.partitions.joins import JOINS, Books, Join, Query, key_of, unavailable
+from gateway.fix.partitions.links import Link, Links
+from gateway.fix.partitions.merging import Merging
+from gateway.fix.partitions.routing import INDIVISIBLE, partitions_of
+from gateway.fix.partitions.session import CommonSession, Leg, Request, note_numbers
+from gateway.fix.session_layer.session import LOGOUT, Received, SessionState
+from gateway.fix.session_layer.store import SessionStore
+from gateway.outage import expire_stale
+from oms.commands import HOME, CloseSession, Command, CommandKind, OpenSession, QueryBook
+from oms.events import Event, EventKind, SessionOpened, SessionRefused, SessionRestored
+from oms.events.table import decode
+from protocols.fix import NS_PER_SECOND, FixMessage, Frames, format_utc_timestamp
+
+_OF_THE_SESSION: Final = frozenset(
+    (EventKind.SESSION_OPENED, EventKind.SESSION_REFUSED, EventKind.SESSION_CLOSED)
+)
+_QUICK_REFUSALS: Final = 10
+"""A further partition learns of a new session within so many ticks. Afterwards it counts as down,
+and is asked every _RETRY_NS."""
+_RETRY_NS: Final = 2 * NS_PER_SECOND
+_UNCLAIMED_MAX: Final = 1_000
+
+
+class CommonOrderEntry(Merging):
+    """The FIX sessions of home's gateway. One that is tied to home has only that leg.
+
+    `_queue` stands for all partitions, except while the base class works for one of them.
+    """
+
+    _session_class = CommonSession
+
+    def _load(self) -> None:
+        super()._load()
+        self._busy: list[dict[ClientSession, None]] = [{} for _ in self.links]
+        """By partition, the sessions with unanswered commands."""
+        self._tokens = map(f"{system.chance().getrandbits(48)}-{{}}".format, count())
+
+    def attach(self, queue: Any) -> None:
+        self._queue = queue
+        self._all: Links = queue
+
+    def _adopt(self, store: SessionStore) -> None:
+        """Home has the numbers of a store from before the partitions. A lost store leaves the
+        numbers of all partitions as they are."""
+        super()._adopt(store)
+        if not store.numbering.reset_pending:
+            is_new = not (store.received_through or store.resets)
+            for number in range(self.settings.partitions if is_new else 1):
+                note_numbers(store, number, 0)
+
+    @property
+    def common_sessions(self) -> list[CommonSession]:
+        return cast(list[CommonSession], list(self.sessions.values()))
+
+    @property
+    def queue_capacity(self) -> int:
+        """Also room for the pages of joined lists, and for a cancel on disconnect."""
+        return super().queue_capacity + (MAX_LISTINGS + 2) * len(self.sessions)
+
+    def _submit(self, session: CommonSession, leg: Leg, command: Command) -> int:
+        self._busy[leg.number][session] = None
+        return self.links[leg.number].client.submit(command)
+
+    # ---- messages of clients ----
+
+    def _room(self, leg: Leg) -> int:
+        settings, client = self.settings, self.links[leg.number].client
+        of_session = settings.max_pending_per_session - leg.unanswered.count
+        return min(of_session, settings.max_pending - client.pending, COMMANDS_PER_FRAME)
+
+    def _is_full(self, session: ClientSession | None = None) -> bool:
+        """Whether the next message of a session must wait. A rejected one takes memory for as long
+        as an earlier one is unanswered."""
+        if not isinstance(session, CommonSession):
+            return False
+        settings = self.settings
+        return any(
+            len(leg.parked) >= settings.max_pending
+            or len(session.store.answered) >= settings.max_backlog_messages
+            if leg.is_down
+            else self._room(leg) <= len(leg.parked)
+            for leg in session.wanted
+        )
+
+    def _take_frequent(self, connection: Connection, inbox: Inbox) -> bool:
+        fix, frames, received_ns = connection.session, inbox[0], inbox.received_ns
+        if fix is None or not isinstance(frames, Frames) or connection.closing_since_ns:
+            return False
+        session = cast(CommonSession, self.sessions[fix.peer])
+        rooms = [
+            self._room(leg) if leg.is_open and not (leg.is_down or leg.parked) else 0
+            for leg in session.legs
+        ]
+        now_ns = self.clock_ns() if connection.is_reading_paused else received_ns
+        placement = self._all.placement.partitions
+        total, routed = session.receive_routed(frames, placement, rooms, now_ns, received_ns)
+        if not total:
+            return False
+        for leg, (size, first_seq, commands) in zip(session.legs, routed, strict=True):
+            if size:
+                client = self.links[leg.number].client
+                number = client.submit_packed(commands, size)
+                if number >= client.trace.next_number:
+                    client.trace.submitted(number, size, (self.clock_ns() - received_ns) / 1e9)
+                # The true MsgSeqNums may be higher. A crash then only requests more messages.
+                leg.unanswered.add(size, number, first_seq + size - 1, received_ns)
+                self._busy[leg.number][session] = None
+        self.counters.commands += total
+        self.counters.compiled_in += total
+        if frames.start == frames.stop:
+            inbox.popleft()
+        return not inbox
+
+    def _legs_of(self, session: CommonSession, message: FixMessage) -> tuple[Leg, ...]:
+        legs = session.legs
+        return tuple(legs[n] for n in partitions_of(message, self._all.partition_of, len(legs)))
+
+    def _accept(self, connection: Connection, message: FixMessage, received_ns: int) -> bool:
+        """A Logout waits for the answers of the partitions that are available."""
+        fix = connection.session
+        if fix is not None and fix.state is SessionState.ACTIVE:
+            session = cast(CommonSession, self.sessions[fix.peer])
+            session.wanted = self._legs_of(session, message)
+            if message.msg_type == LOGOUT and (
+                session.joins
+                or any(e.unanswered.count or e.parked for e in session.legs if not e.is_down)
+            ):
+                self._stalled[connection] = None
+                return False
+        return super()._accept(connection, message, received_ns)
+
+    def _deliver(
+        self, session: ClientSession, received: Received, now_ns: int, received_ns: int
+    ) -> None:
+        assert isinstance(session, CommonSession), "_session_class has made it"
+        message, seq, is_over_limit = received
+        if seq in session.store.answered or any(join.seq == seq for join in session.joins):
+            return
+        legs = self._legs_of(session, message)
+        if is_over_limit or not legs:
+            super()._deliver(session, received, now_ns, received_ns)
+        elif len(legs) == 1:
+            self._offer(session, legs[0], Request(received, received_ns), now_ns)
+        else:
+            self._divide(session, legs, Request(received, received_ns), now_ns)
+
+    def _divide(
+        self, session: CommonSession, legs: Sequence[Leg], request: Request, now_ns: int
+    ) -> None:
+        """Start a request that concerns several partitions, or refuse it."""
+        (message, seq, _), now = request.received, format_utc_timestamp(now_ns)
+        outcome = _refusal(session, message, seq, now) or self._translate(
+            session, message, seq, now
+        )
+        if isinstance(outcome, Answer):
+            self._answer(session, outcome, seq, now)
+            return
+        commands = {leg.number: outcome for leg in legs}
+        if message.msg_type == "V":
+            places = [self._all.partition_of(QueryBook(*each).symbol) for each in outcome]
+            places = [number if number in commands else HOME for number in places]
+            placed = list(zip(places, outcome, strict=True))
+            commands = {n: tuple(each for at, each in placed if at == n) for n in commands}
+        join = JOINS[message.msg_type](session, message, seq, commands)
+        if isinstance(join, Query):
+            join.name(next(self._tokens))
+        session.joins.append(join)
+        for leg in legs:
+            self._offer(session, leg, request._replace(join=join), now_ns)
+
+    def _offer(self, session: CommonSession, leg: Leg, request: Request, now_ns: int) -> None:
+        """Carry out a request, park it or reject it."""
+        (message, seq, _), join = request.received, request.join
+        may_be_there = seq < session.logon_seq and (leg.covered is None or seq <= leg.covered)
+        if leg.is_down and join is not None:
+            join.give_up(leg.number)
+            self._go_on(session, join, now_ns)
+        elif leg.is_down and not may_be_there:
+            text = f"{unavailable([leg.number])}; the request was not entered. Send it again later"
+            answer = business_reject(message, seq, NOT_AVAILABLE, text)
+            self._answer(session, answer, seq, format_utc_timestamp(now_ns))
+        elif leg.parked or leg.is_down or not leg.is_open:
+            leg.parked.append(request)
+        else:
+            self._carry_out(session, leg, request, now_ns)
+
+    def _carry_out(self, session: CommonSession, leg: Leg, request: Request, now_ns: int) -> None:
+        seq, join = request.received.seq, request.join
+        is_covered = seq < session.logon_seq and seq <= (leg.covered or 0)
+        if join is None and not is_covered:
+            idle, session.unanswered = session.unanswered, leg.unanswered
+            self._queue, self._waiting = self.links[leg.number].client, self._busy[leg.number]
+            super()._deliver(session, request.received, now_ns, request.received_ns)
+            self._queue, session.unanswered = cast(Any, self._all), idle
+        elif join is not None and is_covered and join.runs_once:
+            if isinstance(join, Books):
+                join.forget(leg.number)
+            del join.commands[leg.number]
+            if (answer := leg.unclaimed.pop(join.key, None)) is not None:
+                join.take(leg.number, answer)
+            self._go_on(session, join, now_ns)
+        elif join is not None:
+            commands = tuple(join.commands.pop(leg.number))
+            if isinstance(join, Books):
+                session.listings.begin("V", commands)
+            for command in commands:
+                join.numbers[leg.number] = number = self._submit(session, leg, command)
+                leg.unanswered.add(1, number, seq, request.received_ns)
+            self.counters.commands += len(commands)
+
+    def _release(self, session: CommonSession, leg: Leg, now_ns: int) -> None:
+        while leg.parked and leg.is_open and not leg.is_down and self._room(leg) > 0:
+            self._carry_out(session, leg, leg.parked.popleft(), now_ns)
+
+    def _go_on(self, session: CommonSession, join: Join, now_ns: int) -> None:
+        """Send what a joined request has to say now. Its last message marks it as answered."""
+        now = format_utc_timestamp(now_ns)
+        if not join.is_complete:
+            self._send_all(session, join.due(), now)
+            return
+        session.joins.remove(join)
+        messages = join.finish(now)
+        self._send_all(session, messages[:-1], now)
+        for last in messages[-1:]:
+            self._send(session, *last, now, answered_seq=join.seq)
+
+    def _send_all(self, session: CommonSession, messages: list[Message], now: str) -> None:
+        for message in messages:
+            self._send(session, *message, now)
+
+    def _give_up(self, session: CommonSession, leg: Leg, now_ns: int) -> None:
+        """Let the joined requests end without a partition."""
+        for join in list(session.joins):
+            join.give_up(leg.number)
+            self._go_on(session, join, now_ns)
+        for _ in range(len(leg.parked)):
+            if (request := leg.parked.popleft()).join is None:
+                leg.parked.append(request)
+
+    def _flush(self, session: ClientSession, now_ns: int) -> None:
+        delayed = session.unprocessed_from
+        session.unprocessed_from = cast(CommonSession, session).first_unanswered
+        super()._flush(session, now_ns)
+        session.unprocessed_from = delayed
+
+    # ---- events ----
+
+    def _on_events(
+        self, session: ClientSession, events: Numbered, place: int, time_ns: int, now_ns: int
+    ) -> None:
+        legs = cast(CommonSession, session).legs
+        leg = legs[self._link.number]
+        self._queue, session.waits = self._link.client, leg.waits
+        super()._on_events(session, events, place, time_ns, now_ns)
+        self._queue, leg.waits = cast(Any, self._all), session.waits
+        session.waits = leg.waits or (len(legs) > 1 and any(each.waits for each in legs))
+
+    def _report_frequent(
+        self, session: ClientSession, events: Numbered, place: int, time_ns: int, now_ns: int
+    ) -> int:
+        if cast(CommonSession, session).joins:
+            return place
+        return super()._report_frequent(session, events, place, time_ns, now_ns)
+
+    def _on_event(
+        self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
+    ) -> None:
+        assert isinstance(session, CommonSession), "_session_class has made it"
+        kind, leg = event[0], session.legs[self._link.number]
+        if kind in _OF_THE_SESSION:
+            if decode(event).gateway_id == self.settings.gateway_id:
+                if kind == EventKind.SESSION_CLOSED:  # the next tick opens it again
+                    leg.verdict, leg.is_open = None, False
+                elif leg.opening:
+                    leg.verdict = TimedEvent(seq, event, "")
+        elif len(session.legs) > 1 and (key := key_of(event)) is not None:
+            self._on_part(session, leg, key, TimedEvent(seq, event, times.transact))
+        elif kind != EventKind.SESSION_REMOVED or leg.is_open:
+            if kind == EventKind.SESSION_RESTORED:
+                session.doubt_numbers(leg, SessionRestored(*event))
+            for join in session.joins if kind in ORDER_REPORTS else ():
+                self._send_all(session, join.due(is_overtaken=True), times.sending)
+            super()._on_event(session, seq, event, times, is_past)
+
+    def _on_part(self, session: CommonSession, leg: Leg, key: Hashable, answer: TimedEvent) -> None:
+        """Take a partition's answer to a joined request."""
+        for join in session.joins:
+            if join.key == key and leg.number in join.numbers:
+                if (next_page := join.take(leg.number, answer)) is not None:
+                    join.numbers[leg.number] = self._submit(session, leg, next_page)
+                self._go_on(session, join, self.clock_ns())
+                return
+        if not isinstance(key, str):  # a query is asked again
+            leg.unclaimed[key] = answer
+            if len(leg.unclaimed) > _UNCLAIMED_MAX:
+                del leg.unclaimed[next(iter(leg.unclaimed))]
+
+    def _stored_through(self, link: Link) -> int:
+        held = (
+            answer.event_seq - 1
+            for session in self.common_sessions
+            for join in session.joins
+            if join.runs_once
+            for answer in join.answers.get(link.number, ())
+        )
+        return min(held, default=link.last_event_seq)
+
+    def _take_answers(self, link: Link, answered: int, now_ns: int) -> list[ClientSession]:
+        busy = self._busy[link.number]
+        for session in (touched := list(busy)):
+            assert isinstance(session, CommonSession), "_session_class has made it"
+            leg = session.legs[link.number]
+            if leg.waits:
+                continue
+            if received_ns := leg.unanswered.answer(answered):
+                self._observe_latency_s((now_ns - received_ns) / NS_PER_SECOND)
+            for join in list(session.joins):
+                if join.numbers.get(leg.number, answered + 1) <= answered:
+                    join.on_applied(leg.number)
+                    self._go_on(session, join, now_ns)
+            if leg.canceling is not None and leg.canceling <= answered:
+                leg.canceling = None
+                session.set_owes_cancel(leg, owes=False)
+            if leg.opening is not None and leg.opening <= answered:
+                self._on_verdict(session, leg, now_ns)
+            if leg.parked:
+                self._release(session, leg, now_ns)
+            if not (leg.unanswered.count or leg.opening or leg.canceling or session.joins):
+                del busy[session]
+        return touched
+
+    # ---- opening and closing ----
+
+    def _open(self, session: ClientSession, *, is_reset: bool, now_ns: int) -> None:
+        assert isinstance(session, CommonSession), "_session_class has made it"
+        assert session.fix.logon is not None, f"{session.fix.peer} is opening without a Logon"
+        self._leave(session, now_ns)  # a Logon may reset the numbers of a running session
+        session.logon_seq, session.is_opening = int(session.fix.logon.get(34) or 0), True
+        session.opening_since_ns, session.is_open_in_cluster = now_ns, True
+        for leg in session.legs:
+            self._open_leg(session, leg, is_reset=is_reset)
+        self._decide_logon(session, now_ns)
+
+    def _open_leg(self, session: CommonSession, leg: Leg, *, is_reset: bool = False) -> None:
+        """Submit OpenSession, unless the partition cannot take it now."""
+        link, name = self.links[leg.number], session.settings.comp_id
+        is_full = link.client.pending >= self.settings.max_pending
+        if link.is_down or is_full or name not in link.owners:
+            return
+        leg.is_reset = is_reset or session.needs_reset(leg)
+        head = int(CommandKind.OPEN_SESSION), name, self.settings.gateway_id
+        command = OpenSession(*head, session.cancels_on_disconnect, leg.is_reset)
+        address = session.connection.peer if session.connection else ""
+        leg.opening = self._submit(session, leg, (*command, address))
+        leg.verdict, leg.may_be_open = None, True
+
+    def _on_verdict(self, session: CommonSession, leg: Leg, now_ns: int) -> None:
+        """A partition has applied the OpenSession."""
+        leg.opening = None
+        if leg.verdict is None or leg.verdict.event[0] != EventKind.SESSION_OPENED:
+            leg.refusals += 1
+            leg.retry_ns = now_ns + _RETRY_NS * (leg.refusals >= _QUICK_REFUSALS)
+        elif not session.is_opening:
+            self._start_leg(session, leg)
+        if session.is_opening:
+            connection = session.connection
+            self._decide_logon(session, now_ns)
+            if connection is not None and not session.is_opening:
+                connection.drain()
+
+    def _start_leg(self, session: CommonSession, leg: Leg) -> None:
+        """Let requests go to a partition that has opened the session, if it has its numbers."""
+        assert leg.verdict is not None, "the caller has checked it"
+        highest = SessionOpened(*leg.verdict.event).last_msg_seq_num
+        if leg.covered is None and highest >= session.logon_seq and not leg.is_reset:
+            session.doubt_numbers(leg)  # this Logon would have been too low
+        if session.needs_reset(leg):
+            if not leg.is_reset:
+                self._open_leg(session, leg)
+                return
+            note_numbers(session.store, leg.number, leg.verdict.event_seq)
+        if leg.number == HOME and session.store.numbering.reset_pending:
+            session.store.append_numbering(session.store.numbering._replace(reset_pending=False))
+        session.set_owes_cancel(leg, owes=False)
+        session.store.flush()
+        leg.is_open, leg.refusals = True, 0
+        leg.covered = highest if leg.covered is None else leg.covered
+
+    def _decide_logon(self, session: CommonSession, now_ns: int) -> None:
+        """Answer the Logon, unless a partition that is available has yet to answer."""
+        if any(leg.opening and not self.links[leg.number].is_down for leg in session.legs):
+            return
+        session.is_opening, fix = False, session.fix
+        answers = {e: e.verdict.event for e in session.legs if e.verdict and not e.opening}
+        opened = {e: each for e, each in answers.items() if each[0] == EventKind.SESSION_OPENED}
+        refused = [each for leg, each in answers.items() if leg not in opened]
+        highest = max((SessionOpened(*e).last_msg_seq_num for e in opened.values()), default=0)
+        self._flush(session, now_ns)  # messages that are numbered before the Logon's answer
+        if refused and (not opened or session.legs[HOME] in answers.keys() - opened):
+            text = reject_text(SessionRefused(*refused[0]).reason, Facts(fix.peer))
+            self._act(session, fix.logout(text, now_ns), now_ns)
+        elif not opened:
+            self._act(session, fix.turn_away(NOT_REACHED), now_ns)
+        elif 0 < session.logon_seq <= highest:
+            found = f"expecting {max(highest + 1, fix.next_in)} but received {session.logon_seq}"
+            self._act(session, fix.logout(f"MsgSeqNum(34) too low, {found}", now_ns), now_ns)
+        else:
+            event = SessionOpened(int(EventKind.SESSION_OPENED), fix.peer, "", 0)
+            self._accept_logon(session, TimedEvent(self.last_event_seq, event, ""), now_ns)
+        for leg in session.legs if fix.state is SessionState.ACTIVE else ():
+            if leg in opened:
+                self._start_leg(session, leg)
+            elif session.cancels_on_disconnect:
+                session.set_owes_cancel(leg, owes=True)
+            if leg.is_down:
+                self._send_outage_news(session, leg, now_ns)
+        self._flush(session, now_ns)
+
+    def _leave(self, session: CommonSession, now_ns: int) -> None:
+        """Drop the parked requests. As after a crash, the next Logon requests them again."""
+        session.is_opening = False
+        for leg in session.legs:
+            while leg.parked:
+                (_, seq, _), _, join = leg.parked.popleft()
+                if join is None:
+                    session.fix.next_in = min(session.fix.next_in, seq)
+                else:
+                    join.give_up(leg.number)
+                    self._go_on(session, join, now_ns)
+            leg.leave()
+
+    def _unbind(self, session: ClientSession, reason: str) -> None:
+        self._leave(cast(CommonSession, session), self.clock_ns())
+        super()._unbind(session, reason)
+
+    def _close_in_cluster(self, session: ClientSession) -> None:
+        assert isinstance(session, CommonSession), "_session_class has made it"
+        session.is_open_in_cluster = False
+        for leg in session.legs:
+            self._close_leg(session, leg)
+
+    def _close_leg(self, session: CommonSession, leg: Leg) -> None:
+        """The commands wait for a partition that is away. If the connection has asked for cancel on
+        disconnect without reaching it, the session is opened there only to be closed."""
+        name, gateway_id = session.settings.comp_id, self.settings.gateway_id
+        owes = session.owes_cancel(leg) and leg.canceling is None
+        if owes:
+            kind = int(CommandKind.OPEN_SESSION)
+            self._submit(session, leg, OpenSession(kind, name, gateway_id, True, False))
+        if owes or leg.may_be_open:
+            close = CloseSession(int(CommandKind.CLOSE_SESSION), name, gateway_id)
+            number = self._submit(session, leg, close)
+            leg.canceling = number if owes else leg.canceling
+        leg.may_be_open = False
+
+    # ---- partitions that are away ----
+
+    def _follow_cluster(self, now_ns: int) -> None:
+        super()._follow_cluster(now_ns)
+        for link in self.links:
+            if link.outage.expires_orders:
+                link.client.change_pending(expire_stale)
+        for session in self.common_sessions:
+            if session.connection is not None or session.joins:
+                self._follow_legs(session, now_ns)
+            else:
+                for leg in session.legs:
+                    leg.is_down = self.links[leg.number].is_down
+        if self._stalled:
+            self._resume_stalled()
+
+    def _follow_legs(self, session: CommonSession, now_ns: int) -> None:
+        is_active = session.fix.state is SessionState.ACTIVE
+        for leg in session.legs:
+            link = self.links[leg.number]
+            if is_active and not (leg.is_open or leg.opening) and now_ns >= leg.retry_ns:
+                self._open_leg(session, leg)
+                if not (leg.opening or link.is_down):
+                    leg.refusals += 1
+            is_down = link.is_down or leg.refusals >= _QUICK_REFUSALS
+            if is_down != leg.is_down:
+                leg.is_down = is_down
+                if is_active:
+                    self._send_outage_news(session, leg, now_ns)
+                if is_down:
+                    self._give_up(session, leg, now_ns)
+                    for _ in range(len(leg.parked)):
+                        self._offer(session, leg, leg.parked.popleft(), now_ns)
+            self._release(session, leg, now_ns)
+        connection, was_opening = session.connection, session.is_opening
+        if was_opening:
+            self._decide_logon(session, now_ns)
+        self._flush(session, now_ns)
+        if connection is not None and was_opening and not session.is_opening:
+            connection.drain()
+
+    def _send_outage_news(self, session: CommonSession, leg: Leg, now_ns: int) -> None:
+        headline = f"Partition {leg.number} is available again"
+        line = "Requests that were rejected during the outage were not entered"
+        if leg.is_down:
+            headline = unavailable([leg.number])
+            line = "Its unanswered orders will be processed or rejected when it is back"
+        self._send_news(session, headline, line, now_ns)
+
+    def on_new_client(self, link: Link) -> None:
+        """The fate of the unanswered commands is unknown, so their clients must resend them."""
+        if self.is_abandoned:
+            return
+        now_ns = self.clock_ns()
+        for session in self.common_sessions:
+            for leg in session.legs[link.number : link.number + 1]:
+                leg.is_open, leg.opening, leg.canceling, leg.verdict = False, None, None, None
+                leg.waits, leg.may_be_open = False, True
+                self._give_up(session, leg, now_ns)
+                if leg.unanswered.count:
+                    first_seq = leg.unanswered.first_seq
+                    if session.connection is not None:
+                        text = f"Partition {leg.number} may have lost requests; log on again"
+                        self._log_out(session, text, now_ns)
+                    session.fix.next_in = min(session.fix.next_in, first_seq)
+                    leg.unanswered = Unanswered()
+                if session.connection is None:
+                    self._close_leg(session, leg)
+                self._flush(session, now_ns)
+
+    def session_facts(self) -> list[dict[str, Any]]:
+        rows = super().session_facts()
+        for row in rows:
+            session = cast(CommonSession, self.sessions[row["comp_id"]])
+            row["unanswered"] = session.pending
+            row["missing_partitions"] = [leg.number for leg in session.legs if leg.is_down]
+        return rows
+
+
+def _refusal(session: CommonSession, message: FixMessage, seq: int, now: str) -> Answer | None:
+    """The answer to a request for several partitions that is not started."""
+    msg_type = message.msg_type
+    if msg_type == "J":
+        why = Rejection.of(Refusal(OTHER_REASON, INDIVISIBLE[msg_type]))
+        names = message.get(70) or "", message.get(75) or ""
+        return Answer(*rejected(*names, now, why, session.dialect))
+    text = INDIVISIBLE.get(msg_type)
+    if msg_type == "V":
+        text = session.listings.refusal(message)
+    alike = [e for e in session.joins if isinstance(e, Query) and e.message.msg_type == msg_type]
+    if len(alike) >= MAX_LISTINGS:
+        text = f"{len(alike)} such requests are still being answered; wait for the answers"
+    return business_reject(message, seq, OTHER, text) if text else None

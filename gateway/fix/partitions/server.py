@@ -1,0 +1,149 @@
+"""The processes of the common FIX gateway and the common drop copy."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import ChainMap
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, Final, cast
+
+from cluster.client import ClusterClient
+from gateway.fix.client_session import ClientSession, Times
+from gateway.fix.faults.order_entry import FaultyOrderEntry
+from gateway.fix.partitions.links import Link, Links
+from gateway.fix.partitions.merging import CommonDropCopy, Merging
+from gateway.fix.partitions.order_entry import CommonOrderEntry
+from gateway.fix.partitions.session import CommonSession
+from gateway.fix.server import DropCopyGateway, FaultyFixGateway, FixGateway
+from gateway.metrics import Gauge
+from gateway.process import OrderEntry
+from oms.commands import HOME, ProvokeOrder
+from oms.events import Event, EventKind, OrderProvoked
+from oms.queries.instrument_names import InstrumentNames
+
+
+class _AllNames:
+    """InstrumentNames of all partitions."""
+
+    def __init__(self, links: list[Link]) -> None:
+        self._names = {link: InstrumentNames(partial(self._ask, link), {}) for link in links}
+        self.by_symbol = ChainMap(*(each.by_symbol for each in self._names.values()))
+
+    @staticmethod
+    async def _ask(link: Link, request: tuple[Any, ...]) -> Any:
+        return await link.client.query("node", request)
+
+    async def read(self) -> None:
+        await asyncio.gather(*(each.read() for link, each in self._names.items() if link.is_ready))
+
+
+class _Common(FixGateway):
+    """A gateway of home with a client of each partition."""
+
+    def __init__(
+        self,
+        *arguments: Any,
+        connectors: Mapping[int, Callable[..., ClusterClient]],
+        partition_of: Callable[[str], int],
+        **options: Any,
+    ) -> None:
+        """`connectors` and `partition_of` are those of Links, and the rest those of FixGateway."""
+        super().__init__(*arguments, **options)
+        of_home = partial(self._make_cluster, self.settings.gateway_id, self.settings.nodes)
+        self._connectors, self._partition_of = {**connectors, HOME: of_home}, partition_of
+
+    @property
+    def _each(self) -> list[Link]:
+        return cast(Merging, self._fix).links
+
+    def _open(self, loop: asyncio.AbstractEventLoop) -> tuple[OrderEntry, ClusterClient]:
+        self._sessions_entry = entry = cast(Merging, self._open_order_entry(loop))
+        self._links = Links(entry, self._connectors, self._partition_of, self._on_cluster_state)
+        cluster = cast(ClusterClient, self._links)
+        entry.attach(cluster)
+        return entry, cluster
+
+    def _gauges(self) -> dict[str, Gauge]:
+        text = "Partitions that this gateway cannot reach"
+        missing = Gauge(text, lambda: sum(link.is_down for link in self._each))
+        return super()._gauges() | {"partitions_missing": missing}
+
+    async def _prepare(self, cluster: ClusterClient) -> None:
+        await super()._prepare(cluster)
+        self._names = cast(InstrumentNames, _AllNames(self._each))
+
+    def _has_first_answers(self, cluster: ClusterClient) -> bool:
+        """Those of the partitions that have a leader."""
+        has_answers = super()._has_first_answers
+        ready = [link.client for link in self._each if link.is_ready]
+        return bool(ready) and all(map(has_answers, ready))
+
+
+class CommonGateway(_Common):
+    """Order entry."""
+
+    _order_entry_class: Callable[..., CommonOrderEntry] = CommonOrderEntry
+
+    def _gauges(self) -> dict[str, Gauge]:
+        gauges, entry = super()._gauges(), cast(CommonOrderEntry, self._fix)
+        pending = gauges["commands_pending"]._replace(
+            value=lambda: sum(session.pending for session in entry.common_sessions)
+        )
+        return gauges | {"commands_pending": pending}
+
+    async def _on_caught_up(self) -> None:
+        """A resent message must go where the original went, whatever the file says."""
+        while not await self._links.placement.refresh():  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+        await super()._on_caught_up()
+
+
+class _FaultyCommonEntry(FaultyOrderEntry, CommonOrderEntry):
+    """A fault names an order by its ClOrdID, so the partitions are asked for it in turn."""
+
+    def _load(self) -> None:
+        super()._load()
+        self._provoked: dict[int, ProvokeOrder] = {}
+
+    def _provoke(self, session: ClientSession, command: ProvokeOrder) -> None:
+        self._ask(session, command, HOME)
+
+    def _ask(self, session: ClientSession, command: ProvokeOrder, first: int) -> bool:
+        """Returns whether a partition from `first` on is available."""
+        assert isinstance(session, CommonSession), "_session_class has made it"
+        leg = next((each for each in session.legs[first:] if not each.is_down), None)
+        if leg is not None:
+            self._provoked[command.fault_number] = command
+            self._submit(session, leg, command)
+        return leg is not None
+
+    def _on_event(
+        self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
+    ) -> None:
+        if event[0] == EventKind.ORDER_PROVOKED:
+            answer = OrderProvoked(*event)
+            command = self._provoked.pop(answer.fault_number, None)
+            if command and answer.problem and self._ask(session, command, self._link.number + 1):
+                return
+        super()._on_event(session, seq, event, times, is_past)
+
+
+class FaultyCommonGateway(CommonGateway, FaultyFixGateway):
+    """Order entry of a test exchange."""
+
+    _order_entry_class = _FaultyCommonEntry
+
+
+class CommonDropCopyGateway(_Common, DropCopyGateway):
+    """The drop copy."""
+
+    _order_entry_class = CommonDropCopy
+
+
+COMMON: Final[dict[object, Callable[..., FixGateway]]] = {
+    FixGateway: CommonGateway,
+    FaultyFixGateway: FaultyCommonGateway,
+    DropCopyGateway: CommonDropCopyGateway,
+}
+"""The gateway for common sessions in the place of each other one."""

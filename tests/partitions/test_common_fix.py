@@ -1,0 +1,337 @@
+"""One FIX session for all partitions. Home has AAPL, and partition 1 has NVDA."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections import Counter
+from contextlib import asynccontextmanager
+
+import pytest
+
+import native
+from cluster import system
+from gateway.fix.partitions import joins
+from oms.handlers import queries
+from protocols.fix import format_utc_timestamp
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from tests.support.drop_copy_reader import READER, Reader
+from tests.support.embedded import embedded_exchange
+from tests.support.resetting_client import ResettingClient
+
+pytestmark = pytest.mark.embedded
+
+GATEWAY = "gateway-fix"
+BASE = 10**15
+
+
+class Member:
+    """A client that keeps its numbers, reconnects and resends."""
+
+    def __init__(self, exchange, name="CLIENT1", **options):
+        self.exchange, self.name, self.messages = exchange, name, []
+        address = exchange.config.fix_address(name)
+        self.client = FixClient(address, name, lambda m, _: self.messages.append(m), **options)
+
+    def order(self, name, symbol, side=1, price="100"):
+        return self.client.send("D", new_order_single(name, symbol, side, 10, price))
+
+    def told(self, name, *tags):
+        """The messages about a request, as MsgType and these fields."""
+        about = (m for m in self.messages if name in map(m.get, (11, 379, 584, 320, 710, 909, 335)))
+        return [(each.msg_type, *map(each.get, tags)) for each in about]
+
+    async def ask(self, msg_type, *fields):
+        """The messages that follow a request, when the exchange is quiet again."""
+        before = len(self.messages)
+        self.client.send(msg_type, fields)
+        await until(lambda: len(self.messages) > before)
+        await asyncio.sleep(0.2)
+        return self.messages[before:]
+
+    async def rest(self, *orders):
+        for name, symbol in orders:
+            self.order(name, symbol)
+        await until(lambda: all(self.told(name, 150) == [("8", "0")] for name, _ in orders))
+
+    @property
+    def news(self):
+        return [each.get(148) for each in self.messages if each.msg_type == "B"]
+
+
+async def until(fact):
+    async with asyncio.timeout(30):
+        while not fact():  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+
+
+@asynccontextmanager
+async def trading(folder, changes=None, **options):
+    async with embedded_exchange(folder, changes, partitions=2, **options) as exchange:
+        await exchange.catch_up()
+        member = Member(exchange)
+        await member.client.start()
+        try:
+            yield exchange, member
+        finally:
+            await member.client.stop()
+
+
+def nodes(exchange, number):
+    config = exchange.partitions[number].config
+    return [config.full_name(f"node-{each}") for each in config.node_ids]
+
+
+async def lose(exchange, number):
+    for name in nodes(exchange, number):
+        await exchange.kill(name)
+
+
+async def bring_back(exchange, number):
+    for name in nodes(exchange, number):
+        exchange.spawn(name)
+    await exchange.partitions[number].leading_node()
+
+
+def open_orders(exchange, number, name="CLIENT1"):
+    session = exchange.partitions[number].leader_now().state.sessions[name]
+    return sorted(order.cl_ord_id for order in session.open_orders.values())
+
+
+def entry(exchange):
+    return exchange.running[GATEWAY].service._fix
+
+
+def now():
+    return 60, format_utc_timestamp(system.time_ns())
+
+
+def values(messages, *tags):
+    return [(each.msg_type, *map(each.get, tags)) for each in messages]
+
+
+async def test_one_session_trades_in_both_partitions_and_the_drop_copy_sees_it(tmp_path):
+    async with trading(tmp_path, more=READER) as (exchange, member):
+        reader, seller = Reader(exchange), Member(exchange, "CLIENT2")
+        await asyncio.gather(reader.client.start(), seller.client.start())
+        await member.rest(("N1", "NVDA"), ("A1", "AAPL"), ("N2", "NVDA"), ("A2", "AAPL"))
+        assert [int(member.told(n, 37)[0][1]) for n in ("A1", "N1")] == [1, BASE + 1]
+        seller.order("S1", "NVDA", side=2)
+        await until(lambda: member.told("N1", 150) == [("8", "0"), ("8", "F")])
+        [canceled] = await member.ask("F", (11, "C"), (41, "N2"), (55, "NVDA"), (54, 1), now())
+        assert canceled.get(150) == "4"
+        [unknown] = await member.ask("D", *new_order_single("U", "XXXX", 1, 1, "1"))
+        assert unknown.get(58) == "Symbol(55) XXXX is not listed here"
+        counters = entry(exchange).counters
+        assert not native.IS_COMPILED or (counters.compiled_in, counters.compiled_out) >= (6, 6)
+
+        await exchange.kill("gateway-drop-copy")
+        await member.rest(("N3", "NVDA"), ("A3", "AAPL"))
+        await exchange.restart("gateway-drop-copy")
+        await until(lambda: len(reader.told("CLIENT1")) >= len(member.messages))
+        copied = sorted(each[0] for each in reader.told("CLIENT1"))
+        assert copied == sorted(each.get(17) for each in member.messages)
+
+        await exchange.verb("risk", "kill-switch", "--account", "ACC1", "--status", "suspended")
+        await exchange.catch_up()
+        await asyncio.sleep(0.5)
+        assert member.news == ["The exchange has set account ACC1 to suspended"]
+        assert [each.msg_type for each in reader.copies].count("B") == 1
+        await asyncio.gather(reader.client.stop(), seller.client.stop())
+
+
+async def test_requests_without_a_symbol_get_one_answer(tmp_path, monkeypatch):
+    monkeypatch.setattr(queries, "ORDERS_PER_PAGE", 2)
+    monkeypatch.setattr(joins, "ORDERS_PER_PAGE", 2)
+    async with trading(tmp_path) as (exchange, member):
+        await exchange.verb("accounts", "type", "ACC1", "cash")
+        await exchange.catch_up()
+        await member.rest(*((f"{s[0]}{n}", s) for s in ("AAPL", "NVDA") for n in range(4)))
+        seller = Member(exchange, "CLIENT2")
+        await seller.client.start()
+        seller.order("S1", "NVDA", side=2)
+        seller.order("S2", "AAPL", side=2)
+        await until(lambda: len(member.told("N0")) == len(member.told("A0")) == 2)
+        await seller.client.stop()
+
+        listed = await member.ask("AF", (584, "L"), (585, 7))
+        assert values(listed, 584, 911, 912) == [("8", "L", "6", last) for last in "NNNNNY"]
+        assert sorted(each.get(11) for each in listed) == ["A1", "A2", "A3", "N1", "N2", "N3"]
+        securities = await member.ask("x", (320, "X"), (559, 4))
+        assert values(securities, 320, 393, 893, 58) == [
+            ("y", "X", "8", "N", "tick 0.01, partition 0"),
+            ("y", "X", "8", "Y", "tick 0.01, partition 1"),
+        ]
+        asked = (710, "P"), (724, 0), (1, "ACC1"), (581, 1), (715, "20270301"), now()
+        parties = (453, 1), (448, "F"), (447, "D"), (452, 1)
+        assert values(await member.ask("AN", *asked, *parties), 710, 727, 55) == [
+            ("AO", "P", "2", None),
+            ("AP", "P", "2", "AAPL"),
+            ("AP", "P", "2", "NVDA"),
+        ]
+        [cash] = await member.ask("BB", (909, "B"))
+        assert (cash.get(909), float(cash.get(901)), float(cash.get(900))) == ("B", 998_000, 1e6)
+        [status] = await member.ask("g", (335, "G"), (263, 0))
+        assert status.get(58).startswith("8 symbols trade")
+        books = (262, "V"), (263, 0), (264, 1), (267, 1), (269, 0), (146, 2)
+        answers = await member.ask("V", *books, (55, "NVDA"), (55, "AAPL"))
+        assert sorted(values(answers, 55, 271)) == [("W", "AAPL", "30"), ("W", "NVDA", "30")]
+
+        def oco(name, *symbols):
+            head = (66, name), (394, 3), (1385, 1), (68, 2), (73, 2)
+            terms = ((40, 2), (44, "101")), ((40, 3), (99, "99"))
+            orders = (
+                ((11, f"{name}-{n}"), (67, n), (55, symbol), (54, 2), (38, 1), *its)
+                for n, symbol, its in zip((1, 2), symbols, terms, strict=True)
+            )
+            return member.ask("E", *head, *(field for order in orders for field in order))
+
+        [refused] = await oco("MIXED", "AAPL", "NVDA")
+        assert "different partitions" in refused.get(58)
+        await oco("OCO", "NVDA", "NVDA")
+        assert values(await member.ask("M", (66, "OCO")), 431) == [("N", "3")]
+        assert values(await member.ask("M", (66, "NONE")), 380) == [("j", "1")]
+        ended = await member.ask("K", (66, "OCO"), now())
+        assert [each.msg_type for each in ended] == ["8", "8", "N"]
+
+        canceled = await member.ask("q", (11, "Q"), (530, 7), now())
+        assert member.told("Q", 531, 533) == [("r", "7", "6")]
+        assert len(canceled) == 7
+        assert values(await member.ask("AF", (584, "M"), (585, 7)), 911, 912) == [("8", "0", "Y")]
+        assert not any(each.startswith("Booking") for each in member.news)  # cash has moved
+
+
+@pytest.mark.parametrize(("lost", "there", "here"), [(1, "NVDA", "AAPL"), (0, "AAPL", "NVDA")])
+async def test_the_others_trade_while_a_partition_is_down(tmp_path, lost, there, here):
+    async with trading(tmp_path) as (exchange, member):
+        await member.rest(("T1", there), ("H1", here))
+        await lose(exchange, lost)
+        member.order("EARLY", there)
+        await member.rest(("H2", here))
+        assert not member.news
+        down = f"Partition {lost} is temporarily unavailable"
+        await until(lambda: member.news == [down])
+        member.order("T2", there)
+        await member.rest(("H3", here))
+        assert member.told("T2", 380) == [("j", "4")]
+
+        listed = await member.ask("AF", (584, "L"), (585, 7))
+        assert values(listed, 911, 912, 380) == [
+            *[("8", None, "N", None)] * 3,
+            ("j", None, None, "4"),
+        ]
+        assert values(await member.ask("BB", (909, "B")), 380) == [("j", "4")]
+        assert values(await member.ask("x", (320, "X"), (559, 4)), 893) == [("y", "N"), ("j", None)]
+        await member.ask("q", (11, "Q"), (530, 7), now())
+        [(_, response, count, text)] = member.told("Q", 531, 533, 58)
+        assert (response, count, text.startswith(down)) == ("0", "3", True)
+
+        await exchange.kill(GATEWAY)  # it starts again without the partition
+        await exchange.restart(GATEWAY)
+        await until(lambda: member.news == [down, down])
+        await member.rest(("H4", here))
+        assert not member.told("EARLY")
+        await bring_back(exchange, lost)
+        await until(lambda: member.told("EARLY"))
+        await member.rest(("T3", there))
+        assert open_orders(exchange, lost) == ["EARLY", "T1", "T3"]
+        assert open_orders(exchange, 1 - lost) == ["H4"]
+        assert [len(member.told(name)) for name in ("EARLY", "T2", "Q", "H2")] == [1, 1, 1, 3]
+
+
+@pytest.mark.parametrize("is_in_log", [False, True])
+async def test_after_a_crash_only_the_message_that_its_partition_lacks_is_submitted(
+    tmp_path, is_in_log
+):
+    async with trading(tmp_path) as (exchange, member):
+        await member.rest(*((f"R{n}", "AAPL") for n in range(5)))
+        leaders = [exchange.partitions[n].leader_now().node_id for n in range(2)]
+        followers = [n for p in range(2) for n in nodes(exchange, p) if n[-1] != str(leaders[p])]
+        followers = followers[: 4 if is_in_log else 2]
+        if not is_in_log:
+            await lose(exchange, 1)
+        for name in followers:  # the leaders cannot answer
+            exchange.pause(name)
+        assert [
+            member.order(*each) for each in zip("ABC", ("AAPL", "NVDA", "AAPL"), strict=True)
+        ] == [7, 8, 9]
+        await asyncio.sleep(0.05)
+        await exchange.kill(GATEWAY)
+        for name in followers:
+            exchange.resume(name)
+        await asyncio.sleep(0.2)
+        if is_in_log:
+            assert open_orders(exchange, 1) == ["B"]
+            await lose(exchange, 1)
+        assert open_orders(exchange, 0)[:2] == ["A", "C"]
+        await exchange.restart(GATEWAY)
+        await until(lambda: member.client.traffic.resent >= 3)
+        await member.rest(("D", "AAPL"))
+        assert not member.told("B")  # it may be in that log
+        await bring_back(exchange, 1)
+        await until(lambda: member.told("B"))
+        await exchange.settle()
+        assert [member.told(name, 150) for name in "ABC"] == [[("8", "0")]] * 3
+        assert entry(exchange).counters.commands == 2 - is_in_log
+        assert (
+            entry(exchange).sessions["CLIENT1"].store.received_through == member.client.next_out - 1
+        )
+
+
+async def test_nothing_is_lost_or_doubled_whenever_the_gateway_is_killed(tmp_path):
+    chance, names = random.Random(5), []
+    async with trading(tmp_path) as (exchange, member):
+        for turn in range(12):
+            if turn == 6:
+                await lose(exchange, 1)
+            elif turn == 8:
+                await bring_back(exchange, 1)
+            await member.client.wait_logged_on()
+            for _ in range(10):
+                names.append(name := f"O{len(names)}")
+                if chance.random() < 0.2:
+                    member.client.send("q", [(11, name), (530, 7), now()])
+                else:
+                    member.order(name, chance.choice(("AAPL", "NVDA")))
+                await asyncio.sleep(chance.choice((0, 0, 0.0005)))
+            for _ in range(chance.randrange(12)):
+                await asyncio.sleep(0)
+            await exchange.kill(GATEWAY)
+            await exchange.restart(GATEWAY)
+        await until(lambda: all(map(member.told, names)))
+        await exchange.settle()
+        await asyncio.sleep(0.5)
+        answers = Counter(m.get(11) or m.get(379) for m in member.messages if m.get(150) != "4")
+        assert {answers[name] for name in names} == {1}
+        assert not any("already" in (each.get(58) or "") for each in member.messages)
+        ends = Counter(m.get(11) for m in member.messages if m.get(150) == "4")
+        accepted = {m.get(11) for m in member.messages if m.get(150) == "0"}
+        assert set(ends.values()) == {1}
+        assert sorted(accepted - set(ends)) == sorted(
+            open_orders(exchange, 0) + open_orders(exchange, 1)
+        )
+        assert sum(int(m.get(533) or 0) for m in member.messages) <= len(ends)
+        assert all(m.get(533) for m in member.messages if m.get(531) == "7")
+
+
+async def test_a_partition_that_was_away_learns_of_a_reset_and_of_a_disconnect(tmp_path):
+    async with trading(tmp_path) as (exchange, member):
+        await member.rest(*((f"N{n}", "NVDA") for n in range(8)), ("A", "AAPL"))
+        await member.client.stop()
+        await lose(exchange, 1)
+        address = exchange.config.fix_address("CLIENT1")
+        client = await ResettingClient("CLIENT1").log_on(address, (8013, "Y"))
+        await exchange.kill(GATEWAY)
+        await client.drop()
+        await exchange.restart(GATEWAY)
+        await until(lambda: not open_orders(exchange, 0))
+        await bring_back(exchange, 1)
+        await until(lambda: not open_orders(exchange, 1))
+
+        again = Member(exchange)
+        again.client.next_out = client.next_out
+        assert again.order("SENT-OFFLINE", "NVDA") < 8  # the earlier numbers would cover it
+        await again.client.start()
+        await until(lambda: again.told("SENT-OFFLINE", 150) == [("8", "0")])
+        assert [each.get(150) for each in again.messages].count("4") == 9
+        await again.client.stop()
