@@ -47,7 +47,7 @@ from gateway.http import access_files
 from gateway.http.proxy import Proxy
 from gateway.operations.settings import OperationsSettings, Watched
 from gateway.ouch.settings import OuchGatewaySettings
-from gateway.web.settings import PostTradeSettings, WebGatewaySettings
+from gateway.web.settings import PartitionSettings, PostTradeSettings, WebGatewaySettings
 from marketdata.settings import FeedSettings, LineSettings, MarketDataSettings, unicast_lines
 from oms.commands.bookings import SetPaymentLimit, StateOpening
 from oms.commands.dates import SetTimeZone
@@ -408,16 +408,27 @@ def web_gateway_settings(config: Config, number: int) -> WebGatewaySettings:
         kyc_secret_file=config.kyc.webhook_secret_file,
         marketdata=config.addresses.marketdata_http,
         time_zone=config.trading_day.time_zone,
-        company_names=names_in(config),
+        company_names=names_in(config.whole),
+        partitions=tuple(
+            PartitionSettings(
+                *(each.data_dir / process.name, node_addresses(each)),
+                *(each.addresses.marketdata_http, _post_trade_settings(config, process, each)),
+                each.data_dir / WEB_LOGINS_KEY,
+            )
+            for each in config.all_partitions()[1:]
+        ),
     )
 
 
-def _post_trade_settings(config: Config, gateway: Process) -> PostTradeSettings | None:
-    address = config.addresses.posttrade_web
-    if address is None or config.addresses.posttrade is None:
+def _post_trade_settings(
+    config: Config, gateway: Process, partition: Config | None = None
+) -> PostTradeSettings | None:
+    partition = partition or config
+    address = partition.addresses.posttrade_web
+    if address is None or partition.addresses.posttrade is None:
         return None
-    name = config.process(kinds.POST_TRADE).name_in_certificate
-    spare = config.addresses.posttrade_spare_web
+    name = partition.process(kinds.POST_TRADE).name_in_certificate
+    spare = partition.addresses.posttrade_spare_web
     return PostTradeSettings(address, client_tls(config, gateway.name), name, spare)
 
 

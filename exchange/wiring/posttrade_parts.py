@@ -219,7 +219,8 @@ def gateway_port(config: Config, process: Process, routes: list[PortRoute]) -> G
         return None
     admission: Certificates | str
     if tls := settings.tls_settings(config, process.name):
-        gateways = frozenset(each.name_in_certificate for each in config.processes(WEB))
+        home = config.all_partitions()[0]  # its web gateways serve all partitions
+        gateways = frozenset(each.name_in_certificate for each in home.processes(WEB))
         reader = EventReader(
             process.client_id,
             settings.node_addresses(config),
@@ -228,7 +229,7 @@ def gateway_port(config: Config, process: Process, routes: list[PortRoute]) -> G
         )
         roles = GatewayRoles(reader.ask, gateways) if config.tls.roles else None
         is_operator = partial(_is_operator, config, process)
-        names = re.compile(re.escape(client_name(config.web.gateway_id)) + r"-\d{1,4}")
+        names = re.compile(re.escape(client_name(home.web.gateway_id)) + r"-\d{1,4}")
         admission = Certificates(server_context(tls), names, is_operator, roles)
     else:
         key = read_or_make_key(config.data_dir / settings.WEB_LOGINS_KEY)

@@ -165,7 +165,22 @@ def web_gateway(config: Config, process: Process) -> Factory:
     except ValueError as error:
         raise ConfigError("kyc.webhook_secret_file", str(error), '"kyc.secret"') from error
     own = settings.web_gateway_settings(config, process.number)
-    return partial(WebGateway, own, cluster=_cluster_client(config, process))
+    if not config.partitions:
+        return partial(WebGateway, own, cluster=_cluster_client(config, process))
+
+    from exchange.wiring.partitions import connectors
+    from gateway.web.partitions.server import CommonWebGateway
+
+    connect = connectors(config, process)
+    further = [
+        partial(
+            connect[each.partition],
+            cluster_id=exchange_of_gateway(each, process.name),
+            on_cluster_id=partial(note_exchange_once, each.data_dir / process.name),
+        )
+        for each in config.all_partitions()[1:]
+    ]
+    return partial(CommonWebGateway, own, further, cluster=_cluster_client(config, process))
 
 
 def router(config: Config, process: Process) -> Factory:

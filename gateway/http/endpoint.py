@@ -139,8 +139,9 @@ class Endpoints:
         authentication: Authentication,
         limit_of: Callable[[User], RateLimit],
         counters: Counters,
-        last_seq: Callable[[], int],
+        last_seq: Callable[[], int | str],
         *,
+        has_seen: Callable[[str], bool] | None = None,
         how_to_log_in: str = "",
         on_request: Callable[[], None] = lambda: None,
         on_admission: Callable[[User], None] = lambda user: None,
@@ -149,7 +150,9 @@ class Endpoints:
         """`last_seq()` is the number of the last event that the gateway has seen: each answer has
         it, so that a client can ask another gateway for at least as much. `how_to_log_in` is a
         sentence for requests without valid credentials; "": they need an API key. `on_request` is
-        called when the handling of a request starts, and `on_admission` when its user may go on."""
+        called when the handling of a request starts, and `on_admission` when its user may go on.
+        `has_seen` judges a client's Exchange-Sequence where that is more than one number."""
+        self._has_seen = has_seen or self._has_seen_event
         self._authentication = authentication
         self._limit_of = limit_of
         self._counters = counters
@@ -294,13 +297,16 @@ class Endpoints:
 
     async def _wait_for_event(self, text: str) -> None:
         """Return when the gateway has seen the event that a client knows from another gateway."""
-        if not (text.isascii() and text.isdigit() and len(text) < 20):
-            raise ApiError(Code.INVALID_FIELD, "Exchange-Sequence must be the number of an event")
         for _ in range(100):
-            if self._last_seq() >= int(text):
+            if self._has_seen(text):
                 return
             await asyncio.sleep(0.01)
         raise ApiError(Code.BEHIND, headers={"Retry-After": "1"})
+
+    def _has_seen_event(self, text: str) -> bool:
+        if not (text.isascii() and text.isdigit() and len(text) < 20):
+            raise ApiError(Code.INVALID_FIELD, "Exchange-Sequence must be the number of an event")
+        return int(self._last_seq()) >= int(text)
 
 
 def _order_in(found: Any) -> str:

@@ -178,7 +178,10 @@ class Accounts:
         while not is_done:
             head = int(CommandKind.QUERY_ACCOUNT_ORDERS), web_session(account), 0
             name = new_name()
+            before = last_key
             await self._ask(QueryAccountOrders(*head, name, session, last_key, ()), name, take)
+            if not is_done and last_key == before:  # a partition has yet to learn of the account
+                await asyncio.sleep(_PAUSE_S)
 
     async def _ask(
         self, command: Command, name: str, on_event: Callable[[int, int, Event], None] | None = None

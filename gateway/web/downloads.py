@@ -40,29 +40,29 @@ class _Described(msgspec.Struct):
 class Downloads:
     """All downloads together send at most `bytes_per_s`, in turns of one piece."""
 
-    def __init__(self, post_trade: PostTrade, bytes_per_s: int) -> None:
-        self._post_trade = post_trade
+    def __init__(self, bytes_per_s: int) -> None:
         self._bytes_per_s = bytes_per_s
         self._running: Counter[str] = Counter()
         self._free_s = 0.0
         """When the pieces so far are paid for."""
 
-    async def send(self, call: Call, name: str) -> web.StreamResponse:
-        """Answer with a file of the history, or one range of it (RFC 9110). Raises ApiError."""
+    async def send(self, call: Call, post_trade: PostTrade, name: str, prefix: str = "") -> web.StreamResponse:
+        """Answer with a file of the history, or one range of it (RFC 9110). The client saves it
+        with `prefix` before its name. Raises ApiError."""
         request = call.request
         with self._slot(call.identity.rate_key):
             query = {"name": name} | ({"resumes": "1"} if "Range" in request.headers else {})
-            answer = await self._post_trade.call("GET", "/history/file", query)
+            answer = await post_trade.call("GET", "/history/file", query)
             file = msgspec.json.decode(answer, type=_Described)
             if any(tag.value in (file.sha256, "*") for tag in request.if_none_match or ()):
                 return web.Response(status=304, headers={"ETag": f'"{file.sha256}"'})
             part = _range_of(request, file)
-            response = _head(name, file, part)
+            response = _head(prefix + name, file, part)
             if request.method == "HEAD":
                 return response
             wanted = part or range(file.bytes)
             query |= {"sha256": file.sha256, "start": str(wanted.start), "end": str(wanted.stop)}
-            async with self._post_trade.open("GET", "/history/content", query) as source:
+            async with post_trade.open("GET", "/history/content", query) as source:
                 try:
                     await response.prepare(request)
                     await self._copy(source, response)

@@ -59,6 +59,8 @@ class Span(NamedTuple):
     before_seq: int = LAST
     is_ascending: bool = False
     limit: int = 50
+    cursor: str = ""
+    """With several partitions, a position that has `before_seq` for each."""
 
 
 class Fill(NamedTuple):
@@ -86,13 +88,19 @@ class Fill(NamedTuple):
 class Page(Struct, Generic[Item]):
     """The rows of a Span. `total` counts the rows of the whole list; it is None for versions and
     with a bound in time. `is_stale`: the gateway has no leader, and may have missed events.
-    `incomplete` says which older rows the list may lack, and why."""
+    `incomplete` says which older rows the list may lack, and why. `cursor` is set only with
+    several partitions, and continues the list."""
 
     rows: list[Item]
     has_more: bool
     total: int | None = None
     is_stale: bool = False
     incomplete: str = ""
+    cursor: str = ""
+
+    def next_cursor(self, place_of: Callable[[Item], int]) -> str | None:
+        """None on the last page."""
+        return (self.cursor or str(place_of(self.rows[-1]))) if self.has_more else None
 
 
 class Reach(NamedTuple):
@@ -155,6 +163,13 @@ def use_of_name(connection: sqlite3.Connection, account: str, name: str) -> Use 
         (account, name),
     ).fetchone()
     return None if found is None else Use(found[0], found[1], found[2], event_in(found[3]))
+
+
+def time_of(connection: sqlite3.Connection, seq: int, *, is_fill: bool) -> int:
+    """The time of an event, or that of its fill; 0 if the journal lacks it."""
+    text = "SELECT time_ns, fill_ns FROM events WHERE sequence = ?"
+    found = connection.execute(text, (seq,)).fetchone()
+    return int(found[is_fill]) if found else 0
 
 
 def has_orders(connection: sqlite3.Connection, account: str) -> bool:

@@ -21,6 +21,7 @@ from gateway.web.journal_queries import Fill, OrderFilter, Page, Reach, Span, Us
 from gateway.web.old_lists import OldLists
 from gateway.web.order_entry import Request, WebOrderEntry, new_name
 from gateway.web.orders import ADOPTED, PENDING, Order
+from gateway.web.portfolio import numbered_report
 from matching.types import BUY, MARKET, SELL
 from oms.accounts.statement import Line
 from oms.commands import (
@@ -33,11 +34,12 @@ from oms.commands import (
     Leg,
     QueryAccountOrders,
 )
-from oms.events import OrderListed
+from oms.events import AccountReported, OrderListed
 from oms.handlers.queries import ORDERS_PER_PAGE
 from oms.linked_orders import Link
 from oms.state.users import web_session
 from oms.terms import as_terms
+from protocols.event_positions import Position
 
 _ENTER_FIELDS: Final = len(EnterOrder._fields)
 
@@ -45,20 +47,43 @@ Item = TypeVar("Item")
 
 
 class Lookup:
-    """Orders and executions by id, by name and in lists."""
+    """Orders and executions by id, by name and in lists; cash and positions."""
 
     def __init__(self, entry: WebOrderEntry, accounts: Accounts, old: OldLists) -> None:
         self._entry = entry
         self._journal = entry.journal
         self._accounts = accounts
         self._old = old
+        self.entries = [entry]
+        """One for each partition."""
+
+    @property
+    def is_current(self) -> bool:
+        """See WebOrderEntry."""
+        return self._entry.is_current
+
+    async def catch_up(self, account: str) -> None:
+        """See WebOrderEntry."""
+        await self._entry.catch_up(account)
+
+    async def report(self, account: str) -> AccountReported:
+        """Cash and positions of an account, as of now. Raises ApiError without a majority."""
+        return (await numbered_report(self._entry, account))[1]
+
+    async def reports(self, account: str, symbol: str = "") -> list[tuple[int, AccountReported]]:
+        """The same from each partition, or from that of an instrument, with the number of its
+        event. A report includes exactly the earlier fills."""
+        return [await numbered_report(self._entry, account)]
 
     # --- as far as this gateway has seen ---
 
-    @property
-    def last_seq(self) -> int:
+    def position(self) -> Position:
         """The last event that the lists include."""
         return self._journal.last_seq
+
+    def until_now(self, span: Span) -> Span:
+        """Bound a span, so that several lists end at one event."""
+        return span._replace(before_seq=self._journal.last_seq + 1)
 
     async def known(self, account: str, key: int) -> Order | None:
         """The latest version of an order by Order.key, without asking the exchange."""
@@ -139,16 +164,17 @@ class Lookup:
 
     # --- lists ---
 
-    async def check_cursor(self, account: str, seq: int | None) -> None:
+    async def check_cursor(self, account: str, cursor: Position | None) -> None:
         """Raise ApiError if the event that a cursor names is lost or has not happened."""
-        if seq is None:
+        if cursor is None:
             return
-        if seq > self.last_seq + 1:  # the cursor may come from a gateway that is ahead
+        seq = int(cursor)
+        if seq > self._entry.last_seq + 1:  # the cursor may come from a gateway that is ahead
             await self._entry.catch_up(account)
         if (gap := self._journal.gaps.around(seq)) is not None:
             problem = gap.describe("event", seq)
-        elif seq > self.last_seq + 1:
-            problem = f"the cursor points to event {seq}, but the last event is {self.last_seq}"
+        elif seq > (last_seq := self._entry.last_seq) + 1:
+            problem = f"the cursor points to event {seq}, but the last event is {last_seq}"
         else:
             return
         raise ApiError(Code.CURSOR_GONE, f"{problem}. Start with the first page")

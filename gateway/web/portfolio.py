@@ -9,13 +9,8 @@ from oms.events import AccountReported, EventKind
 from oms.state.users import web_session
 
 
-async def report_account(entry: WebOrderEntry, account: str) -> AccountReported:
-    """Cash and positions of an account, as of now. Raises ApiError without a majority."""
-    return (await numbered_report(entry, account))[1]
-
-
 async def numbered_report(entry: WebOrderEntry, account: str) -> tuple[int, AccountReported]:
-    """The same with the number of its event. The report includes exactly the earlier fills."""
+    """The report of an account, and the number of its event. Raises ApiError without a majority."""
     query = QueryAccount(int(CommandKind.QUERY_ACCOUNT), web_session(account), 0, new_name())
     events = await entry.ask(query, query.request_id)
     reports = [

@@ -58,7 +58,6 @@ from gateway.web.page import FOLDERS
 from gateway.web.page.app import app_files
 from gateway.web.page.status import ExchangeStatus
 from gateway.web.page.trading_status import TradingStatusHandlers
-from gateway.web.portfolio import report_account
 from gateway.web.post_trade import PostTrade
 from gateway.web.rate_classes import RateClasses
 from gateway.web.settings import WebGatewaySettings
@@ -112,7 +111,7 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
         super().__init__(settings, cluster)
         make_folder(settings.data_dir)
         self._key_files = settings.token_key, settings.factor_key
-        self._site = WebSite(settings, self._new_cluster, self._threads)
+        self._site = self._new_site()
         self.instruments = self._site.instruments
         entry, pacer = self._site.entry, self._site.pacer
         gauges = {
@@ -121,7 +120,10 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
                 "Duration of the last round of ticks", lambda: round(1_000 * pacer.round_s)
             ),
         }
-        self._metrics.register(entry.counters, gauges)
+        self._metrics.register(entry.counters, gauges | self._site.gauges())
+
+    def _new_site(self) -> WebSite:
+        return WebSite(self.settings, self._new_cluster, self._threads)
 
     @property
     def _handshake_timeout_s(self) -> float:
@@ -184,6 +186,9 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
 class WebSite:
     """All parts of a web gateway, and the routes that they serve."""
 
+    _stream_type = Stream
+    _has_seen: Callable[[str], bool] | None = None
+
     def __init__(
         self,
         settings: WebGatewaySettings,
@@ -194,7 +199,7 @@ class WebSite:
         self.settings = settings
         tokens = Tokens(read_or_make_key(settings.token_key))
         journal = Journal(settings.data_dir / "events.db", settings.kept_days)
-        self.entry = entry = WebOrderEntry(
+        self.entry = entry = self._new_entry(
             journal, partial(connect, max_pending=settings.max_pending)
         )
         self.users = UserDirectory(TO_WEB_GATEWAYS)
@@ -203,8 +208,6 @@ class WebSite:
         entry.on_batches.append(self._kyc.on_batch)
         self.has_users = False
         self.accounts = Accounts(entry, self.users)
-        names = InstrumentNames(self._ask_node, settings.company_names)
-        self.instruments = Instruments(lambda *request: self._ask_node(request), names)
         passwords = PasswordChecks(system.monotonic_ns, threads.run_aside)
         self._authentication = Authentication(
             *(self.users, tokens, passwords),
@@ -216,34 +219,55 @@ class WebSite:
         if settings.access_log.enabled:
             folder, proxy = settings.access_folder, self._authentication.proxy
             self.access_log = AccessLog(folder, settings.access_log, proxy, entry.counters)
-        self._market_data = MarketData(settings.marketdata)
         self._post_trade = PostTrade(settings.post_trade, tokens.post_trade_key)
         self._old_lists = OldLists(journal, self._post_trade)
+        self._trading, self._market_data, self.instruments, self._facts = self._new_sources()
         self._status = ExchangeStatus(entry.cluster, settings.nodes, self._feed)
+        lookup = self._trading.lookup
         self._watching: list[asyncio.Task[None]] = []
         self.dates = Dates(self._ask_node, settings.time_zone)
         self._stream_limit = limit = StreamLimit(settings.max_streams_per_key)
         self.pacer = pacer = Pacer()
         self._endpoints = Endpoints(
             *(self._authentication, RateClasses(settings).limit_of, entry.counters),
-            lambda: journal.last_seq,
+            lookup.position,
+            has_seen=self._has_seen,
             on_request=entry.note_request,
-            on_admission=lambda user: self.accounts.use(user.account),
+            on_admission=lambda user: self._use(user.account),
             log=self.access_log,
         )
-        self._trading = Trading(entry, Lookup(entry, self.accounts, self._old_lists))
         self._sources = OrderSources(settings.gateway_id, self._authentication.proxy)
         self._order_routes = OrderHandlers(self._trading, self._sources).routes()
-        self._stream = Stream(
-            *(entry, self._authentication, self._market_data, self.instruments, limit, pacer),
-            StreamOrders(self._endpoints, self._order_routes, entry, self._trading.lookup),
+        self._stream = self._stream_type(
+            *(lookup, self._authentication, self._market_data, self.instruments, limit, pacer),
+            StreamOrders(self._endpoints, self._order_routes, lookup),
         )
-        self._trade_updates = TradeUpdates(entry, self.accounts, self._authentication, limit, pacer)
+        self._trade_updates = TradeUpdates(
+            lookup.entries, self._use, self._authentication, limit, pacer
+        )
         self._data_stream = DataStream(
             *(self._market_data, self._authentication, entry, self.instruments, limit, pacer),
             self.dates,
         )
         self.server = self._new_server()
+
+    def _new_entry(self, journal: Journal, connect: Callable[..., ClusterClient]) -> WebOrderEntry:
+        return WebOrderEntry(journal, connect)
+
+    def _new_sources(self) -> tuple[Trading, MarketData, Instruments, Facts]:
+        """The layer below the handlers."""
+        names = InstrumentNames(self._ask_node, self.settings.company_names)
+        instruments = Instruments(lambda *request: self._ask_node(request), names)
+        trading = Trading(self.entry, Lookup(self.entry, self.accounts, self._old_lists))
+        facts = Facts(self._ask_node, instruments)
+        return trading, MarketData(self.settings.marketdata), instruments, facts
+
+    def _use(self, account: str) -> None:
+        self.accounts.use(account)
+
+    def gauges(self) -> dict[str, Gauge]:
+        """Further metrics."""
+        return {}
 
     async def start(self) -> None:
         """Get ready for connections."""
@@ -285,10 +309,10 @@ class WebSite:
     def _routes(self) -> list[Route]:
         trading, sources = self._trading, self._sources
         instruments = self.instruments
-        facts, dates = Facts(self._ask_node, instruments), self.dates
+        facts, dates, lookup = self._facts, self.dates, trading.lookup
         currency = Currency(self._ask_node, dates, UTC)
         signup, post_trade = self.settings.signup, self._post_trade
-        registry = Registry(self._ask_node, self.settings.factor_key, post_trade)
+        registry = Registry(self._ask_home, self.settings.factor_key, post_trade)
         links = Links(signup, self._authentication, post_trade, self.entry.counters, registry)
         logins = Logins(
             *(self._authentication, self.settings.login, Codes(self.settings.factor_key), user_of),
@@ -301,8 +325,8 @@ class WebSite:
             *login_routes(logins),
             *SignupHandlers(links, registry, logins).routes(),
             *ResetHandlers(links, registry, logins).routes(),
-            *AccountHandlers(self.entry, trading.lookup).routes(),
-            *StatementHandlers(self.entry, trading.lookup, self._post_trade, dates).routes(),
+            *AccountHandlers(lookup).routes(),
+            *StatementHandlers(lookup, self._post_trade, dates).routes(),
             *AllocationHandlers(self.entry).routes(),
             *ConfirmationHandlers(self.entry, self._post_trade).routes(),
             *FeeHandlers(self.entry).routes(),
@@ -322,9 +346,9 @@ class WebSite:
             ),
             *alpaca_orders.OrderHandlers(trading, sources, facts, dates).routes(),
             *alpaca_account.AccountHandlers(
-                self.entry, instruments, self._ask_node, currency
+                lookup, instruments, self._ask_node, currency
             ).routes(),
-            *PortfolioHistoryHandlers(self.entry, facts, self._post_trade, dates).routes(),
+            *PortfolioHistoryHandlers(lookup, facts, [self._post_trade], dates).routes(),
             *PositionHandlers(trading, sources, facts).routes(),
             *ActivityHandlers(trading.lookup, dates).routes(),
             *alpaca_market.MarketHandlers(self._market_data, dates, currency).routes(),
@@ -383,7 +407,7 @@ class WebSite:
     # --- questions to the nodes and to market data ---
 
     async def _equity(self, account: str) -> int:
-        return (await report_account(self.entry, account)).equity
+        return (await self._trading.lookup.report(account)).equity
 
     async def _feed(self) -> dict[str, Any]:
         found: dict[str, Any] = await self._market_data.read("/status", {})
@@ -394,4 +418,8 @@ class WebSite:
         return await self._status.read()
 
     async def _ask_node(self, request: tuple[Any, ...]) -> Any:
+        """A question that the nodes of any partition can answer."""
+        return await self._ask_home(request)
+
+    async def _ask_home(self, request: tuple[Any, ...]) -> Any:
         return await self.entry.cluster.query("node", request)

@@ -72,6 +72,18 @@ class PostTradeSettings(NamedTuple):
     """Either of the two addresses may be that of the process that serves."""
 
 
+class PartitionSettings(NamedTuple):
+    """How a gateway reaches a partition other than home."""
+
+    data_dir: Path
+    """The gateway's folder in the data folder of that partition."""
+    nodes: Mapping[int, Address]
+    marketdata: tuple[Address, ...]
+    post_trade: PostTradeSettings | None
+    token_key: Path
+    """Without certificates, that partition's post-trade process admits the gateway by this key."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class WebGatewaySettings(WebSettings, ProcessSettings):
     """One web gateway. Its folder holds the journal of events."""
@@ -97,3 +109,5 @@ class WebGatewaySettings(WebSettings, ProcessSettings):
     company_names: Mapping[str, str] = field(default_factory=dict)
     """By symbol, of the instruments that have one in exchange.toml."""
     gateway_id: str = "web-1"
+    partitions: tuple[PartitionSettings, ...] = ()
+    """From partition 1 on."""

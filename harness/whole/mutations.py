@@ -58,8 +58,8 @@ MISTAKES: Final = (
         "web: resume after the last event",
         "a stream that continues repeats an event",
         Stream,
-        "_follow_orders",
-        edited("reader.last_sequence = after", "reader.last_sequence = after - 1"),
+        "_start_updates",
+        edited("if after is None else after)", "if after is None else after - 1)"),
         noticed_by="/v1/stream",
     ),
     Mutation(

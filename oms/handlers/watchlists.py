@@ -99,7 +99,8 @@ def _changed_symbols(
         if missing := [each for each in wanted if each not in symbols]:
             raise _UnknownError(f"{missing[0]} is not on the watchlist")
         return [each for each in symbols if each not in wanted]
-    if unlisted := [each for each in wanted if each not in state.listings]:
+    elsewhere = state.partitions.elsewhere
+    if unlisted := [each for each in wanted if not (each in state.listings or each in elsewhere)]:
         raise _RefusedError(f"symbol {unlisted[0]} is not listed at this exchange")
     if action == WatchlistAction.ADD:
         wanted = dict.fromkeys(symbols) | wanted

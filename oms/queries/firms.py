@@ -36,6 +36,7 @@ def firm_facts(
 def _firm(state: ExchangeState, firm: str) -> dict[str, Any]:
     sums = None if state.ledger is None else state.ledger.firms.get(firm)
     return {
+        "net_value": 0 if sums is None else clamped(sums.bought_value - sums.sold_value),
         "firm": firm,
         "is_counted": state.ledger is not None,
         "accounts": len(state.accounts_of.get(firm, ())),
@@ -52,6 +53,8 @@ def _totals(state: ExchangeState, firm: str, after: str) -> dict[str, Any]:
     awake = {} if ledger is None else ledger.accounts
     accounts = [*filter(None, (if_awake(awake, name) for name in some))]
     idle_cash = sum(each.cash for each in map(state.customers.idle, some) if each is not None)
+    if state.partitions.peers:  # so that the sum over all partitions has the cash in transit
+        idle_cash -= sum(map(state.partitions.moved, some))
     return {
         "cash": clamped(idle_cash + sum(each.cash for each in accounts)),
         "equity": clamped(idle_cash + sum(each.equity for each in accounts)),
@@ -96,6 +99,8 @@ def _account(state: ExchangeState, name: str) -> dict[str, Any]:
         statuses += _statuses(state, Scope.SESSION, session.name)
     ledger, row = state.ledger, account_row(state, state.accounts[name])
     row.pop("kyc", None)
+    if state.partitions.peers:
+        row["moved"] = clamped(state.partitions.moved(name))
     if row["status"] == Status.ACTIVE.name and state.kyc.of(name).status == Status.REDUCING:
         row["status"] = Status.REDUCING.name
     return {

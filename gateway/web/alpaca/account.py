@@ -10,8 +10,7 @@ from gateway.http.endpoint import Access, Call, Route
 from gateway.web.alpaca.ids import named_uuid
 from gateway.web.alpaca.parameters import Json
 from gateway.web.instruments import Instruments
-from gateway.web.order_entry import WebOrderEntry
-from gateway.web.portfolio import report_account
+from gateway.web.lookup import Lookup
 from oms.accounts.limits import AccountType, Status
 from oms.events import AccountReported
 from oms.price import BASIS_POINTS, money_text
@@ -44,14 +43,14 @@ class AccountHandlers:
 
     def __init__(
         self,
-        entry: WebOrderEntry,
+        lookup: Lookup,
         instruments: Instruments,
         ask: Callable[..., Awaitable[Any]],
         currency: Currency,
     ) -> None:
         self._currency = currency
         self._ask = ask
-        self._entry = entry
+        self._lookup = lookup
         self._instruments = instruments
 
     def routes(self) -> list[Route]:
@@ -64,7 +63,7 @@ class AccountHandlers:
 
     async def account(self, call: Call) -> Json:
         """GET /v2/account."""
-        report = await report_account(self._entry, call.identity.user.account)
+        report = await self._lookup.report(call.identity.user.account)
         values = [quantity * mark for _, quantity, _, _, mark, *_ in report.positions]
         long, short = sum(max(each, 0) for each in values), sum(min(each, 0) for each in values)
         may_open = report.status == Status.ACTIVE

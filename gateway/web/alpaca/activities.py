@@ -54,8 +54,10 @@ _TYPES: Final = {
 _TYPE_OF_SHELF: Final = {
     shelf_of(reason, moves_shares=moves): _TYPES.get(reason, "JNLS" if moves else "JNLC")
     for reason in BookingReason
+    if reason != BookingReason.PARTITION_MOVE  # the cash stays in the account
     for moves in (False, True)
 }
+SHELVES: Final = tuple(_TYPE_OF_SHELF)
 _OUR_TYPES: Final = frozenset(("FILL", *_TYPE_OF_SHELF.values()))
 _OTHER_NAMES: Final = {
     "TRANS": ("CSD", "CSW"),
@@ -103,22 +105,26 @@ class ActivityHandlers:
         types = _wanted_types(call.request.match_info.get("activity_type", ""), query)
         account, number = call.identity.user.account, version_of(query.page_token)
         await self._lookup.check_cursor(account, number and number % _NON_TRADE)
-        of_fills, of_others = self._spans(query)
-        found: list[tuple[tuple[int, bool], Json]] = []
-        incomplete = ""
+        of_fills, of_others = await self._spans(account, query)
+        found: list[tuple[tuple[int, ...], Json]] = []
+        incomplete, rank = "", self._rank
         if "FILL" in types:
             fills = await self._lookup.fills(account, of_fills)
-            found += [((fill.seq, False), _activity(account, fill)) for fill in fills.rows]
+            found += [(rank(fill.time_ns, fill.seq, False), _activity(account, fill)) for fill in fills.rows]
             incomplete = fills.incomplete
         if shelves := [shelf for shelf, name in _TYPE_OF_SHELF.items() if name in types]:
             lines = await self._lookup.bookings(account, of_others, shelves)
-            found += [((x.event_seq, True), self._non_trade(account, x)) for x in lines.rows]
+            found += [(rank(x.time_ns, x.event_seq, True), self._non_trade(account, x)) for x in lines.rows]
             incomplete = incomplete or lines.incomplete
         found.sort(key=itemgetter(0), reverse=query.direction != "asc")
         return plain_list([activity for _, activity in found[: query.page_size]], incomplete)
 
-    def _spans(self, query: ActivityQuery) -> tuple[Span, Span]:
-        """Those of the fills and of the other activities. The fee of a fill follows the fill."""
+    def _rank(self, time_ns: int, seq: int, is_other: bool) -> tuple[int, ...]:
+        """The place of an activity in the list. The fee of a fill follows the fill."""
+        return seq, is_other
+
+    async def _spans(self, account: str, query: ActivityQuery) -> tuple[Span, Span]:
+        """Those of the fills and of the other activities."""
         after_ns = time_of("after", query.after, 0, self._dates.calendar)
         until_ns = time_of("until", query.until, LAST_NS, self._dates.calendar)
         if query.date:
@@ -127,14 +133,17 @@ class ActivityHandlers:
         is_ascending = query.direction == "asc"
         span = Span(after_ns, until_ns, is_ascending=is_ascending, limit=query.page_size)
         # Both lists end at one event, or the next page would skip a fill that comes between.
-        span = span._replace(before_seq=self._lookup.last_seq + 1)
+        span = self._lookup.until_now(span)
         if not query.page_token:
             return span, span
         number = version_of(query.page_token)
         if number is None:
             raise invalid("page_token must be the id of the last activity of the previous page")
-        is_fill, seq = number < _NON_TRADE, number % _NON_TRADE
-        if is_ascending:
+        return await self._behind(account, span, number % _NON_TRADE, number < _NON_TRADE)
+
+    async def _behind(self, account: str, span: Span, seq: int, is_fill: bool) -> tuple[Span, Span]:
+        """The same for the activities that follow one in the list."""
+        if span.is_ascending:
             return span._replace(after_seq=seq), span._replace(after_seq=seq - is_fill)
         return span._replace(before_seq=seq + (not is_fill)), span._replace(before_seq=seq)
 
@@ -156,7 +165,8 @@ class ActivityHandlers:
 
 
 def type_of_booking(reason: int, *, moves_shares: bool) -> str:
-    return _TYPE_OF_SHELF[shelf_of(reason, moves_shares=moves_shares)]
+    """Empty for a booking that is no activity."""
+    return _TYPE_OF_SHELF.get(shelf_of(reason, moves_shares=moves_shares), "")
 
 
 def types_named(text: str) -> set[str]:

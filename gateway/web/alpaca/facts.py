@@ -23,7 +23,7 @@ class Facts:
         self._instruments = instruments
         self.names = instruments.names
         self._symbols: dict[str, str] = {}
-        """By asset id. An instrument is never removed, and new ones are appended."""
+        """By asset id. An instrument is never removed."""
 
     async def hours(self) -> Hours:
         """Whether and when the market trades."""
@@ -51,7 +51,8 @@ class Facts:
         if len(text) != _UUID_LENGTH:
             return text
         if text.lower() not in self._symbols:
-            for each in (await self._instruments.all(fresh_s=0.5))[len(self._symbols) :]:
+            listed = await self._instruments.all(fresh_s=0.5)
+            for each in listed if len(listed) != len(self._symbols) else ():
                 self._symbols[named_uuid("asset", each.symbol)] = each.symbol
         return self._symbols.get(text.lower(), text)
 

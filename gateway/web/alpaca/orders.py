@@ -27,7 +27,6 @@ from gateway.web.journal_queries import ALL, CLOSED, OPEN, SYMBOLS_MAX, OrderFil
 from gateway.web.old_lists import plain_list
 from gateway.web.order_entry import NotKnown, new_name
 from gateway.web.orders import Order
-from gateway.web.portfolio import report_account
 from gateway.web.sources import OrderSources
 from gateway.web.trading import AwaitsVenues, OrderRequest, Trading, of_another_session
 from matching.types import Side
@@ -135,7 +134,7 @@ class OrderHandlers:
         """Alpaca has no side for short sales: a sale without a long position is one. Only margin
         accounts need the mark."""
         try:
-            report = await report_account(self._trading.entry, account)
+            [(_, report)] = await self._lookup.reports(account, sale.symbol)
         except ApiError as error:
             if not name or error.status != 503:
                 raise

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from datetime import timedelta
 from itertools import accumulate
+from operator import add
 from typing import Any, Final
 
 import msgspec
@@ -18,11 +19,11 @@ from gateway.web.alpaca.activities import type_of_booking, types_named
 from gateway.web.alpaca.facts import Facts
 from gateway.web.alpaca.history_windows import HistoryQuery, Period, Window
 from gateway.web.alpaca.parameters import Json, date_at, invalid
-from gateway.web.order_entry import WebOrderEntry
-from gateway.web.portfolio import numbered_report
+from gateway.web.lookup import Lookup
 from gateway.web.post_trade import NotServed, PostTrade
 from oms.calendar import Calendar
 from oms.events import AccountReported
+from protocols.event_positions import partition_of
 
 _UNIT: Final = 10_000
 
@@ -37,12 +38,26 @@ class Valued(msgspec.Struct):
     first_capital: int = 0
     event_seq: int = 0
 
+    def plus(self, other: Valued) -> Valued:
+        """The sum of two parts of an account."""
+        if not self.equity:
+            return other
+        return Valued(
+            [(a or 0) + (b or 0) for a, b in zip(self.equity, other.equity, strict=True)],
+            [*map(add, self.capital, other.capital)],
+            [*map(add, self.peaks, other.peaks)],
+            self.cash_flows + other.cash_flows,
+            self.first_capital or other.first_capital,
+        )
+
 
 class PortfolioHistoryHandlers:
     def __init__(
-        self, entry: WebOrderEntry, facts: Facts, post_trade: PostTrade, dates: Dates
+        self, lookup: Lookup, facts: Facts, post_trades: Sequence[PostTrade], dates: Dates
     ) -> None:
-        self._entry, self._facts, self._post_trade, self._dates = entry, facts, post_trade, dates
+        """`post_trades` has the client of each partition."""
+        self._lookup, self._facts, self._dates = lookup, facts, dates
+        self._post_trades = post_trades
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
@@ -52,32 +67,34 @@ class PortfolioHistoryHandlers:
     async def history(self, call: Call) -> Json:
         """GET /v2/account/portfolio/history."""
         query: HistoryQuery = call.query
-        seq, report = await numbered_report(self._entry, call.identity.user.account)
+        account = call.identity.user.account
         try:
-            if self._post_trade.is_configured:
-                return await self._stored(query, seq, report)
+            if self._post_trades[0].is_configured:
+                return await self._stored(query, await self._lookup.reports(account))
         except NotServed:
             pass
+        report = await self._lookup.report(account)
         _check_today(query)
         return self._today(report)
 
-    async def _stored(self, query: HistoryQuery, seq: int, report: AccountReported) -> Json:
+    async def _stored(self, query: HistoryQuery, reports: list[tuple[int, AccountReported]]) -> Json:
         now_ns, flows = system.time_ns(), query.cashflow_types.upper()
         period = Period(query, await self._facts.hours(), now_ns, self._dates.calendar)
         types = set() if flows in ("", "NONE") else types_named("" if flows == "ALL" else flows)
         nothing = {"from_ns": 0, "to_ns": 0, "before_seq": 0, "limit": 0}
-        reach = await self._ask("statement_page", report, seq, **nothing)
-        windows = [] if reach["since_ns"] is None else period.windows(reach["since_ns"])
+        reaches = [await self._ask("statement_page", x, seq, **nothing) for seq, x in reports]
+        starts_ns = [each["since_ns"] for each in reaches]
+        windows = [] if None in starts_ns else period.windows(max(starts_ns))
         times = times_of(windows)
         valued = Valued([], [], [], [])
-        if windows:
+        for seq, report in reports if windows else ():
             marks = {symbol: mark for symbol, _, _, _, mark, *_ in report.positions}
             present = {"event_seq": seq, "time_ns": now_ns, "equity": report.equity, "marks": marks}
             how = {"is_intraday": period.timeframe != "1D", "wants_cash_flows": bool(types)}
             found = await self._ask(
                 "equity_history", report, seq, times=times, present=present, **how
             )
-            valued = msgspec.convert(found, Valued)
+            valued = valued.plus(msgspec.convert(found, Valued))
         resets = query.pnl_reset != "no_reset"
         return {
             "timeframe": period.timeframe,
@@ -88,7 +105,8 @@ class PortfolioHistoryHandlers:
         """A store that lacks a deposit of the report would show it as a profit."""
         body = {"account": report.account, "at_least": seq, **values}
         path = f"/reports/{question}"
-        found = msgspec.json.decode(await self._post_trade.call("POST", path, body=body))
+        post_trade = self._post_trades[partition_of(seq)]
+        found = msgspec.json.decode(await post_trade.call("POST", path, body=body))
         if found["event_seq"] < seq:
             detail = "the exchange's records are not up to date yet: try again in a few seconds"
             raise ApiError(Code.NO_POST_TRADE, detail, headers={"Retry-After": "1"})

@@ -19,7 +19,6 @@ from gateway.web.alpaca.ids import named_uuid
 from gateway.web.alpaca.models import order_answer
 from gateway.web.alpaca.parameters import Json, invalid
 from gateway.web.alpaca.texts import in_alpacas_terms
-from gateway.web.portfolio import numbered_report, report_account
 from gateway.web.sources import OrderSources
 from gateway.web.trading import Trading
 from oms.commands import WHOLE_POSITION
@@ -129,7 +128,7 @@ class PositionHandlers:
                 return {"symbol": symbol, "status": error.status, "order_id": None, "body": body}
             return {"symbol": symbol, "status": 200, "order_id": order["id"], "body": order}
 
-        rows = map(Held._make, (await report_account(self._trading.entry, account)).positions)
+        rows = map(Held._make, (await self._trading.lookup.report(account)).positions)
         symbols = list(dict.fromkeys([each.symbol for each in rows if each.quantity] + routed))
         closed: list[Json] = []
         for first in range(0, len(symbols), _CLOSED_AT_ONCE):
@@ -146,8 +145,9 @@ class PositionHandlers:
         return order_answer(entered.order)
 
     async def _positions(self, account: str, symbol: str | None) -> list[Json]:
-        seq, report = await numbered_report(self._trading.entry, account)
-        rows = map(Held._make, report.positions)
+        reports = await self._trading.lookup.reports(account, symbol or "")
+        seqs = {row[0]: seq for seq, report in reports for row in report.positions}
+        rows = sorted(Held._make(row) for _, report in reports for row in report.positions)
         held = [each for each in rows if each.quantity and symbol in (None, each.symbol)]
         listings = await self._facts.listings([each.symbol for each in held])
         # Between two days the last day's closing price is the base, and its trades are past.
@@ -157,7 +157,7 @@ class PositionHandlers:
             listing = listings[each.symbol]
             traded = 0 if is_over else each.traded
             today = DayPosition(
-                seq, each.quantity, traded, listing.previous_close, listing.adjusted_through
+                seqs[each.symbol], each.quantity, traded, listing.previous_close, listing.adjusted_through
             )
             day_cost = await self._day_costs.of(account, each.symbol, today)
             found.append(_position(each, listing, day_cost))

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Annotated, Any, Final
 
@@ -26,7 +26,6 @@ from gateway.http.authentication import LOGIN_ENDED, Authentication, Identity
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.http.readers import Reader, StreamLimit
-from gateway.web.accounts import Accounts
 from gateway.web.alpaca.ids import order_uuid
 from gateway.web.alpaca.market import quote_of, trade_of
 from gateway.web.alpaca.models import STATUS_NAMES, order_answer
@@ -114,20 +113,22 @@ class TradeUpdates:
 
     def __init__(
         self,
-        entry: WebOrderEntry,
-        accounts: Accounts,
+        entries: Sequence[WebOrderEntry],
+        use: Callable[[str], None],
         authentication: Authentication,
         limit: StreamLimit,
         pacer: Pacer,
     ) -> None:
-        self._accounts = accounts
+        """`use` is that of Accounts."""
+        self._use = use
         self._authentication = authentication
-        self._counters = entry.counters
+        self._counters = entries[0].counters
         self._limit = limit
         self._pacer = pacer
         self._listeners: defaultdict[str, set[Reader]] = defaultdict(set)
         """The readers that listen to trade updates, by account."""
-        entry.on_changes.append(self._on_changes)
+        for entry in entries:
+            entry.on_changes.append(self._on_changes)
 
     def routes(self) -> list[Route]:
         """The routes of this class."""
@@ -155,7 +156,7 @@ class TradeUpdates:
 
     async def _serve(self, reader: Reader, call: Call) -> None:
         self._counters.streams += 1
-        self._accounts.use(reader.identity.user.account)  # a fill reports the position
+        self._use(reader.identity.user.account)  # a fill reports the position
         listeners = self._listeners[reader.identity.user.account]
         try:
             reader.put(

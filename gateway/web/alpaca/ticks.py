@@ -86,7 +86,10 @@ class TickHandlers:
         else:
             symbol = call.path("symbol")
             asked |= {"symbols": named([symbol]), "single": symbol[:40]}
-        return Raw(await self._post_trade.call("GET", f"/history/{series}", asked))
+        return Raw(await self._page(series, asked))
+
+    async def _page(self, series: str, asked: dict[str, str]) -> bytes:
+        return await self._post_trade.call("GET", f"/history/{series}", asked)
 
 
 def _nanoseconds(text: str) -> int:

@@ -154,7 +154,7 @@ class TradingStatusHandlers:
     async def status(self, call: Call) -> TradingStatus:
         """GET /v1/trading-status."""
         user, symbol = call.identity.user, call.query.symbol or ""
-        facts = await self._ask_leader("entry_status", web_session(user.account), symbol)
+        facts = await self.ask_leader("entry_status", web_session(user.account), symbol)
         has_market_data = not self._market_data.is_interrupted
         if facts is None:
             return TradingStatus(
@@ -188,13 +188,13 @@ class TradingStatusHandlers:
         if len(symbols) > CLOSES_MAX or max(map(len, symbols)) > 8:
             detail = f"symbols must be at most {CLOSES_MAX} symbols of up to 8 characters"
             raise ApiError(Code.INVALID_FIELD, detail)
-        rows = await self._ask_leader("named_listings", *symbols)
+        rows = await self.ask_leader("named_listings", *symbols)
         if rows is None:
             raise ApiError(Code.EXCHANGE_AWAY, headers={"Retry-After": "1"})
         listings = (ListingFacts(*row) for row in rows)
         return CloseList([Close(each.symbol, price_text(each.previous_close)) for each in listings])
 
-    async def _ask_leader(self, *question: str) -> Any:
+    async def ask_leader(self, *question: str) -> Any:
         """The answer; None if no leader gives one within FAILOVER_S."""
         cluster = self._cluster
         try:

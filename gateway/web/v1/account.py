@@ -13,8 +13,6 @@ from gateway.http.endpoint import Access, Call, Route
 from gateway.http.fields import time_parameter
 from gateway.web.journal_queries import LAST, Span
 from gateway.web.lookup import Lookup
-from gateway.web.order_entry import WebOrderEntry
-from gateway.web.portfolio import report_account
 from gateway.web.v1.calls import call_in
 from gateway.web.v1.models import (
     Holding,
@@ -24,8 +22,10 @@ from gateway.web.v1.models import (
     TradeList,
     trade_of,
 )
+from oms.events import AccountReported
 from oms.local_time import time_text
 from oms.price import money_text
+from protocols.event_positions import Position
 
 
 class HistoryQuery(Struct, forbid_unknown_fields=True, rename={"from_": "from"}, kw_only=True):
@@ -37,21 +37,21 @@ class HistoryQuery(Struct, forbid_unknown_fields=True, rename={"from_": "from"},
     cursor: Annotated[int, Meta(ge=1, le=LAST)] | None = None
 
 
-def span_of(first: str | None, end: str | None, cursor: int | None, limit: int) -> Span:
+def span_of(first: str | None, end: str | None, cursor: Position | None, limit: int) -> Span:
     """The part of a list that a request wants. Raises ApiError."""
     return Span(
         after_ns=max(time_parameter("from", first, 0) - 1, 0),
         until_ns=time_parameter("to", end, LAST),
-        before_seq=cursor or LAST,
+        before_seq=cursor if isinstance(cursor, int) else LAST,
         limit=limit,
+        cursor=cursor if isinstance(cursor, str) else "",
     )
 
 
 class AccountHandlers:
     """Holdings and trades."""
 
-    def __init__(self, entry: WebOrderEntry, lookup: Lookup) -> None:
-        self._entry = entry
+    def __init__(self, lookup: Lookup) -> None:
         self._lookup = lookup
 
     def routes(self) -> list[Route]:
@@ -70,24 +70,7 @@ class AccountHandlers:
 
     async def portfolio(self, call: Call) -> Portfolio:
         """GET /v1/portfolio."""
-        report = await report_account(self._entry, call.identity.user.account)
-        return Portfolio(
-            account=report.account,
-            holdings=_holdings(report.positions),
-            cashBalance=money_text(report.cash),
-            totalValue=money_text(report.equity),
-            dayPnL=money_text(report.equity - report.equity_before),
-            buyingPower=None if report.available < 0 else money_text(report.buying_power),
-            initialMargin=money_text(report.margin),
-            maintenanceMargin=money_text(report.maintenance),
-            marginRates=_rates(*report.own_margin) if report.own_margin else None,
-            withdrawable=money_text(report.withdrawable),
-            settledCash=None
-            if report.unsettled < 0
-            else money_text(report.cash - report.unsettled),
-            call=call_in(report),
-            timestamp=time_text(system.time_ns()),
-        )
+        return portfolio_of(await self._lookup.report(call.identity.user.account))
 
     async def history(self, call: Call) -> TradeList:
         """GET /v1/portfolio/history."""
@@ -95,9 +78,27 @@ class AccountHandlers:
         await self._lookup.check_cursor(account, query.cursor)
         span = span_of(query.from_, query.to, query.cursor, query.limit)
         page = await self._lookup.fills(account, span)
-        cursor = str(page.rows[-1].seq) if page.has_more else None
+        cursor = page.next_cursor(lambda fill: fill.seq)
         trades = [*map(trade_of, page.rows)]
         return TradeList(trades, cursor, page.total, page.is_stale, page.incomplete)
+
+
+def portfolio_of(report: AccountReported) -> Portfolio:
+    return Portfolio(
+        account=report.account,
+        holdings=_holdings(report.positions),
+        cashBalance=money_text(report.cash),
+        totalValue=money_text(report.equity),
+        dayPnL=money_text(report.equity - report.equity_before),
+        buyingPower=None if report.available < 0 else money_text(report.buying_power),
+        initialMargin=money_text(report.margin),
+        maintenanceMargin=money_text(report.maintenance),
+        marginRates=_rates(*report.own_margin) if report.own_margin else None,
+        withdrawable=money_text(report.withdrawable),
+        settledCash=None if report.unsettled < 0 else money_text(report.cash - report.unsettled),
+        call=call_in(report),
+        timestamp=time_text(system.time_ns()),
+    )
 
 
 def _rates(initial_bps: int, maintenance_bps: int, short_bps: int, min_equity: int) -> MarginRates:

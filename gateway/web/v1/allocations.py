@@ -87,7 +87,7 @@ class AllocationHandlers:
     async def allocate(self, call: Call) -> Answer:
         """POST /v1/allocations."""
         command = _command(web_session(call.identity.user.account), call.body)
-        answer = await self._answer(command)
+        answer = await self.answer(command)
         if answer.refusal:
             code = _CODES.get(answer.refusal, Code.ALLOCATION_REFUSED)
             raise ApiError(code, answer.text, reason=AllocationRefusal(answer.refusal).name)
@@ -104,7 +104,7 @@ class AllocationHandlers:
         )
         return Answer(allocation, 200 if answer.is_repeated else 201)
 
-    async def _answer(self, command: AllocateShares) -> AllocationAnswered:
+    async def answer(self, command: AllocateShares) -> AllocationAnswered:
         entry, name = self._entry, allocation_name(command.alloc_id)
         while (earlier := entry.under_way(command.session, name)) is not None:
             if not await entry.answer(earlier):

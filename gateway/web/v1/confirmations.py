@@ -135,6 +135,9 @@ class ConfirmationHandlers:
 
     async def confirmations(self, call: Call) -> ConfirmationList:
         """GET /v1/confirmations."""
+        return await self.page(call, call.query.cursor or LAST)
+
+    async def page(self, call: Call, before_seq: int) -> ConfirmationList:
         query: ConfirmationQuery = call.query
         first, last = query.from_ or date.min, query.to or date.max
         if last < first:
@@ -145,7 +148,7 @@ class ConfirmationHandlers:
             last_day=_number(last),
             symbol=query.symbol or "",
             status=query.status or "",
-            before_seq=query.cursor or LAST,
+            before_seq=before_seq,
             limit=query.limit,
         )
         records = [*map(_confirmation, page.records)]

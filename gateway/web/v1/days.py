@@ -65,7 +65,7 @@ class DayHandlers:
 
     def __init__(self, post_trade: PostTrade, bytes_per_s: int) -> None:
         self._post_trade = post_trade
-        self._downloads = Downloads(post_trade, bytes_per_s)
+        self._downloads = Downloads(bytes_per_s)
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
@@ -89,8 +89,11 @@ class DayHandlers:
         """GET /v1/days."""
         given = {"from": call.query.from_, "to": call.query.to, "limit": call.query.limit}
         query = {name: str(value) for name, value in given.items() if value is not None}
-        return Raw(await self._post_trade.call("GET", "/history/days", query))
+        return Raw(await self._list(query))
+
+    async def _list(self, query: dict[str, str]) -> bytes:
+        return await self._post_trade.call("GET", "/history/days", query)
 
     async def file(self, call: Call) -> web.StreamResponse:
         """GET /v1/days/files/{name}."""
-        return await self._downloads.send(call, call.path("name")[:100])
+        return await self._downloads.send(call, self._post_trade, call.path("name")[:100])

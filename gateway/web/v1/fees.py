@@ -60,15 +60,18 @@ class FeeHandlers:
     async def fees(self, call: Call) -> Fees:
         """GET /v1/fees."""
         account = call.identity.user.account
-        query = QueryFees(int(CommandKind.QUERY_FEES), web_session(account), 0, new_name())
-        _, event = (await self._entry.ask(query, query.request_id))[0]
-        if event[0] != EventKind.FEES_REPORTED:
-            raise ApiError(Code.NOT_FOUND, f"the exchange has no account {account}")
-        report = FeesReported(*event)
+        report = await self.report(account)
         current = _schedule(report.tier, report.rates)
         later = _schedule(report.next_tier, report.next_rates)
         sums = map(money_text, (report.today, report.total, report.held))
         return Fees(account, current, None if later == current else later, *sums)
+
+    async def report(self, account: str) -> FeesReported:
+        query = QueryFees(int(CommandKind.QUERY_FEES), web_session(account), 0, new_name())
+        for _, event in await self._entry.ask(query, query.request_id):
+            if event[0] == EventKind.FEES_REPORTED:
+                return FeesReported(*event)
+        raise ApiError(Code.NOT_FOUND, f"the exchange has no account {account}")
 
 
 def _schedule(tier: str, rows: Iterable[tuple[int, bool, int, int]]) -> FeeSchedule:

@@ -193,10 +193,13 @@ class FirmHandlers:
 
     async def _read(self, call: Call, view: str, *values: str | int) -> Any:
         """A view of oms.queries.firms, from the leader."""
+        return await self._read_at(self._entry, call, view, *values)
+
+    async def _read_at(self, entry: WebOrderEntry, call: Call, view: str, *values: str | int) -> Any:
         user = call.identity.user
         request = "firm", TO_WEB_GATEWAYS, user.name, user.generation, view, *values
         try:
-            found = await self._entry.cluster.query("node", request)
+            found = await entry.cluster.query("node", request)
         except (TimeoutError, ValueError) as error:
             detail = "no node of the exchange answers: ask again"
             raise ApiError(Code.EXCHANGE_AWAY, detail, headers={"Retry-After": "1"}) from error
@@ -205,10 +208,15 @@ class FirmHandlers:
         return found
 
     async def _change(self, call: Call, kind: CommandKind, *fields: Any) -> FirmOutcome:
+        return await self._change_at(self._entry, call, kind, *fields)
+
+    async def _change_at(
+        self, entry: WebOrderEntry, call: Call, kind: CommandKind, *fields: Any
+    ) -> FirmOutcome:
         user, name = call.identity.user, new_name()
         head = int(kind), TO_WEB_GATEWAYS, name, user.name, user.generation
         command = *head, call.body.reason.strip(), *fields
-        [(_, event)] = await self._entry.ask(command, name, changes=True)
+        [(_, event)] = await entry.ask(command, name, changes=True)
         answer = FirmRequestAnswered(*event)
         if answer.refusal:
             raise ApiError(_CODES[FirmRefusal(answer.refusal)], answer.text)

@@ -175,12 +175,12 @@ class OrderHandlers:
         span = span_of(query.from_, query.to, query.cursor, query.limit)
         if query.clientOrderId is not None or query.status == "PENDING":
             found = [each for each in await self._few(account, query) if _fits(each, query, span)]
-            page = Page(found[: query.limit], False, len(found), not self._trading.entry.is_current)
+            page = Page(found[: query.limit], False, len(found), not self._lookup.is_current)
         else:
             wanted = OrderFilter(_STATUSES[query.status], [query.symbol] if query.symbol else [])
             await self._lookup.check_cursor(account, query.cursor)
             page = await self._lookup.orders(account, wanted, span)
-        cursor = str(page.rows[-1].entered_seq) if page.has_more else None
+        cursor = page.next_cursor(lambda order: order.entered_seq)
         total = None if query.from_ or query.to else page.total or 0
         return OrderList(
             [*map(answer_of, page.rows)], cursor, total, page.is_stale, page.incomplete
@@ -194,7 +194,7 @@ class OrderHandlers:
             if name is not None:
                 named = await self._lookup.named_today(account, name)
                 return [named] if named else self._lookup.pending(account, name)
-            await self._trading.entry.catch_up(account)
+            await self._lookup.catch_up(account)
         except NotKnown:
             if not self._lookup.pending(account, name):
                 raise

@@ -15,10 +15,9 @@ from gateway.dates import Dates
 from gateway.http.amounts import parse_time, price_text
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError
+from gateway.web.journal_queries import Page, Reach, Span
 from gateway.web.lookup import Lookup
 from gateway.web.old_statement import closing_value, continued
-from gateway.web.order_entry import WebOrderEntry
-from gateway.web.portfolio import report_account
 from gateway.web.post_trade import PostTrade
 from gateway.web.v1.account import HistoryQuery, span_of
 from gateway.web.v1.models import TimeText
@@ -78,10 +77,7 @@ class AccountStatement(Struct, omit_defaults=True):
 class StatementHandlers:
     """Trades, fees, busts and all other bookings, with running balances."""
 
-    def __init__(
-        self, entry: WebOrderEntry, lookup: Lookup, post_trade: PostTrade, dates: Dates
-    ) -> None:
-        self._entry = entry
+    def __init__(self, lookup: Lookup, post_trade: PostTrade, dates: Dates) -> None:
         self._lookup = lookup
         self._post_trade = post_trade
         self._dates = dates
@@ -98,9 +94,7 @@ class StatementHandlers:
         end = start_of_day(call.query.to, 1, self._dates.calendar)
         span = span_of(first, end, call.query.cursor, call.query.limit)
         await self._lookup.check_cursor(account, call.query.cursor)
-        reach, page = await self._lookup.statement(account, span)
-        if reach is not None:
-            reach, page = await continued(self._post_trade, account, span, reach, page)
+        reach, page = await self.read(account, span)
         has_value = reach is not None and call.query.cursor is None
         value = await self._value(account, span.until_ns) if has_value else None
         return AccountStatement(
@@ -109,18 +103,28 @@ class StatementHandlers:
             cashBalance=None if reach is None else money_text(reach.cash),
             totalValue=None if value is None else money_text(value),
             lines=[_line(line) for lines in page.rows for line in reversed(lines)],
-            nextCursor=str(page.rows[-1][0].event_seq) if page.has_more else None,
+            nextCursor=page.next_cursor(lambda lines: lines[0].event_seq),
             stale=page.is_stale,
         )
+
+    async def read(self, account: str, span: Span) -> tuple[Reach | None, Page[list[Line]]]:
+        """The lines of the journal, and older ones from the store."""
+        reach, page = await self._lookup.statement(account, span)
+        if reach is not None:
+            return await continued(self._post_trade, account, span, reach, page)
+        return reach, page
+
+    async def closing_value(self, account: str, until_ns: int) -> int | None:
+        return await closing_value(self._post_trade, account, until_ns)
 
     async def _value(self, account: str, until_ns: int) -> int | None:
         """The lines stay readable without a majority, and without the store."""
         if until_ns <= system.time_ns():
-            return await closing_value(self._post_trade, account, until_ns)
-        if self._entry.is_current:
+            return await self.closing_value(account, until_ns)
+        if self._lookup.is_current:
             with suppress(ApiError, TimeoutError):
                 async with asyncio.timeout(_PATIENCE_S):
-                    return (await report_account(self._entry, account)).equity
+                    return (await self._lookup.report(account)).equity
         return None
 
 

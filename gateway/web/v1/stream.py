@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict, defaultdict
+from collections.abc import Coroutine
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 from typing import Annotated, Any, Final, Literal
@@ -30,6 +32,7 @@ from gateway.http.errors import ApiError, Code
 from gateway.http.readers import Reader, StreamLimit
 from gateway.web import journal_queries
 from gateway.web.instruments import Instruments
+from gateway.web.lookup import Lookup
 from gateway.web.market_data import INDICES, MarketData, Topic
 from gateway.web.order_entry import NotKnown, WebOrderEntry
 from gateway.web.orders import (
@@ -51,7 +54,7 @@ from gateway.web.orders import (
     Change,
     order_id_of,
 )
-from gateway.web.v1.calls import CallUpdate, call_of
+from gateway.web.v1.calls import CallUpdate, MarginCall, call_of
 from gateway.web.v1.models import (
     LIQUIDITY_NAMES,
     SIDE_NAMES,
@@ -70,6 +73,7 @@ from oms.linked_orders import Link
 from oms.price import money_text
 from oms.state.users import web_session
 from oms.terms import as_terms
+from protocols.event_positions import Position
 
 NOT_KEPT: Final = 4410
 HEARTBEAT_S: Final = 5.0
@@ -143,7 +147,7 @@ class OrderUpdate(Struct, omit_defaults=True, tag_field="type", tag="ORDER_UPDAT
 class Heartbeat(Struct, tag_field="type", tag="HEARTBEAT"):
     """All events up to `sequence` were sent."""
 
-    sequence: int
+    sequence: Position
     ts: int
 
 
@@ -154,7 +158,7 @@ class Subscribed(Struct, omit_defaults=True, tag_field="type", tag="SUBSCRIBED")
     symbols: list[str]
     books: list[str]
     orders: bool
-    sequence: int | None = None
+    sequence: Position | None = None
     indices: bool = False
     intervalMs: int | None = None
 
@@ -232,22 +236,122 @@ def order_update(account: str, seq: int, time_ns: int, event: Event) -> bytes:
     return _encode(update)
 
 
-class _Subscriber(Reader):
+class Subscriber(Reader):
     """A reader of `/v1/stream`."""
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self.topics: dict[Topic, int] = {}
         """The interval of each, in ms."""
-        self.is_live = False
-        """Whether it has caught up and gets new events as they arrive."""
-        self.after = 0
-        """It has all events up to this one."""
-        self.held: list[Change] | None = None
-        """The changes that arrive during a query of the journal."""
-        self.resuming: asyncio.Task[None] | None = None
+        self.followers: list[Follower] = []
+        """One for each partition, once it has subscribed to orders."""
+        self.resuming: list[asyncio.Task[None]] = []
         self.silent_beats = 0
         """Heartbeats since its last message. So a stall of the gateway is no silence."""
+
+    def follow_orders(self, follower: Follower, resume: Coroutine[Any, Any, None]) -> None:
+        self.followers.append(follower)
+        self.resuming.append(task := asyncio.create_task(resume))
+        task.add_done_callback(report_failure)
+
+
+@dataclass(slots=True, eq=False)
+class Follower:
+    """A reader's place among the events of one log."""
+
+    reader: Subscriber
+    after: int
+    """It has all events up to this one."""
+    is_live: bool = False
+    """Whether it has caught up and gets new events as they arrive."""
+    held: list[Change] | None = None
+    """The changes that arrive during a query of the journal."""
+
+
+class UpdateFeed:
+    """Sends the updates of one log to the readers of their accounts."""
+
+    def __init__(self, entry: WebOrderEntry) -> None:
+        self.entry = entry
+        self.of_account: defaultdict[str, set[Follower]] = defaultdict(set)
+        entry.on_changes.append(self._on_changes)
+
+    async def admits(self, follower: Follower) -> bool:
+        """Close the reader unless its updates can continue at its position."""
+        reader, after = follower.reader, follower.after
+        try:
+            if after > self.entry.last_seq:  # the reader may come from a gateway that is ahead
+                await self.entry.catch_up(reader.identity.user.account)
+        except NotKnown:
+            reader.close(
+                aiohttp.WSCloseCode.TRY_AGAIN_LATER,
+                f"event {after} has not reached this gateway yet",
+            )
+            return False
+        if after > self.entry.last_seq:
+            text = f"the last event of the exchange is {self.entry.last_seq}: read all lists again"
+            reader.close(NOT_KEPT, text)
+            return False
+        if (gap := self.entry.journal.gaps.around(after)) is not None:
+            text = f"a restore has undone the events after {gap.kept}: read all lists again"
+            reader.close(NOT_KEPT, text)
+            return False
+        self.of_account[reader.identity.user.account].add(follower)
+        return True
+
+    def remove(self, follower: Follower) -> None:
+        account = follower.reader.identity.user.account
+        self.of_account[account].discard(follower)
+        if not self.of_account[account]:
+            del self.of_account[account]
+
+    async def resume(self, follower: Follower) -> None:
+        """Send the stored events that the reader lacks, then switch it to live events. A query
+        finds all events before its start, and `held` has all later ones."""
+        reader, account = follower.reader, follower.reader.identity.user.account
+        while follower.after < self.entry.last_seq:
+            follower.held = held = list[Change]()
+            query = partial(
+                journal_queries.updates,
+                account=account,
+                after_seq=follower.after,
+                limit=_READ_TOGETHER,
+            )
+            rows = await self.entry.journal.read(account, query)
+            follower.held = None
+            if isinstance(rows, int):
+                reader.close(NOT_KEPT, f"the oldest available event is {rows}")
+                return
+            is_level = len(rows) < _READ_TOGETHER
+            if is_level:
+                rows += [(change.seq, change.time_ns, change.event) for change in held]
+            for seq, time_ns, event in rows:
+                if seq > follower.after:
+                    reader.put(order_update(account, seq, time_ns, event), seq)
+                    follower.after = seq
+            if is_level:
+                break
+            await reader.level()
+        follower.is_live = True
+
+    def _on_changes(self, changes: list[Change]) -> None:
+        of_account = self.of_account
+        if not of_account:
+            return
+        updates: defaultdict[Follower, list[tuple[bytes, int]]] = defaultdict(list)
+        for change in changes:
+            account, message = change.order.account, b""
+            for follower in of_account.get(account, ()):
+                if follower.is_live:
+                    message = message or order_update(
+                        account, change.seq, change.time_ns, change.event
+                    )
+                    updates[follower].append((message, change.seq))
+                    follower.after = change.seq
+                elif follower.held is not None:
+                    follower.held.append(change)
+        for follower, messages in updates.items():
+            follower.reader.put_all(messages)
 
 
 class Stream:
@@ -255,7 +359,7 @@ class Stream:
 
     def __init__(
         self,
-        entry: WebOrderEntry,
+        lookup: Lookup,
         authentication: Authentication,
         market_data: MarketData,
         instruments: Instruments,
@@ -263,22 +367,22 @@ class Stream:
         pacer: Pacer,
         orders: StreamOrders,
     ) -> None:
-        self._entry = entry
+        self._lookup = lookup
+        self._feeds = [*map(UpdateFeed, lookup.entries)]
         self._orders = orders
         self._authentication = authentication
         self._market_data = market_data
         self._instruments = instruments
-        self._counters = entry.counters
+        self._counters = lookup.entries[0].counters
         self._limit = limit
         self._pacer = pacer
-        self._readers: OrderedDict[_Subscriber, float] = OrderedDict()
+        self._readers: OrderedDict[Subscriber, float] = OrderedDict()
         """The time of each one's next heartbeat, the earliest first."""
-        self._of_account: defaultdict[str, set[_Subscriber]] = defaultdict(set)
         self._states: dict[Topic, SharedState] = {}
         self._is_beating = False
-        entry.on_changes.append(self._on_changes)
-        for kind in (EventKind.ACCOUNT_CALLED, EventKind.CALL_ENDED):
-            entry.on_event[kind] = self._on_call
+        for feed in self._feeds:
+            for kind in (EventKind.ACCOUNT_CALLED, EventKind.CALL_ENDED):
+                feed.entry.on_event[kind] = partial(self._on_call, feed)
         market_data.listeners.append(self._on_market_data)
 
     def routes(self) -> list[Route]:
@@ -307,7 +411,7 @@ class Stream:
         with self._limit.counting(call.identity):
             await socket.prepare(call.request)
             record_opening(call.request, call.identity)
-            reader = _Subscriber(socket, call.request.transport, call.identity, self._pacer)
+            reader = Subscriber(socket, call.request.transport, call.identity, self._pacer)
             self._readers[reader] = system.monotonic() + HEARTBEAT_S
             try:
                 with self._authentication.watching(reader):
@@ -341,19 +445,19 @@ class Stream:
             return
         if self._is_beating:
             asyncio.get_running_loop().call_soon(self._beat)
-        beat = _encode(Heartbeat(self._entry.last_seq, system.time_ns() // 1_000_000))
+        beat = _encode(Heartbeat(self._lookup.position(), system.time_ns() // 1_000_000))
         with self._pacer.aside():
             for reader in due:
                 readers[reader] = now_s + HEARTBEAT_S
                 readers.move_to_end(reader)
-                if reader.resuming is None or reader.is_live:
-                    reader.put(beat)
+                if (own := self._heartbeat(reader, beat)) is not None:
+                    reader.put(own)
                 reader.silent_beats += 1
                 reader.on_silence(reader.silent_beats * HEARTBEAT_S)
 
     # --- requests of readers ---
 
-    async def _read(self, reader: _Subscriber, handshake: web.Request) -> None:
+    async def _read(self, reader: Subscriber, handshake: web.Request) -> None:
         sender, count = Sender(reader, handshake), 0
         async for message in reader.socket:
             if reader.is_closed:
@@ -373,13 +477,13 @@ class Stream:
             if count % _MESSAGES_PER_TURN == 0:  # aiohttp does not yield while it has messages
                 await asyncio.sleep(0)
 
-    def _request_in(self, message: aiohttp.WSMessage, reader: _Subscriber) -> Subscription | None:
+    def _request_in(self, message: aiohttp.WSMessage, reader: Subscriber) -> Subscription | None:
         """None for a wrong message, which is answered here."""
         if message.type != aiohttp.WSMsgType.TEXT:
             self._complain(reader, "send requests as JSON in text frames, not in binary frames")
             return None
         try:
-            return _decode(message.data)
+            return self._decoded(message.data)
         except (msgspec.DecodeError, ValueError, RecursionError) as error:
             text = invalid(error, Subscription).detail
             if text.startswith("action cannot be"):
@@ -387,7 +491,10 @@ class Stream:
             self._complain(reader, text)
             return None
 
-    async def _on_request(self, reader: _Subscriber, request: Subscription) -> None:
+    def _decoded(self, text: str) -> Subscription:
+        return _decode(text)
+
+    async def _on_request(self, reader: Subscriber, request: Subscription) -> None:
         if request.orders is not None:
             await self._follow_orders(reader, request)
         try:
@@ -408,12 +515,12 @@ class Stream:
             self._subscribe(reader, topics, request.intervalMs)
         symbols = sorted(symbol for kind, symbol in reader.topics if kind == "TICK")
         books = sorted(symbol for kind, symbol in reader.topics if kind == "BOOK")
-        sequence = None if reader.resuming is None else reader.after
+        sequence = self._position(reader) if reader.followers else None
         has_orders, has_indices = sequence is not None, INDICES in reader.topics
         answer = Subscribed(symbols, books, has_orders, sequence, has_indices, request.intervalMs)
         reader.put(_encode(answer))
 
-    def _subscribe(self, reader: _Subscriber, topics: set[Topic], asked_ms: int | None) -> None:
+    def _subscribe(self, reader: Subscriber, topics: set[Topic], asked_ms: int | None) -> None:
         """A topic that the reader has keeps its interval, unless the request gives one."""
         for topic in topics:
             before_ms = reader.topics.get(topic)
@@ -430,7 +537,7 @@ class Stream:
                     self._states[topic].publish(newest)
             reader.follow(self._states[topic], interval_ms)
 
-    def _unsubscribe(self, reader: _Subscriber, topics: set[Topic]) -> None:
+    def _unsubscribe(self, reader: Subscriber, topics: set[Topic]) -> None:
         for topic in topics:
             self._market_data.unwant(topic, reader.topics.pop(topic))
             if (state := self._states.get(topic)) is not None:  # `end` may have come first
@@ -438,8 +545,8 @@ class Stream:
                 if not state.readers:
                     del self._states[topic]
 
-    async def _follow_orders(self, reader: _Subscriber, request: Subscription) -> None:
-        if request.action == "unsubscribe" or reader.resuming is not None:
+    async def _follow_orders(self, reader: Subscriber, request: Subscription) -> None:
+        if request.action == "unsubscribe" or reader.followers:
             text = (
                 "a subscription to orders lasts until the connection closes: open another "
                 "connection"
@@ -447,104 +554,50 @@ class Stream:
             self._complain(reader, text)
             return
         assert request.orders is not None, "asked for"
-        after = self._entry.last_seq if request.orders.after is None else request.orders.after
-        account = reader.identity.user.account
-        try:
-            if after > self._entry.last_seq:  # the reader may come from a gateway that is ahead
-                await self._entry.catch_up(account)
-        except NotKnown:
-            reader.close(
-                aiohttp.WSCloseCode.TRY_AGAIN_LATER,
-                f"event {after} has not reached this gateway yet",
-            )
-            return
-        if after > self._entry.last_seq:
-            text = f"the last event of the exchange is {self._entry.last_seq}: read all lists again"
-            reader.close(NOT_KEPT, text)
-            return
-        if (gap := self._entry.journal.gaps.around(after)) is not None:
-            text = f"a restore has undone the events after {gap.kept}: read all lists again"
-            reader.close(NOT_KEPT, text)
-            return
-        reader.after = reader.last_sequence = after
-        self._of_account[account].add(reader)
-        reader.resuming = asyncio.create_task(self._resume(reader))
-        reader.resuming.add_done_callback(report_failure)
+        await self._start_updates(reader, request.orders.after)
 
-    def _complain(self, reader: _Subscriber, text: str) -> None:
+    async def _start_updates(self, reader: Subscriber, after: Any) -> None:
+        (feed,) = self._feeds
+        follower = Follower(reader, feed.entry.last_seq if after is None else after)
+        if await feed.admits(follower):
+            reader.last_sequence = follower.after
+            reader.follow_orders(follower, feed.resume(follower))
+
+    def _position(self, reader: Subscriber) -> Position:
+        """The position from which on a reader of orders gets all updates."""
+        return reader.followers[0].after
+
+    def _heartbeat(self, reader: Subscriber, shared: bytes) -> bytes | None:
+        """None while it would be ahead of the updates."""
+        return None if reader.followers and not reader.followers[0].is_live else shared
+
+    def _complain(self, reader: Subscriber, text: str) -> None:
         reader.put(_encode(ErrorMessage(int(Code.INVALID_FIELD), text)))
 
-    async def _leave(self, reader: _Subscriber) -> None:
+    async def _leave(self, reader: Subscriber) -> None:
         del self._readers[reader]
         self._unsubscribe(reader, set(reader.topics))
-        account = reader.identity.user.account
-        self._of_account[account].discard(reader)
-        if not self._of_account[account]:
-            del self._of_account[account]
-        if reader.resuming is not None:
-            reader.resuming.cancel()
+        for feed, follower in zip(self._feeds, reader.followers, strict=False):
+            feed.remove(follower)
+        for task in reader.resuming:
+            task.cancel()
         self._counters.slow_readers += reader.is_dropped
         await reader.end()
 
     # --- messages to readers ---
 
-    async def _resume(self, reader: _Subscriber) -> None:
-        """Send the stored events that the reader lacks, then switch it to live events. A query
-        finds all events before its start, and `held` has all later ones."""
-        account = reader.identity.user.account
-        while reader.after < self._entry.last_seq:
-            reader.held = held = list[Change]()
-            query = partial(
-                journal_queries.updates,
-                account=account,
-                after_seq=reader.after,
-                limit=_READ_TOGETHER,
-            )
-            rows = await self._entry.journal.read(account, query)
-            reader.held = None
-            if isinstance(rows, int):
-                reader.close(NOT_KEPT, f"the oldest available event is {rows}")
-                return
-            is_level = len(rows) < _READ_TOGETHER
-            if is_level:
-                rows += [(change.seq, change.time_ns, change.event) for change in held]
-            for seq, time_ns, event in rows:
-                if seq > reader.after:
-                    reader.put(order_update(account, seq, time_ns, event), seq)
-                    reader.after = seq
-            if is_level:
-                break
-            await reader.level()
-        reader.is_live = True
-
-    def _on_changes(self, changes: list[Change]) -> None:
-        of_account = self._of_account
-        if not of_account:
-            return
-        updates: defaultdict[_Subscriber, list[tuple[bytes, int]]] = defaultdict(list)
-        for change in changes:
-            account, message = change.order.account, b""
-            for reader in of_account.get(account, ()):
-                if reader.is_live:
-                    message = message or order_update(
-                        account, change.seq, change.time_ns, change.event
-                    )
-                    updates[reader].append((message, change.seq))
-                    reader.after = change.seq
-                elif reader.held is not None:
-                    reader.held.append(change)
-        for reader, messages in updates.items():
-            reader.put_all(messages)
-
-    def _on_call(self, event: Event) -> None:
+    def _on_call(self, feed: UpdateFeed, event: Event) -> None:
         """Send the start or end of a call to the readers of the account's orders. It is not sent
         again after a reconnect; the portfolio has the present call."""
         call = decode(event)
         if call.owner == web_session(call.account):
             is_called = call.kind == EventKind.ACCOUNT_CALLED
-            message = _encode(CallUpdate(call_of(call) if is_called else None))
-            for reader in self._of_account.get(call.account, ()):
-                reader.put(message)
+            self._send_call(feed, call.account, call_of(call) if is_called else None)
+
+    def _send_call(self, feed: UpdateFeed, account: str, call: MarginCall | None) -> None:
+        message = _encode(CallUpdate(call))
+        for follower in feed.of_account.get(account, ()):
+            follower.reader.put(message)
 
     def _on_market_data(self, topic: Topic, message: bytes) -> None:
         """Pass a tick or a book on."""

@@ -25,9 +25,9 @@ from gateway.http.endpoint import Call, Endpoints, Route
 from gateway.http.errors import ApiError, Code, Problem
 from gateway.http.readers import Reader
 from gateway.web.lookup import Lookup
-from gateway.web.order_entry import WebOrderEntry
 from gateway.web.v1.models import ClientOrderId
 from oms.state.users import web_session
+from protocols.event_positions import Position
 
 ACTIONS: Final = {
     "enter": ("POST", "/v1/orders"),
@@ -77,7 +77,7 @@ class AnswerMessage(Struct, omit_defaults=True, gc=False, tag_field="type", tag=
     id: str | int | None
     status: int
     body: Any
-    sequence: int
+    sequence: Position
     remaining: int | None = None
     retryAfter: int | None = None
 
@@ -114,12 +114,10 @@ class Sender:
 class StreamOrders:
     """Carries out the orders, replaces and cancels of all connections."""
 
-    def __init__(
-        self, endpoints: Endpoints, routes: Sequence[Route], entry: WebOrderEntry, lookup: Lookup
-    ) -> None:
+    def __init__(self, endpoints: Endpoints, routes: Sequence[Route], lookup: Lookup) -> None:
         """`routes` are those of /v1/orders."""
         self._endpoints = endpoints
-        self._entry = entry
+        self._counters = lookup.entries[0].counters
         self._lookup = lookup
         by_path = {(route.method, route.path): route for route in routes}
         self._routes = {action: by_path[path] for action, path in ACTIONS.items()}
@@ -150,8 +148,8 @@ class StreamOrders:
         for _ in range(2):
             if self._tasks:
                 await asyncio.wait(self._tasks.values(), timeout=_STOP_S)
-            if self._tasks:
-                self._entry.give_up()
+            for entry in self._lookup.entries if self._tasks else ():
+                entry.give_up()
 
     def _refuse(self, sender: Sender, text: str, error: Exception) -> bool:
         """Answer a request that has a wrong field. Its `id` is null if that cannot be read."""
@@ -162,7 +160,7 @@ class StreamOrders:
                 return False
             request_id, error = None, in_head
         refusal = invalid(error, OrderMessage)
-        answer = AnswerMessage(request_id, refusal.status, refusal.problem, self._entry.last_seq)
+        answer = AnswerMessage(request_id, refusal.status, refusal.problem, self._lookup.position())
         sender.reader.put(_encode(answer))
         record_message(sender.handshake, "")
         return True
@@ -185,13 +183,13 @@ class StreamOrders:
         except Exception as error:
             body = _problem_of(error, headers)
             status, code = body.status, body.code
-            self._entry.counters.errors += 1
+            self._counters.errors += 1
         finally:
             sender.in_flight -= 1
             del self._tasks[id(message)]
             if is_found is not None:
                 is_found.set()
-        answer = AnswerMessage(message.id, status, body, self._entry.last_seq)
+        answer = AnswerMessage(message.id, status, body, self._lookup.position())
         if remaining := headers.get("X-RateLimit-Remaining"):
             answer.remaining = int(remaining)
         if wait_s := headers.get("Retry-After"):
@@ -216,11 +214,11 @@ class StreamOrders:
 
     async def _id_of(self, account: str, name: str) -> str:
         """The ID of the order that has or had this client order ID today. Raises ApiError."""
-        entry = self._entry
-        request = entry.under_way(web_session(account), name)
-        if request is not None and entry.is_current and await entry.answer(request):
-            for change in request.changes:
-                return change.order.order_id
+        for entry in self._lookup.entries:
+            request = entry.under_way(web_session(account), name)
+            if request is not None and entry.is_current and await entry.answer(request):
+                for change in request.changes:
+                    return change.order.order_id
         if (order := await self._lookup.named_today(account, name)) is None:
             raise ApiError(Code.NOT_FOUND, f"no order of today has the client order ID {name}")
         return order.order_id

@@ -1,0 +1,106 @@
+"""`/v1/firm` over all partitions. Home has the limits; cash, results and their use are sums."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from gateway.http.endpoint import Call
+from gateway.web.partitions.links import Link, Links, away, from_all
+from gateway.web.v1.firm import FirmHandlers
+from gateway.web.v1.firm_models import FirmOutcome
+from oms.accounts.limits import Status
+from oms.commands import HOME, CommandKind
+from oms.state.firm_actions import ACTIONS_PER_FIRM
+
+_TOTALS: Final = ("cash", "equity", "day_result", "calls")
+
+Row = dict[str, Any]
+
+
+class CommonFirmHandlers(FirmHandlers):
+    """A view needs all partitions. The kill switch needs only one."""
+
+    def __init__(self, links: Links) -> None:
+        super().__init__(links[HOME].entry)
+        self._links = links
+
+    async def _read(self, call: Call, view: str, *values: str | int) -> Any:
+        if missing := self._links.missing():
+            raise away(missing)
+        parts = await self._parts(call, view, *values)
+        if view == "firm":
+            return parts[HOME] | _limits_and_statuses(parts)
+        if view == "actions":
+            actions = sorted((row for part in parts for row in part), key=lambda row: row[0])
+            return actions[-ACTIONS_PER_FIRM:]
+        if view == "accounts" and values[3:] == (1,):
+            return await self._called(call, parts, int(values[2]))
+        if behind := [n for n, part in enumerate(parts) if part["next"] != parts[HOME]["next"]]:
+            raise away(behind)  # it has yet to learn of a new account
+        if view == "totals":
+            return parts[HOME] | {name: sum(part[name] for part in parts) for name in _TOTALS}
+        rows: dict[str, list[Row]] = {row["account"]: [] for row in parts[HOME]["accounts"]}
+        for row in (row for part in parts for row in part["accounts"]):
+            rows.get(row["account"], []).append(row)
+        return parts[HOME] | {"accounts": [*map(_account, rows.values())]}
+
+    async def _parts(self, call: Call, view: str, *values: str | int) -> list[Any]:
+        return await from_all(self._links, lambda x: self._read_at(x.entry, call, view, *values))
+
+    async def _called(self, call: Call, parts: Sequence[Row], limit: int) -> Row:
+        """A partition lists the accounts that have a call there, so each is read again from all."""
+        names = sorted({row["account"] for part in parts for row in part["accounts"]})
+        has_more = len(names) > limit or any(part["next"] for part in parts)
+        twice = sum(len(part["accounts"]) for part in parts) - len(names)
+        pages = [await self._read(call, "accounts", name, "", 1) for name in names[:limit]]
+        return {
+            "total": sum(part["total"] for part in parts) - twice,
+            "accounts": [row for page in pages for row in page["accounts"]],
+            "next": names[:limit][-1] if has_more else "",
+        }
+
+    async def _change(self, call: Call, kind: CommandKind, *fields: Any) -> FirmOutcome:
+        link: Link = self._links[HOME]
+        if kind == CommandKind.USE_KILL_SWITCH:
+            _, _, symbol, status = fields
+            if symbol:
+                link = await self._links.find(symbol)
+            elif status != Status.ACTIVE:
+                link = self._links.any()
+        with link.naming():
+            outcome = await self._change_at(link.entry, call, kind, *fields)
+        if kind == CommandKind.USE_KILL_SWITCH and not fields[2]:
+            outcome.text += f" in partition {link.number}, and the others follow"
+            if missing := self._links.missing():
+                outcome.text += f"; partition {missing[0]} cannot be reached, and follows later"
+        return outcome
+
+
+def _limits_and_statuses(parts: Sequence[Row]) -> Row:
+    limits = []
+    for rows in zip(*(part["limits"] for part in parts if part["limits"]), strict=True):
+        name, *values, used = rows[HOME]
+        if name == "max_net_value":
+            used = abs(sum(part["net_value"] for part in parts))
+        elif used is not None:
+            used = sum(row[-1] for row in rows)
+        limits.append((name, *values, used))
+    statuses = dict.fromkeys(tuple(row) for part in parts for row in part["statuses"])
+    return {"limits": limits, "statuses": [*statuses]}
+
+
+def _account(parts: Sequence[Row]) -> Row:
+    found = parts[HOME] | _limits_and_statuses(parts)
+    for name in _TOTALS[:3] if "cash" in found else ():
+        moved = 0 if name == "day_result" else sum(part["moved"] for part in parts)
+        found[name] = sum(part[name] for part in parts) - moved
+    sessions: dict[str, tuple[str, bool, int]] = {}
+    for name, is_open, orders in (row for part in parts for row in part["sessions"]):
+        _, was_open, before = sessions.get(name, (name, False, 0))
+        sessions[name] = name, is_open or was_open, before + orders
+    return found | {
+        "status": max((part["status"] for part in parts), key=Status.__getitem__),
+        "call": next((part["call"] for part in parts if part["call"]), ()),
+        "sessions": [*sessions.values()],
+    }

@@ -1,0 +1,218 @@
+"""A gateway's link to each partition, and the routing of requests to them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any, Final, TypeVar
+
+from cluster.client import ClusterClient
+from gateway.http.errors import ApiError, Code
+from gateway.placement import Placement
+from gateway.web.accounts import Accounts
+from gateway.web.journal import Journal
+from gateway.web.lookup import Lookup
+from gateway.web.market_data import MarketData
+from gateway.web.old_lists import OldLists
+from gateway.web.order_entry import NotSent, Request, Unanswered, WebOrderEntry
+from gateway.web.orders import ADOPTED
+from gateway.web.post_trade import PostTrade
+from gateway.web.trading import Trading
+from oms.commands import HOME, Command
+from protocols.event_positions import partition_of, start_of
+
+AWAY: Final = "PARTITION_AWAY"
+"""The `reason` of an error that a missing partition has caused."""
+_RETRY: Final = {"Retry-After": "1"}
+
+Result = TypeVar("Result")
+
+
+class PartitionEntry(WebOrderEntry):
+    """The order entry of a partition that may be away from the gateway's start on."""
+
+    def __init__(
+        self, number: int, journal: Journal, connect: Callable[..., ClusterClient]
+    ) -> None:
+        super().__init__(journal, connect)
+        self.number = number
+        self.is_open = number == HOME
+        """Whether the journal has caught up, and the client has started. The gateway does not
+        serve before that holds for home."""
+
+    @property
+    def last_seq(self) -> int:
+        return max(self.journal.last_seq, start_of(self.number))
+
+    @property
+    def is_current(self) -> bool:
+        return self.is_open and super().is_current
+
+    def send(self, command: Command, name: str) -> Request:
+        if not self.is_open:
+            raise NotSent
+        return super().send(command, name)
+
+
+class Link:
+    """All that a gateway has of one partition. It is also the `Questions` of that partition."""
+
+    def __init__(
+        self,
+        entry: PartitionEntry,
+        accounts: Accounts,
+        old_lists: OldLists,
+        post_trade: PostTrade,
+        market_data: MarketData,
+    ) -> None:
+        self.number, self.entry, self.accounts = entry.number, entry, accounts
+        self.old_lists, self.post_trade, self.market_data = old_lists, post_trade, market_data
+        self.lookup = Lookup(entry, accounts, old_lists)
+        self.trading = Trading(entry, self.lookup)
+
+    @property
+    def leader_id(self) -> int | None:
+        return self.entry.cluster.leader_id
+
+    async def query(
+        self, sink: str, request: Any, *, timeout_s: float = 2.0, node_id: int | None = None
+    ) -> Any:
+        """See ClusterClient."""
+        if not self.entry.is_open:
+            raise TimeoutError(f"partition {self.number} has not answered yet")
+        return await self.entry.cluster.query(sink, request, timeout_s=timeout_s, node_id=node_id)
+
+    async def ask(self, request: tuple[Any, ...]) -> Any:
+        """Query the leader. A partition that is known to be away delays no answer."""
+        if not self.entry.is_current:
+            raise TimeoutError(f"partition {self.number} is unavailable")
+        return await self.query("node", request)
+
+    def require(self) -> None:
+        """Raise ApiError at once if the partition is known to be away."""
+        if not self.entry.is_current:
+            raise away([self.number])
+
+    @contextmanager
+    def naming(self) -> Iterator[None]:
+        """Name this partition in an error that says that something cannot be reached."""
+        try:
+            yield
+        except ApiError as error:
+            if error.status != 503 or error.problem.reason or isinstance(error, Unanswered):
+                raise
+            detail = f"partition {self.number}: {error.detail}"
+            raise ApiError(error.code, detail, reason=AWAY, headers=error.headers) from error
+
+
+class Links:
+    """All partitions, by number."""
+
+    def __init__(self, links: Sequence[Link]) -> None:
+        self._links = links
+        self.placement = Placement({each.number: each.entry.cluster for each in links})
+        self._refreshing = asyncio.Lock()
+        self._refreshes = 0
+
+    def __getitem__(self, number: int) -> Link:
+        return self._links[number]
+
+    def __iter__(self) -> Iterator[Link]:
+        return iter(self._links)
+
+    def __len__(self) -> int:
+        return len(self._links)
+
+    def missing(self) -> list[int]:
+        """The partitions that are known to be away."""
+        return [each.number for each in self._links if not each.entry.is_current]
+
+    def any(self) -> Link:
+        """Home, or while that is away another partition. Each has the common data."""
+        return next((each for each in self._links if each.entry.is_current), self._links[HOME])
+
+    def of_number(self, number: int) -> Link:
+        """By an event, an Order.key or an Order.version. Home refuses one of no partition."""
+        partition = partition_of(abs(number) % ADOPTED)
+        return self._links[partition if partition < len(self._links) else HOME]
+
+    def of_symbol(self, symbol: str) -> Link:
+        """As far as the gateway knows. Home refuses an unknown symbol."""
+        partition = self.placement.of(symbol)
+        return self._links[partition if partition < len(self._links) else HOME]
+
+    async def find(self, symbol: str) -> Link:
+        """The same, but an instrument that has just been added is found. It does not wait for a
+        known one, so the commands of a connection keep their order."""
+        if symbol not in self.placement.partitions:
+            await self._refresh()
+        return self.of_symbol(symbol)
+
+    async def divide(self, symbols: Collection[str]) -> dict[Link, list[str]]:
+        """These symbols by their partitions."""
+        if not all(each in self.placement.partitions for each in symbols):
+            await self._refresh()
+        found: dict[Link, list[str]] = {}
+        for symbol in symbols:
+            found.setdefault(self.of_symbol(symbol), []).append(symbol)
+        return found
+
+    async def _refresh(self) -> None:
+        """All callers that arrive during one refresh share the next."""
+        before = self._refreshes
+        async with self._refreshing:
+            if self._refreshes == before:
+                self._refreshes += 1
+                await self.placement.refresh()
+
+
+async def from_each(
+    links: Iterable[Link], ask: Callable[[Link], Awaitable[Result]]
+) -> tuple[dict[Link, Result], dict[Link, ApiError]]:
+    """Ask some partitions at once. Return the answers and the refusals."""
+    answers: dict[Link, Any] = dict.fromkeys(links)
+    errors: dict[Link, ApiError] = {}
+
+    async def one(link: Link) -> None:
+        try:
+            with link.naming():
+                answers[link] = await ask(link)
+        except ApiError as error:
+            errors[link] = error
+            del answers[link]
+
+    await asyncio.gather(*map(one, list(answers)))
+    return answers, errors
+
+
+async def from_all(links: Iterable[Link], ask: Callable[[Link], Awaitable[Result]]) -> list[Result]:
+    """The answers of all these partitions. Raises the ApiError of any."""
+    answers, errors = await from_each(links, ask)
+    if errors:
+        raise errors[min(errors, key=lambda link: link.number)]
+    return list(answers.values())
+
+
+def unavailable(errors: dict[Link, ApiError]) -> list[int]:
+    """The partitions that could not answer. Raises any other refusal."""
+    for error in errors.values():
+        if error.status != 503:
+            raise error
+    return sorted(link.number for link in errors)
+
+
+def named(numbers: Collection[int]) -> str:
+    return f"partition{'s' * (len(numbers) > 1)} {' and '.join(map(str, numbers))}"
+
+
+def lacks(numbers: Collection[int]) -> str:
+    """The value of `incomplete`; "" if no partition is missing."""
+    if not numbers:
+        return ""
+    return f"{named(numbers)} cannot be reached, so this answer is not complete: ask again later"
+
+
+def away(numbers: Collection[int]) -> ApiError:
+    detail = f"this request needs {named(numbers)}, which cannot be reached: send it again later"
+    return ApiError(Code.EXCHANGE_AWAY, detail, reason=AWAY, headers=_RETRY)

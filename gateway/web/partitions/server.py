@@ -1,0 +1,300 @@
+"""The process: a web gateway of home that also has a link to each further partition."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+from collections.abc import Callable, Sequence
+from datetime import UTC
+from functools import cache, partial
+from typing import Annotated, Any, Final
+
+import msgspec
+from msgspec import Meta
+
+from cluster.client import ClientRefused, ClusterClient, ConnectionState
+from cluster.codec import Refusal
+from cluster.folders import make_folder
+from cluster.server.admission.password_checks import CheckThreads
+from cluster.server.failures import report_failure
+from gateway.currency import Currency
+from gateway.http.endpoint import Route
+from gateway.http.errors import ApiError, Code
+from gateway.http.tokens import Tokens, read_or_make_key
+from gateway.http.user_directory import UserDirectory
+from gateway.metrics import Gauge
+from gateway.process import ClusterFactory
+from gateway.web.accounts import Accounts
+from gateway.web.alpaca.portfolio_history import PortfolioHistoryHandlers
+from gateway.web.journal import Journal
+from gateway.web.market_data import MarketData
+from gateway.web.old_lists import OldLists
+from gateway.web.partitions import account_routes as of_account
+from gateway.web.partitions import market_routes as of_market
+from gateway.web.partitions.firm_routes import CommonFirmHandlers
+from gateway.web.partitions.links import Link, Links, PartitionEntry
+from gateway.web.partitions.lookup import CommonLookup
+from gateway.web.partitions.market import CommonFacts, CommonInstruments, CommonMarketData
+from gateway.web.partitions.stream import CommonStream
+from gateway.web.partitions.trading import CommonTrading
+from gateway.web.post_trade import PostTrade
+from gateway.web.server import WebGateway, WebSite
+from gateway.web.settings import PartitionSettings, WebGatewaySettings
+from gateway.web.v1.market import MarketHandlers
+from oms.commands import HOME
+from oms.events.users import TO_WEB_GATEWAYS
+from protocols.event_positions import PATTERN, numbers_in
+
+_START_S: Final = 3.0
+"""How long a gateway that starts waits for the further partitions, before it serves without."""
+_ENDED_BY_A_RESTART: Final = (Refusal.NOT_KEPT, Refusal.OUTCOME_UNKNOWN, Refusal.TAKEN_OVER)
+_WITH_POSITIONS: Final = (
+    "/v1/orders",
+    "/v1/portfolio/history",
+    "/v1/statement",
+    "/v1/confirmations",
+)
+"""The lists whose cursor has a position for each partition."""
+
+logger = logging.getLogger(__name__)
+
+
+class CommonWebGateway(WebGateway):
+    """Users, logins and the end of access (gateway/cut_off.py) depend on home alone."""
+
+    _site: CommonWebSite
+
+    def __init__(
+        self,
+        settings: WebGatewaySettings,
+        further: Sequence[Callable[..., ClusterClient]],
+        *,
+        cluster: ClusterFactory = ClusterClient,
+    ) -> None:
+        """`further` make the clients of the partitions from 1 on."""
+        self._further = [
+            partial(connect, on_state=partial(self._on_partition_state, number))
+            for number, connect in enumerate(further, 1)
+        ]
+        self._opening: list[asyncio.Task[None]] = []
+        super().__init__(settings, cluster=cluster)
+
+    def _new_site(self) -> CommonWebSite:
+        return CommonWebSite(self.settings, self._new_cluster, self._threads, self._further)
+
+    async def _prepare(self, cluster: ClusterClient) -> None:
+        self._opening = [asyncio.create_task(self._open_link(x)) for x in self._site.further]
+        for task in self._opening:
+            task.add_done_callback(report_failure)
+        await super()._prepare(cluster)
+
+    async def _open_link(self, link: Link) -> None:
+        try:
+            await link.accounts.catch_up()
+            await link.entry.cluster.start()
+        except ClientRefused as refused:
+            if link.entry.cluster.state is not ConnectionState.REFUSED:
+                self._on_refusal(link.number, refused.code, str(refused))
+            return
+        link.entry.is_open = True
+
+    async def _on_caught_up(self) -> None:
+        await asyncio.wait(self._opening, timeout=_START_S)
+        await self._site.follow_instruments()
+        await super()._on_caught_up()
+
+    def _on_partition_state(self, number: int, state: ConnectionState) -> None:
+        logger.info("partition %d: %s", number, state)
+        if state is ConnectionState.REFUSED:
+            cluster = self._site.links[number].entry.cluster
+            self._on_refusal(number, cluster.refusal_code, cluster.refusal)
+
+    def _on_refusal(self, number: int, code: Refusal | None, text: str) -> None:
+        """A refusal that needs an operator must not end trading in the other partitions."""
+        problem = f"partition {number} refuses gateway {self.settings.gateway_id}: {text}"
+        if code in _ENDED_BY_A_RESTART:
+            self._fail(RuntimeError(f"{problem}. This process stops.{self._advice(code)}"))
+            return
+        self._site.links[number].entry.is_open = False
+        remedy = "Remove the cause, and start this gateway again"
+        if code is Refusal.OTHER_HISTORY:
+            folder = self.settings.partitions[number - 1].data_dir
+            remedy = (
+                f"{folder} has events that a restore has undone: stop this gateway, run `exchange "
+                f"recovery set-aside {folder.name} --partition {number}`, and start it again"
+            )
+        logger.error("%s. It serves only the other partitions. %s", problem, remedy)
+
+    def _not_ready(self) -> str:
+        """A load balancer must keep a gateway through which any partition can trade."""
+        reason = super()._not_ready()
+        serves = self._listener is not None and any(x.entry.is_current for x in self._site.further)
+        return "" if serves and reason == f"cluster {ConnectionState.SEARCHING}" else reason
+
+    def _awaits_answers(self, cluster: ClusterClient) -> bool:
+        return any(each.entry.cluster.pending for each in self._site.links)
+
+    async def close(self) -> None:
+        try:
+            await super().close()
+        finally:
+            for task in self._opening:
+                task.cancel()
+            await asyncio.gather(*self._opening, return_exceptions=True)
+            await self._site.close_links()
+
+
+class CommonWebSite(WebSite):
+    """The handlers of one partition, above a layer that routes and merges."""
+
+    entry: PartitionEntry
+    instruments: CommonInstruments
+    _stream_type = CommonStream
+
+    def __init__(
+        self,
+        settings: WebGatewaySettings,
+        connect: Callable[..., ClusterClient],
+        threads: CheckThreads,
+        further: Sequence[Callable[..., ClusterClient]],
+    ) -> None:
+        self._connectors = further
+        super().__init__(settings, connect, threads)
+
+    def _new_entry(self, journal: Journal, connect: Callable[..., ClusterClient]) -> PartitionEntry:
+        return PartitionEntry(HOME, journal, connect)
+
+    def _new_sources(self) -> tuple[CommonTrading, MarketData, CommonInstruments, CommonFacts]:
+        settings, feed = self.settings, MarketData(self.settings.marketdata)
+        home = Link(self.entry, self.accounts, self._old_lists, self._post_trade, feed)
+        self.further = [self._new_link(n, own) for n, own in enumerate(settings.partitions, 1)]
+        self.links = links = Links([home, *self.further])
+        self._lookup = CommonLookup(links)
+        nodes = [settings.nodes, *(each.nodes for each in settings.partitions)]
+        self._statuses = of_market.CommonStatusHandlers(links, nodes)
+        instruments = CommonInstruments(links, settings.company_names)
+        trading = CommonTrading(links, self._lookup)
+        return trading, CommonMarketData(links), instruments, CommonFacts(links, instruments)
+
+    def _new_link(self, number: int, own: PartitionSettings) -> Link:
+        make_folder(own.data_dir)
+        journal = Journal(own.data_dir / "events.db", self.settings.kept_days)
+        connect = partial(self._connectors[number - 1], max_pending=self.settings.max_pending)
+        entry = PartitionEntry(number, journal, connect)
+        entry.counters = self.entry.counters
+        needs_key = own.post_trade is not None and own.post_trade.tls is None
+        key = Tokens(read_or_make_key(own.token_key)).post_trade_key if needs_key else ""
+        post_trade = PostTrade(own.post_trade, key)
+        accounts = Accounts(entry, UserDirectory(TO_WEB_GATEWAYS))
+        old_lists = OldLists(journal, post_trade)
+        return Link(entry, accounts, old_lists, post_trade, MarketData(own.marketdata))
+
+    async def follow_instruments(self) -> None:
+        """Learn the partition of each instrument, now and until the gateway stops."""
+        await self.links.placement.refresh()
+        for work in (self.links.placement.follow, *(x.watch for x in self._statuses.states)):
+            self._watching.append(task := asyncio.create_task(work()))
+            task.add_done_callback(report_failure)
+
+    def _routes(self) -> list[Route]:
+        links, lookup, dates = self.links, self._lookup, self.dates
+        post_trades = [each.post_trade for each in links]
+        handlers = (
+            of_account.CommonStatementHandlers(links, lookup, dates),
+            of_account.CommonActivityHandlers(lookup, dates),
+            of_account.CommonConfirmationHandlers(links),
+            of_account.CommonFeeHandlers(links),
+            of_account.CommonAllocationHandlers(links),
+            of_market.CommonTickHandlers(links, dates, Currency(self._ask_node, dates, UTC)),
+            of_market.CommonDayHandlers(links, self.settings.download_bytes_per_s),
+            PortfolioHistoryHandlers(lookup, self._facts, post_trades, dates),
+            CommonFirmHandlers(links),
+            self._statuses,
+        )
+        every = (*super()._routes(), *(route for each in handlers for route in each.routes()))
+        routes = {(route.method, route.path): route for route in every}
+        market = MarketHandlers(self._market_data, self.instruments, dates)
+        changes: dict[str, dict[str, Any]] = {
+            "/v1/portfolio": {
+                "handler": partial(of_account.show_portfolio, links, lookup),
+                "query": of_account.PortfolioQuery,
+                "answer": of_account.SummedPortfolio,
+            },
+            "/v1/instruments": {
+                "handler": partial(of_market.list_instruments, market, self.instruments),
+                "answer": of_market.PlacedInstrumentList,
+            },
+            "/v1/confirmations": {"answer": of_account.JoinedConfirmationList},
+            "/v1/statement/{period}": {"query": of_account.PartFileQuery},
+            "/v1/status": {"handler": self._statuses.state},
+            "/v1/trading-status": {"answer": of_market.PartitionedStatus},
+            "/v1/quotes": {"answer": of_market.JoinedQuoteList},
+            "/v1/book": {"answer": of_market.JoinedBookList},
+            "/v1/history": {"answer": of_market.JoinedHistoryList},
+        }
+        for path in _WITH_POSITIONS:
+            changes.setdefault(path, {})["query"] = _with_position(routes["GET", path].query)
+        for path, fields in changes.items():
+            routes["GET", path] = routes["GET", path]._replace(**fields)
+        return [*routes.values()]
+
+    def _use(self, account: str) -> None:
+        for each in self.links:
+            each.accounts.use(account)
+
+    def _has_seen(self, text: str) -> bool:  # type: ignore[override]
+        """A partition that is away is not waited for: each answer that lacks it says so."""
+        if not re.match(PATTERN, text) or max(ends := numbers_in(text)) >= len(self.links):
+            detail = "Exchange-Sequence must be the value of that header in an earlier answer"
+            raise ApiError(Code.INVALID_FIELD, detail)
+        entries = ((self.links[number].entry, seq) for number, seq in ends.items())
+        return all(entry.last_seq >= seq or not entry.is_current for entry, seq in entries)
+
+    def gauges(self) -> dict[str, Gauge]:
+        about = "Partitions that the gateway cannot reach"
+        return {"missing_partitions": Gauge(about, lambda: len(self.links.missing()))}
+
+    async def _ask_node(self, request: tuple[Any, ...]) -> Any:
+        return await self.links.any().query("node", request)
+
+    def on_time(self) -> None:
+        super().on_time()
+        for link in self.further:
+            if link.entry.is_open:
+                link.entry.on_time()
+                link.entry.journal.forget_idle(self._stream_limit.of_account)
+
+    def abandon(self) -> None:
+        for each in self.links:
+            each.entry.abandon()
+
+    def session_facts(self) -> list[dict[str, Any]]:
+        rows = super().session_facts()
+        for row in rows:
+            parts = (x.entry.journal.orders.accounts.get(row["account"]) for x in self.further)
+            row["orders"] += sum(len(each.open_orders) for each in parts if each is not None)
+        return rows
+
+    async def close_links(self) -> None:
+        """Close the further partitions. Idempotent."""
+        further, self.further = self.further, []
+        for link in further:
+            link.accounts.close()
+            link.old_lists.close()
+            await link.entry.cluster.close()
+            await link.post_trade.close()
+            link.entry.journal.close()
+
+
+@cache
+def _with_position(query: Any) -> Any:
+    """The type of a query whose cursor is a position."""
+    about = Meta(pattern=PATTERN, description="The nextCursor of the previous page.")
+    return msgspec.defstruct(
+        query.__name__,
+        [("cursor", Annotated[str, about] | None, None)],
+        bases=(query,),
+        kw_only=True,
+        namespace={"__doc__": query.__doc__},
+    )
