@@ -46,7 +46,9 @@ class Downloads:
         self._free_s = 0.0
         """When the pieces so far are paid for."""
 
-    async def send(self, call: Call, post_trade: PostTrade, name: str, prefix: str = "") -> web.StreamResponse:
+    async def send(
+        self, call: Call, post_trade: PostTrade, name: str, prefix: str = ""
+    ) -> web.StreamResponse:
         """Answer with a file of the history, or one range of it (RFC 9110). The client saves it
         with `prefix` before its name. Raises ApiError."""
         request = call.request

@@ -345,9 +345,7 @@ class WebSite:
                 answer=dict[str, Any],
             ),
             *alpaca_orders.OrderHandlers(trading, sources, facts, dates).routes(),
-            *alpaca_account.AccountHandlers(
-                lookup, instruments, self._ask_node, currency
-            ).routes(),
+            *alpaca_account.AccountHandlers(lookup, instruments, self._ask_node, currency).routes(),
             *PortfolioHistoryHandlers(lookup, facts, [self._post_trade], dates).routes(),
             *PositionHandlers(trading, sources, facts).routes(),
             *ActivityHandlers(trading.lookup, dates).routes(),

@@ -4,16 +4,19 @@ blocking form."""
 from __future__ import annotations
 
 import asyncio
+import re
 import ssl
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from decimal import Decimal
+from functools import reduce
 from pathlib import Path
 from typing import Any, Final, Self, TypeVar, Unpack
 from urllib.parse import quote
 
 from cluster import system
+from protocols.event_positions import PATTERN, later, reaches
 from replicated_exchange.clients import values
 from replicated_exchange.clients.errors import ExchangeError, Rejected, Unavailable, UpdatesLost
 from replicated_exchange.clients.gateways import Gateways
@@ -73,7 +76,7 @@ class AsyncTrader:
         self._gateways = Gateways(url, key_id, secret, timeout, tls)
         self._orders = Orders()
         self._stream = Stream(self._gateways, self._orders)
-        self._handed_out = 0
+        self._handed_out: int | str = 0
         """The position at which `updates()` continues."""
         self._reported_loss: UpdatesLost | None = None
 
@@ -111,8 +114,9 @@ class AsyncTrader:
         return self._stream.is_connected
 
     @property
-    def sequence(self) -> int:
-        """The event up to which the trader has all updates."""
+    def sequence(self) -> int | str:
+        """The event up to which the trader has all updates; a text with one for each partition, if
+        the exchange has several."""
         return self._stream.position
 
     def __repr__(self) -> str:
@@ -181,7 +185,7 @@ class AsyncTrader:
         ending = order if isinstance(order, Order) and is_followed else await self.order(order)
 
         def has_ended() -> bool:
-            return not ending.is_open and self._stream.position >= ending.sequence
+            return not ending.is_open and reaches(self._stream.position, ending.sequence)
 
         if not await self._stream.until(has_ended, timeout) and ending.is_open:
             raise TimeoutError(
@@ -197,10 +201,10 @@ class AsyncTrader:
     async def _follow_gateway(self) -> None:
         known = list(self._orders.open.values())
         listed = {each.id: each.sequence for each in await self.orders("open")}
-        ended, last = [x for x in known if x.id not in listed], max(listed.values(), default=0)
+        ended, last = [x for x in known if x.id not in listed], reduce(later, listed.values(), 0)
 
         def is_level() -> bool:
-            return self._stream.position >= last and not any(each.is_open for each in ended)
+            return reaches(self._stream.position, last) and not any(each.is_open for each in ended)
 
         if not await self._stream.until(is_level, self._gateways.timeout_s):
             raise Unavailable("the stream of updates is interrupted: try again later")
@@ -250,15 +254,22 @@ class AsyncTrader:
         return [values.fill_of(row, row["quantity"], row["price"]) for row in rows]
 
     async def updates(
-        self, after: int | None = None, timeout: float | None = None
+        self, after: int | str | None = None, timeout: float | None = None
     ) -> AsyncGenerator[Update, None]:
         """Each event of the account's orders, once and in order, until none comes for `timeout`
         seconds. Raises UpdatesLost if the exchange no longer has the next one.
 
-        `after` is the `sequence` of the last update that you have. Without it, the updates continue
+        `after` is the `position` of the last update that you have. Without it, the updates continue
         where the last such call has stopped, or start at the time of the connection.
         """
-        if after is not None and (type(after) is not int or after < 0):
+        if isinstance(self._stream.position, str) and after is not None:
+            if after != 0 and not (isinstance(after, str) and re.match(PATTERN, after)):
+                raise ValueError(
+                    f"after is {after!r}, and this exchange has partitions: give the `position` "
+                    "of an update, or 0"
+                )
+            after = str(after)
+        elif after is not None and (type(after) is not int or after < 0):
             raise ValueError(f"after is {after!r}: give the `sequence` of an update, or 0")
         stream, position = self._stream, self._handed_out if after is None else after
         known_loss = self._reported_loss if after is None else stream.loss
@@ -267,6 +278,7 @@ class AsyncTrader:
             return stream.has_updates_after(position) or stream.loss is not known_loss
 
         while await stream.until(has_news, timeout):
+            reached = position
             try:
                 if stream.loss is not None and stream.loss is not known_loss:
                     raise stream.loss
@@ -276,9 +288,10 @@ class AsyncTrader:
                     self._handed_out, self._reported_loss = lost.sequence, stream.loss
                 raise
             for update in updates:
+                reached = later(reached, update.sequence)
                 if after is None:
-                    self._handed_out = update.sequence
-                yield update
+                    self._handed_out = reached
+                yield update._replace(position=reached)
 
     # ---- account ----
 
@@ -364,7 +377,7 @@ class AsyncTrader:
             double an order that was filled just before the day ended."""
             query = {"symbol": body["symbol"], "limit": _PAGE}
             for found in (await self._gateways.ask("GET", "/v1/orders", query))["orders"]:
-                if found["clientOrderId"] == name and found["sequence"] > before:
+                if found["clientOrderId"] == name and not reaches(before, found["sequence"]):
                     is_ours = found["side"] == body["side"] and found["status"] != "REJECTED"
                     return found if is_ours else None
             return None
@@ -375,7 +388,7 @@ class AsyncTrader:
     async def _answered(self, answer: Json) -> Order:
         """An answer counts the fills, and the stream has each of them."""
         order = self._orders.take(answer)
-        await self._let_stream_follow(lambda: self._stream.position >= answer["sequence"])
+        await self._let_stream_follow(lambda: reaches(self._stream.position, answer["sequence"]))
         return order
 
     async def _let_stream_follow(self, condition: Callable[[], bool]) -> None:

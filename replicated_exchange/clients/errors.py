@@ -36,6 +36,6 @@ class OutcomeUnknown(ExchangeError):
 class UpdatesLost(ExchangeError):
     """The exchange no longer has the updates that come next. They continue after `sequence`."""
 
-    def __init__(self, text: str, sequence: int = 0) -> None:
+    def __init__(self, text: str, sequence: int | str = 0) -> None:
         super().__init__(text)
         self.sequence = sequence

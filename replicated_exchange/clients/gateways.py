@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 from cluster import system
 from cluster.server.http_library import aiohttp
+from protocols.event_positions import Position, later, reaches
 from replicated_exchange.clients.errors import ExchangeError, OutcomeUnknown, Rejected, Unavailable
 from replicated_exchange.clients.values import Json
 
@@ -110,10 +111,10 @@ class Gateways:
             raise ValueError(f"timeout is {timeout_s!r}: give a number of seconds above 0")
         self.url = self.urls[0]
         self.timeout_s = timeout_s
-        self.sequence = 0
+        self.sequence: Position = 0
         """The last event that any gateway is known to have seen. No read falls behind it."""
         self.socket: OrderSocket | None = None
-        self._seen = dict.fromkeys(self.urls, 0)
+        self._seen: dict[str, Position] = dict.fromkeys(self.urls, 0)
         self._headers = {"APCA-API-KEY-ID": key_id, "APCA-API-SECRET-KEY": secret}
         self._tls = _tls_context(self.urls, tls)
         self._session: aiohttp.ClientSession | None = None
@@ -157,10 +158,10 @@ class Gateways:
         if url == self.url:
             self.url = self.urls[(self.urls.index(url) + 1) % len(self.urls)]
 
-    def note(self, url: str, sequence: int) -> None:
+    def note(self, url: str, sequence: Position) -> None:
         """This gateway has seen this event."""
         self._seen[url] = sequence
-        self.sequence = max(self.sequence, sequence)
+        self.sequence = later(self.sequence, sequence)
 
     async def ask(
         self,
@@ -260,7 +261,7 @@ class Gateways:
     async def _over_rest(
         self, url: str, method: str, path: str, query: Mapping[str, str | int], body: Json | None
     ) -> _Reply:
-        is_behind = method == "GET" and self._seen[url] < self.sequence
+        is_behind = method == "GET" and not reaches(self._seen[url], self.sequence)
         async with self.session.request(
             *(method, url + path),
             params=query,
@@ -270,7 +271,8 @@ class Gateways:
         ) as response:
             data, headers = await response.read(), response.headers
         if _SEQUENCE in headers:
-            self.note(url, int(headers[_SEQUENCE]))
+            text = headers[_SEQUENCE]
+            self.note(url, int(text) if text.isdigit() else text)
         return _Reply(response.status, _json_object(data), data, headers.get("Retry-After", ""))
 
 

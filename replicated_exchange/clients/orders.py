@@ -139,7 +139,8 @@ class Update(NamedTuple):
     """An event of an order, such as "accepted", "executed", "replaced", "canceled" or "busted".
 
     `status`, `quantity`, `price` and `filled` are those right after the event, while `order` stays
-    up to date. `fill` is the execution that the event reports or busts.
+    up to date. `fill` is the execution that the event reports or busts. `updates(after=position)`
+    continues behind it; with one partition that is its `sequence`.
     """
 
     sequence: int
@@ -151,6 +152,7 @@ class Update(NamedTuple):
     price: Decimal | None
     filled: int
     fill: Fill | None
+    position: int | str = 0
 
     def __repr__(self) -> str:
         fill = f" {self.fill.quantity} at {self.fill.price}" if self.fill else ""
@@ -218,6 +220,7 @@ def _update(message: Json, order: Order) -> Update:
         *(_name(message["status"]), message["quantity"], decimal_or_none(message["price"])),
         message["filledQty"],
         fill_of(message, shares, message["lastPrice"]) if shares else None,
+        message["sequence"],
     )
 
 

@@ -16,6 +16,7 @@ from itertools import takewhile
 from typing import Final
 
 from cluster.server.http_library import aiohttp
+from protocols.event_positions import Position, later, reaches
 from replicated_exchange.clients import tasks
 from replicated_exchange.clients.errors import ExchangeError, Rejected, Unavailable, UpdatesLost
 from replicated_exchange.clients.gateways import CONNECT_S, Gateways, OrderSocket, pauses
@@ -46,7 +47,7 @@ class Stream:
 
     def __init__(self, gateways: Gateways, orders: Orders) -> None:
         self._gateways, self._orders = gateways, orders
-        self.position = 0
+        self.position: Position = 0
         self.is_connected = False
         self.loss: UpdatesLost | None = None
         """The latest loss of updates, after which the stream has continued."""
@@ -54,7 +55,7 @@ class Stream:
         self.books: dict[str, Book] = {}
         self._watched: dict[str, set[str]] = {"symbols": set(), "books": set()}
         self._recent = deque[Update]()
-        self._recent_after = 0
+        self._recent_after: Position = 0
         """`_recent` has all updates after this event."""
         self._problem = "the gateway has not answered"
         self._changed = asyncio.Event()
@@ -98,16 +99,19 @@ class Stream:
             with suppress(ConnectionError):  # the next connection subscribes to all
                 await self._subscribe(self._socket, kind, new)
 
-    def has_updates_after(self, sequence: int) -> bool:
+    def has_updates_after(self, sequence: Position) -> bool:
         """Whether `updates_after` may have something to report."""
-        return sequence < (self._recent[-1].sequence if self._recent else self._recent_after)
+        return not reaches(
+            sequence, self._recent[-1].position if self._recent else self._recent_after
+        )
 
-    async def updates_after(self, sequence: int) -> tuple[list[Update], int]:
+    async def updates_after(self, sequence: Position) -> tuple[list[Update], Position]:
         """The next updates that have happened, and the position behind them. Raises UpdatesLost
         and Unavailable."""
-        if sequence >= self._recent_after:
-            newer = takewhile(lambda each: each.sequence > sequence, reversed(self._recent))
-            return [*newer][::-1], max(sequence, self.position)
+        if reaches(sequence, self._recent_after):
+            last = takewhile(lambda x: not reaches(sequence, x.position), reversed(self._recent))
+            newer = [each for each in last if not reaches(sequence, each.sequence)]
+            return newer[::-1], later(sequence, self.position)
         waits = pauses()
         with suppress(TimeoutError):
             async with asyncio.timeout(self._gateways.timeout_s + SILENCE_S):
@@ -117,22 +121,26 @@ class Stream:
                     await asyncio.sleep(next(waits))
         raise Unavailable(f"the updates after {sequence} cannot be read: {self._problem}")
 
-    async def _read_again(self, after: int, end: int) -> tuple[list[Update], int]:
+    async def _read_again(self, after: Position, end: Position) -> tuple[list[Update], Position]:
         """Read older updates over a connection of their own. Only a later update or a heartbeat
         shows that they are complete, so a pause returns those that have arrived."""
         found: list[Update] = []
+        seen = position = after
         with suppress(TimeoutError):
             async with asyncio.timeout(None) as pause, aclosing(self._read(after)) as messages:
                 async for _, message in messages:
                     is_update = message["type"] == "ORDER_UPDATE"
-                    if is_update and message["sequence"] <= end:
+                    if is_update or message["type"] in _POSITIONS:
+                        seen = later(seen, message["sequence"])
+                    if is_update and reaches(end, message["sequence"]):
+                        position = later(position, message["sequence"])
                         found.append(self._orders.old_update(message))
                         pause.reschedule(asyncio.get_running_loop().time() + _QUIET_S)
-                    if (is_update or message["type"] in _POSITIONS) and message["sequence"] >= end:
-                        return found, end
+                    if reaches(seen, end):
+                        return found, later(after, end)
                     if len(found) == UPDATES_KEPT:
                         break
-        return found, found[-1].sequence
+        return found, position
 
     async def _follow(self) -> None:
         has_position, loss, waits = False, "", pauses()
@@ -174,7 +182,7 @@ class Stream:
             part = symbols[start : start + _SYMBOLS_PER_REQUEST]
             await socket.send_json({"action": "subscribe", kind: part, **self._interval})
 
-    async def _start_at(self, sequence: int, loss: str) -> None:
+    async def _start_at(self, sequence: Position, loss: str) -> None:
         """Start without the updates up to an event. Orders that seem open are read again."""
         self._gateways.sequence = sequence  # a restore may have lowered it
         for order in list(self._orders.open.values()):
@@ -192,10 +200,11 @@ class Stream:
 
     def _take(self, message: Json) -> None:
         kind = message["type"]
-        if kind == "ORDER_UPDATE" and message["sequence"] > self.position:
-            self._recent.append(self._orders.take_update(message))
+        if kind == "ORDER_UPDATE" and not reaches(self.position, message["sequence"]):
+            update = self._orders.take_update(message)
+            self._recent.append(update._replace(position=later(self.position, update.sequence)))
             if len(self._recent) > UPDATES_KEPT:
-                self._recent_after = self._recent.popleft().sequence
+                self._recent_after = self._recent.popleft().position
         elif kind == "TICK":
             self.quotes[message["symbol"]] = quote_of(message)
         elif kind == "BOOK":
@@ -205,12 +214,12 @@ class Stream:
         elif kind == "ERROR":
             logger.warning("the stream reports: %s", message["message"])
         if kind == "ORDER_UPDATE" or kind in _POSITIONS:
-            self.position = max(self.position, message["sequence"])
-            self._gateways.sequence = max(self._gateways.sequence, self.position)
+            self.position = later(self.position, message["sequence"])
+            self._gateways.sequence = later(self._gateways.sequence, self.position)
         self.wake()
 
     async def _read(
-        self, after: int | None
+        self, after: Position | None
     ) -> AsyncGenerator[tuple[aiohttp.ClientWebSocketResponse, Json], None]:
         """The messages of one connection, from SUBSCRIBED or the first update on. Raises
         _Interrupted at its end, UpdatesLost, and Rejected for a revoked key."""

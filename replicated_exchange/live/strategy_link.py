@@ -17,6 +17,7 @@ from zoneinfo import ZoneInfo
 from cluster import system
 from matching.types import BUY, Side, TimeInForce
 from oms.terms import NO_TERMS, Instruction
+from protocols.event_positions import Position, reaches
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.clients import tasks
 from replicated_exchange.clients.async_trader import ORDER_IS_CLOSED, AsyncTrader
@@ -57,14 +58,14 @@ class Refusal(NamedTuple):
     request: Enter | Reduce | Replace | Cancel
     reason: str
     text: str
-    sequence: int
+    sequence: Position
 
 
 class Statement(NamedTuple):
     """The account at some time after event `sequence`."""
 
     portfolio: Portfolio
-    sequence: int
+    sequence: Position
 
 
 class Start(NamedTuple):
@@ -80,7 +81,7 @@ class News(NamedTuple):
 
     loop_s: float
     updates: list[Update]
-    position: int
+    position: Position
     notes: int
     markets: list[tuple[Quote, Book]]
     statement: Statement | None
@@ -144,7 +145,7 @@ class StrategyLink:
             self._spawn(self._follow_trades())
         return Start(now, asyncio.get_running_loop().time(), statement)
 
-    async def step(self, requests: list[Request], position: int, until_s: float) -> News:
+    async def step(self, requests: list[Request], position: Position, until_s: float) -> News:
         """Queue requests, and wait for news until a time of the loop. Raises ExchangeError."""
         loop, stream = asyncio.get_running_loop(), self._stream
         if requests:
@@ -162,11 +163,11 @@ class StrategyLink:
             raise stream.loss
         return await self.news(position)
 
-    async def news(self, position: int) -> News:
+    async def news(self, position: Position) -> News:
         updates, position = await self._stream.updates_after(position)
         markets = self._changed_markets()
         self._shown |= {quote.symbol: (quote, book) for quote, book in markets}
-        statement = self._statement if position >= self._stream.position else None
+        statement = self._statement if reaches(position, self._stream.position) else None
         now_s = asyncio.get_running_loop().time()
         return News(now_s, updates, position, len(self.notes), markets, statement)
 

@@ -8,14 +8,15 @@ from __future__ import annotations
 
 import logging
 import math
+from collections import deque
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
-from operator import attrgetter
 from typing import Final
 
 from oms.events import Liquidity, TradingState
 from oms.state.reference_data import Instrument
+from protocols.event_positions import Position, later, reaches
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest import Fill, Result, Strategy
 from replicated_exchange.backtest.desk import Desk, Order
@@ -88,7 +89,7 @@ class StrategyRun:
         """The number on the floor of each open order of the strategy, by its ID."""
         self._fills: dict[tuple[str, str], tuple[Fill, Order]] = {}
         """By order ID and trade ID, for busts."""
-        self._last_fill = 0
+        self._last_fill: Position = 0
         self._statement: Statement | None = None
         self._reason = ""
         self._is_finished = False
@@ -192,14 +193,14 @@ class StrategyRun:
         floor = self._floor
         floor.now_ns = max(floor.now_ns, now_ns)
         notes = [self._link.notes.popleft() for _ in range(news.notes)]
-        refusals = [each for each in notes if isinstance(each, Refusal)]
-        events: list[Update | Refusal] = [*news.updates, *refusals]
-        for event in sorted(events, key=attrgetter("sequence")):
-            if isinstance(event, Refusal):
-                floor.schedule(now_ns, self._take_refusal, (event,))
-            else:
-                self._position = event.sequence
-                floor.schedule(now_ns, self._take_update, (event,))
+        refusals = deque(each for each in notes if isinstance(each, Refusal))
+        for update in news.updates:
+            while refusals and not reaches(refusals[0].sequence, update.sequence):
+                floor.schedule(now_ns, self._take_refusal, (refusals.popleft(),))
+            self._position = later(self._position, update.sequence)
+            floor.schedule(now_ns, self._take_update, (update,))
+        for refusal in refusals:
+            floor.schedule(now_ns, self._take_refusal, (refusal,))
         self._position = news.position
         for quote, book in news.markets:
             self._take_market(quote, book)
@@ -261,7 +262,7 @@ class StrategyRun:
         if number and is_open:
             self._numbers[order_id] = number
         if fill is not None:
-            self._last_fill = update.sequence
+            self._last_fill = later(self._last_fill, update.sequence)
             self._take_fill(number, fill, is_busted=update.event == "busted")
         elif update.event != "rejected":  # its refusal has the sentence
             kind = ReportKind.REPLACED if is_open else ReportKind.CANCELED
@@ -297,7 +298,7 @@ class StrategyRun:
         is_first, self._statement = self._statement is None, statement
         desk, portfolio = self._desk, statement.portfolio
         is_counted = bool(portfolio.cash or portfolio.positions)
-        if self._last_fill > statement.sequence or not is_counted:
+        if not reaches(statement.sequence, self._last_fill) or not is_counted:
             return
         desk.other_cash += _units(portfolio.cash) - desk.cash
         for symbol in desk.symbols:

@@ -146,7 +146,7 @@ class Trader:
         return self._core.is_connected and not self._is_inherited
 
     @property
-    def sequence(self) -> int:
+    def sequence(self) -> int | str:
         """The event up to which the trader has all updates."""
         return self._core.sequence
 

@@ -110,11 +110,17 @@ class ActivityHandlers:
         incomplete, rank = "", self._rank
         if "FILL" in types:
             fills = await self._lookup.fills(account, of_fills)
-            found += [(rank(fill.time_ns, fill.seq, False), _activity(account, fill)) for fill in fills.rows]
+            found += [
+                (rank(fill.time_ns, fill.seq, False), _activity(account, fill))
+                for fill in fills.rows
+            ]
             incomplete = fills.incomplete
         if shelves := [shelf for shelf, name in _TYPE_OF_SHELF.items() if name in types]:
             lines = await self._lookup.bookings(account, of_others, shelves)
-            found += [(rank(x.time_ns, x.event_seq, True), self._non_trade(account, x)) for x in lines.rows]
+            found += [
+                (rank(x.time_ns, x.event_seq, True), self._non_trade(account, x))
+                for x in lines.rows
+            ]
             incomplete = incomplete or lines.incomplete
         found.sort(key=itemgetter(0), reverse=query.direction != "asc")
         return plain_list([activity for _, activity in found[: query.page_size]], incomplete)

@@ -77,7 +77,9 @@ class PortfolioHistoryHandlers:
         _check_today(query)
         return self._today(report)
 
-    async def _stored(self, query: HistoryQuery, reports: list[tuple[int, AccountReported]]) -> Json:
+    async def _stored(
+        self, query: HistoryQuery, reports: list[tuple[int, AccountReported]]
+    ) -> Json:
         now_ns, flows = system.time_ns(), query.cashflow_types.upper()
         period = Period(query, await self._facts.hours(), now_ns, self._dates.calendar)
         types = set() if flows in ("", "NONE") else types_named("" if flows == "ALL" else flows)

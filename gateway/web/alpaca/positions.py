@@ -157,7 +157,11 @@ class PositionHandlers:
             listing = listings[each.symbol]
             traded = 0 if is_over else each.traded
             today = DayPosition(
-                seqs[each.symbol], each.quantity, traded, listing.previous_close, listing.adjusted_through
+                seqs[each.symbol],
+                each.quantity,
+                traded,
+                listing.previous_close,
+                listing.adjusted_through,
             )
             day_cost = await self._day_costs.of(account, each.symbol, today)
             found.append(_position(each, listing, day_cost))

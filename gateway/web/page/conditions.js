@@ -55,7 +55,16 @@ export function conditionsOf({ user, outage, status, connected, wasConnected, sy
     else add("bad", "Unavailable", "The gateway is out of service", `${outage.text[0].toUpperCase()}${outage.text.slice(1)} ${since}`);
     return found;
   }
-  if (status && !status.hasLeader) {
+  const missing = status?.missingPartitions ?? [];
+  if (status && missing.length && missing.length !== status.partitions) {
+    const [which, isOwn] = [`${missing.length > 1 ? "Partitions" : "Partition"} ${missing.join(" and ")}`, missing.includes(Number(status.partition))];
+    const effect = isOwn ? `Orders in ${symbol} can be neither entered nor cancelled, and its open orders stay. Instruments of other partitions trade.` : `${symbol} trades as usual.`;
+    add(isOwn ? "bad" : "plain", isOwn ? "Unavailable" : "", `${which} ${missing.length > 1 ? "are" : "is"} unavailable`,
+      `${effect} Balances, positions and lists are not complete.`);
+  } else if (portfolio?.isPartial) {
+    add("plain", "", "Balances and positions are not complete", "They lack a partition that was unavailable.");
+  }
+  if (status && !status.hasLeader && missing.length === (status.partitions ?? 0)) {
     add("bad", "Unavailable", "The exchange is unavailable", "The gateway reaches no leader, so orders can be neither entered nor cancelled. Your open orders stay.");
   }
   if (status?.isDiskNearlyFull) {

@@ -19,7 +19,7 @@ const FORMATS = { itch: "ITCH 5.0", csv: "CSV", parquet: "Parquet" };
 function link({ name, format, bytes, sha256 }) {
   const facts = bytes === null ? "Created on request" : `${countText(bytes)} bytes, SHA-256 ${sha256}`;
   return html`<a href=${`/v1/days/files/${encodeURIComponent(name)}`} download=${name} title=${facts}
-    aria-label=${`${FORMATS[format]}: ${name}`}>${FORMATS[format]}</a>`;
+    aria-label=${`${FORMATS[format]}: ${name}`}>${FORMATS[format]}${name.match(/^partition-(\d)-/)?.[1].replace(/./, " (partition $&)")}</a>`;
 }
 
 /** @param {Day} day */

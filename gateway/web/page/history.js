@@ -1,5 +1,6 @@
 /** A list of the gateway, the newest row first. Older pages are loaded on request. */
 
+import { includes, later, numbersIn } from "./positions.js";
 import { messageOf, request } from "./requests.js";
 
 const PAGE_ROWS = 200;
@@ -30,7 +31,7 @@ export class History {
     this._listed = new Map();
     /** Rows that the stream has added since, the oldest first. @type {Map<string | number, {row: T, since: number}>} */
     this._new = new Map();
-    /** The pages and their total include all rows up to this event. */
+    /** The pages and their total include all rows up to this position. @type {number | string} */
     this._sequence = 0;
     /** Which older rows the gateway may lack. */
     this._incomplete = "";
@@ -96,7 +97,7 @@ export class History {
     const key = this._source.keyOf(row);
     const [atMs, { fromMs, toMs }] = [new Date(row.timestamp).getTime(), this._period];
     if (atMs < (fromMs ?? 0) || atMs >= (toMs ?? Infinity)) return;
-    if (row.sequence <= this._sequence || this._new.has(key)) return;
+    if (includes(this._sequence, row.sequence) || this._new.has(key)) return;
     this._new.set(key, { row, since: row.sequence });
     if (this._new.size > NEW_ROWS_MAX && !this._loading) void this.reload();
   }
@@ -125,8 +126,10 @@ export class History {
         this._listed.clear();
         this._total = answer.total ?? 0;
         // A row that was made after the last event of the newest page is in neither page nor total.
-        this._sequence = Math.max(0, ...found.map((each) => each.sequence));
-        for (const [key, { since }] of this._new) if (since <= this._sequence) this._new.delete(key);
+        // The cursor follows the newest row of a partition that has none on this page.
+        const known = [...found.map((each) => each.sequence), ...numbersIn(answer.nextCursor ?? 1).map((each) => each - 1)];
+        this._sequence = known.reduce(later, /** @type {number | string} */ (0));
+        for (const [key, { since }] of this._new) if (includes(this._sequence, since)) this._new.delete(key);
       }
       for (const row of found.map(rowOf)) this._listed.set(keyOf(row), row);
       this._cursor = answer.nextCursor;

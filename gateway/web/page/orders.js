@@ -6,6 +6,7 @@
 import { History } from "./history.js";
 import { notify } from "./notices.js";
 import { countText, countedText, priceText, toAverage, toUnits } from "./numbers.js";
+import { partitionOf } from "./positions.js";
 import { refreshPortfolio } from "./portfolio.js";
 import { Refusal, isLoggedOut, messageOf, request, requestOnce } from "./requests.js";
 import { mayTrade, store } from "./state.js";
@@ -229,6 +230,10 @@ export class Orders {
       this._timer = 0;
       if (orders !== this) return;
       const open = [...this._open.values()].sort((a, b) => Number(b.orderId) - Number(a.orderId));
+      if (open.length && partitionOf(open[0].orderId) !== partitionOf(open[open.length - 1].orderId)) {
+        const enteredMs = new Map(open.map((each) => [each, new Date(each.timestamp).getTime() || 0]));
+        open.sort((a, b) => Number(enteredMs.get(b)) - Number(enteredMs.get(a)));
+      }
       const rows = [...this._pending.values()].reverse().concat(open);
       const openOrders = { rows, total: this._isLoaded ? rows.length : null, hasMore: false, problem: this._problem };
       store.set({ openOrders, allOrders: this.all.list, fills: this.fills.list });

@@ -27,7 +27,7 @@ async function load() {
   if (!store.state.user) return;
   const number = ++loads;
   try {
-    const found = await requestOnce("GET", "/v1/portfolio");
+    const found = await requestOnce("GET", `/v1/portfolio${store.state.status?.missingPartitions?.length ? "?partial=true" : ""}`);
     if (number < shown) return; // a newer answer has overtaken this one
     shown = number;
     const holdings = found.holdings.map((/** @type {any} */ each) => ({
@@ -41,8 +41,9 @@ async function load() {
       buyingPower: toUnits(found.buyingPower),
       call: found.call?.message ?? null,
       holdings,
+      isPartial: Boolean(found.incomplete),
     } });
-    refreshPortfolio(REFRESH_MS);
+    refreshPortfolio(found.incomplete ? AFTER_FAILURE_MS : REFRESH_MS);
   } catch {
     refreshPortfolio(AFTER_FAILURE_MS); // a banner shows the cause
   }

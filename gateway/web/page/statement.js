@@ -54,7 +54,7 @@ function cells({ timestamp, reason, symbol, quantity, price, amount, cashBalance
 function refreshed(newest, known) {
   const oldest = newest.lines.at(-1)?.sequence;
   if (!known || !newest.nextCursor || !known.lines.some((line) => line.sequence === oldest)) return newest;
-  const older = known.lines.filter((line) => line.sequence < Number(oldest));
+  const older = known.lines.slice(known.lines.map((line) => line.sequence).lastIndexOf(Number(oldest)) + 1);
   return { since: newest.since, lines: [...newest.lines, ...older], nextCursor: known.nextCursor };
 }
 

@@ -18,6 +18,7 @@ const STAGES = {
 export function Status() {
   const [found, setFound] = useState(/** @type {any} */ (null));
   const [problem, setProblem] = useState("");
+  const [partition, setPartition] = useState(0);
 
   useEffect(() => {
     let timer = 0;
@@ -42,7 +43,7 @@ export function Status() {
   }, []);
 
   if (!found) return html`<main class="status"><p class="empty">${problem || "Reading the state of the exchange …"}</p></main>`;
-  const { nodes, failovers, latency, gateways, instruments, feed } = found;
+  const { nodes, failovers, latency, gateways, instruments, feed } = found.partitions?.[partition] ?? found;
   const leader = nodes.find((/** @type {any} */ node) => node.role === "leader");
   const ready = nodes.filter((/** @type {any} */ node) => node.ready).length;
   const needed = Math.floor(nodes.length / 2) + 1;
@@ -60,6 +61,15 @@ export function Status() {
     <main class="status">
       <h1 class="hidden">State of the exchange</h1>
       ${problem && html`<p class="problem" role="alert">${problem} The values are of ${namedTime(found.timestamp)}.</p>`}
+      ${found.partitions && html`
+        <div class="choices" role="group" aria-label="Partition">
+          ${found.partitions.map((/** @type {any} */ each) => html`
+            <button type="button" aria-pressed=${each.partition === partition} onClick=${() => setPartition(each.partition)}>
+              Partition ${each.partition}${each.nodes.some((/** @type {any} */ node) => node.role === "leader") ? "" : ": no leader"}
+            </button>
+          `)}
+        </div>
+      `}
       <dl class="figures">
         ${figures.map(([name, value, more, isBad]) => html`
           <div class=${isBad ? "bad" : ""}><dt>${name}</dt><dd>${value}</dd><dd class="more">${more}</dd></div>

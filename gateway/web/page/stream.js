@@ -3,6 +3,8 @@
  * During an upgrade it may reach a gateway of release 0.3, which refuses `intervalMs` and takes no orders.
  */
 
+import { later } from "./positions.js";
+
 const FIRST_PAUSE_MS = 200;
 const LONGEST_PAUSE_MS = 5000;
 const SILENT_MS = 12_000; // heartbeats come every 5 s
@@ -33,7 +35,7 @@ export class Stream {
     this._socket = null;
     /** @type {Topics} */
     this._topics = { symbols: [], books: [] };
-    /** The last order event that has arrived; null: none is known. @type {number | null} */
+    /** The last order event that has arrived; null: none is known. @type {number | string | null} */
     this._sequence = null;
     /** @type {number | undefined} */
     this._intervalMs = INTERVAL_MS;
@@ -136,11 +138,12 @@ export class Stream {
       } else if (message.type === "SUBSCRIBED" && message.orders && !isSubscribed) {
         isSubscribed = true;
         this._isRecent = "intervalMs" in message;
+        if (typeof message.sequence === "string") this._sequence = later(message.sequence, this._sequence ?? 0);
         this._pause = FIRST_PAUSE_MS;
         this._reader.onConnected(true);
         if (after === null) this._reader.resync(); // only now, or an event could fall between lists and stream
       } else if (message.type === "ORDER_UPDATE" || message.type === "HEARTBEAT") {
-        if (isSubscribed || message.type === "ORDER_UPDATE") this._sequence = Math.max(this._sequence ?? 0, message.sequence);
+        if (isSubscribed || message.type === "ORDER_UPDATE") this._sequence = later(this._sequence ?? 0, message.sequence);
       }
       this._reader.onMessage(message);
     };

@@ -86,7 +86,9 @@ class CommonStatementHandlers(StatementHandlers):
             reach, page = await self._of[link].read(account, own)
             if page.rows or reach is None:
                 return reach, page, page.rows[0][-1].cash if page.rows else 0
-            _, oldest = await link.lookup.statement(account, Span(is_ascending=True, limit=1))
+            kept, oldest = await link.lookup.statement(account, Span(is_ascending=True, limit=1))
+            if kept is not None and reach.since_ns < kept.since_ns:
+                return reach, page, 0  # the store has the part from its start on
             return reach, page, _cash_before(oldest.rows[0]) if oldest.rows else reach.cash
 
         parts = await from_all(self._of, read_part)

@@ -11,7 +11,6 @@ from gateway.web.v1.firm import FirmHandlers
 from gateway.web.v1.firm_models import FirmOutcome
 from oms.accounts.limits import Status
 from oms.commands import HOME, CommandKind
-from oms.state.firm_actions import ACTIONS_PER_FIRM
 
 _TOTALS: Final = ("cash", "equity", "day_result", "calls")
 
@@ -32,8 +31,7 @@ class CommonFirmHandlers(FirmHandlers):
         if view == "firm":
             return parts[HOME] | _limits_and_statuses(parts)
         if view == "actions":
-            actions = sorted((row for part in parts for row in part), key=lambda row: row[0])
-            return actions[-ACTIONS_PER_FIRM:]
+            return sorted((row for part in parts for row in part), key=lambda row: row[0])
         if view == "accounts" and values[3:] == (1,):
             return await self._called(call, parts, int(values[2]))
         if behind := [n for n, part in enumerate(parts) if part["next"] != parts[HOME]["next"]]:

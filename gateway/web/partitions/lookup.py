@@ -15,10 +15,9 @@ from gateway.web.orders import Order
 from gateway.web.partitions.links import Link, Links, away, from_all, from_each, lacks, unavailable
 from gateway.web.partitions.pages import Place, beside, merged, own_span
 from oms.accounts.statement import Line
-from oms.commands import HOME
 from oms.events import AccountReported
 from oms.price import BASIS_POINTS
-from protocols.event_positions import Position, numbers_in, partition_of, start_of, text_of
+from protocols.event_positions import Position, numbers_in, start_of, text_of
 
 Item = TypeVar("Item")
 

@@ -72,19 +72,15 @@ class PartitionedStatus(TradingStatus, kw_only=True):
 
 
 async def list_instruments(
-    handlers: MarketHandlers, instruments: CommonInstruments, call: Call
+    links: Links, handlers: MarketHandlers, instruments: CommonInstruments, call: Call
 ) -> PlacedInstrumentList:
     """GET /v1/instruments."""
-    listed = await handlers.instruments(call)
-    found, missing = await instruments.by_partition(fresh_s=float("inf"))
-    numbers = {each.symbol: link.number for link, own in found.items() for each in own}
+    _, missing = await instruments.by_partition(fresh_s=0.5)
     rows = [
-        PlacedInstrument(*structs.astuple(each), partition=numbers[each.symbol])
-        for each in listed.instruments
+        PlacedInstrument(*structs.astuple(each), partition=links.placement.of(each.symbol))
+        for each in (await handlers.instruments(call)).instruments
     ]
-    shown = {each.partition for each in rows}
-    late = [link.number for link, own in found.items() if own and link.number not in shown]
-    return PlacedInstrumentList(rows, lacks(missing + late))
+    return PlacedInstrumentList(rows, lacks(missing))
 
 
 class CommonStatusHandlers(TradingStatusHandlers):

@@ -136,6 +136,8 @@ class CommonWebGateway(WebGateway):
         return any(each.entry.cluster.pending for each in self._site.links)
 
     async def close(self) -> None:
+        if self._is_closing:
+            return
         try:
             await super().close()
         finally:
@@ -222,7 +224,7 @@ class CommonWebSite(WebSite):
                 "answer": of_account.SummedPortfolio,
             },
             "/v1/instruments": {
-                "handler": partial(of_market.list_instruments, market, self.instruments),
+                "handler": partial(of_market.list_instruments, links, market, self.instruments),
                 "answer": of_market.PlacedInstrumentList,
             },
             "/v1/confirmations": {"answer": of_account.JoinedConfirmationList},
@@ -277,9 +279,8 @@ class CommonWebSite(WebSite):
         return rows
 
     async def close_links(self) -> None:
-        """Close the further partitions. Idempotent."""
-        further, self.further = self.further, []
-        for link in further:
+        """Close the further partitions."""
+        for link in self.further:
             link.accounts.close()
             link.old_lists.close()
             await link.entry.cluster.close()

@@ -63,7 +63,9 @@ class CommonStream(Stream):
                     other.remove(admitted)
                 return
         for feed, each in pairs:
-            reader.follow_orders(each, _resume_later(feed, each) if each in late else feed.resume(each))
+            reader.follow_orders(
+                each, _resume_later(feed, each) if each in late else feed.resume(each)
+            )
 
     def _position(self, reader: Subscriber) -> Position:
         return text_of(each.after for each in reader.followers)
@@ -91,7 +93,7 @@ def _can_judge(feed: UpdateFeed, follower: Follower) -> bool:
 
 
 async def _resume_later(feed: UpdateFeed, follower: Follower) -> None:
-    while not _can_judge(feed, follower):
+    while not _can_judge(feed, follower):  # noqa: ASYNC110  an outage ends without an event
         await asyncio.sleep(_PAUSE_S)
     if await feed.admits(follower):
         await feed.resume(follower)

@@ -195,7 +195,9 @@ class FirmHandlers:
         """A view of oms.queries.firms, from the leader."""
         return await self._read_at(self._entry, call, view, *values)
 
-    async def _read_at(self, entry: WebOrderEntry, call: Call, view: str, *values: str | int) -> Any:
+    async def _read_at(
+        self, entry: WebOrderEntry, call: Call, view: str, *values: str | int
+    ) -> Any:
         user = call.identity.user
         request = "firm", TO_WEB_GATEWAYS, user.name, user.generation, view, *values
         try:
