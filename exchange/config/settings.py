@@ -408,7 +408,7 @@ def web_gateway_settings(config: Config, number: int) -> WebGatewaySettings:
         kyc_secret_file=config.kyc.webhook_secret_file,
         marketdata=config.addresses.marketdata_http,
         time_zone=config.trading_day.time_zone,
-        company_names=names_in(config.whole),
+        company_names=names_in(config.whole or config),
         partitions=tuple(
             PartitionSettings(
                 *(each.data_dir / process.name, node_addresses(each)),

@@ -149,6 +149,11 @@ def _check_status(state: ExchangeState, party: Party, status: int) -> None:
     if status == Status.REDUCING and state.ledger is None:
         text = f"{_NOT_COUNTED}, so it does not know which orders reduce one: use suspended"
         raise _DeniedError(FirmRefusal.INVALID_VALUE, text)
+    if not (state.partitions.is_home or party.symbol) and status < max(
+        state.statuses.of(party, by_firm=True), Status.REDUCING
+    ):
+        text = "only partition 0 lifts or lowers a status in all instruments: wait until it is back"
+        raise _DeniedError(FirmRefusal.NOT_PERMITTED, text)
     left_ns = state.locked_halts.until_ns.get(party, 0) - state.last_time_ns
     if left_ns > 0 and status < Status.HALTED == state.statuses.of(party, by_firm=True):
         text = (

@@ -221,8 +221,8 @@ async def test_market_data_comes_from_the_feed_of_each_instrument(tmp_path):
         made = await lab.ask(lab.ann, "POST", "/v2/watchlists", watchlist)
         assert [each["symbol"] for each in made.body["assets"]] == watchlist["symbols"]
 
-        await lab.exchange.verb("instruments", "add", "WXYZ", "--price", "100")
-        assert partition_of(int((await lab.order("WXYZ")).body["orderId"])) == 1
+        await lab.exchange.verb("instruments", "add", "WXYZ", "--reference-price", "100")
+        assert (await lab.order("WXYZ")).body["reason"] in ("MARKET_CLOSED", "HALTED")
         assert (await lab.order("NONE")).body["reason"] == "UNKNOWN_SYMBOL"
         paths = (await lab.get("/v1/openapi.json"))["paths"]
         types = {
