@@ -239,7 +239,7 @@ class CommonOrderEntry(Merging):
                 leg.unanswered.add(1, number, seq, request.received_ns)
             self.counters.commands += len(commands)
 
-    def _release(self, session: CommonSession, leg: Leg, now_ns: int) -> None:
+    def _release_parked(self, session: CommonSession, leg: Leg, now_ns: int) -> None:
         while leg.parked and leg.is_open and not leg.is_down and self._room(leg) > 0:
             self._carry_out(session, leg, leg.parked.popleft(), now_ns)
 
@@ -355,7 +355,7 @@ class CommonOrderEntry(Merging):
             if leg.opening is not None and leg.opening <= answered:
                 self._on_verdict(session, leg, now_ns)
             if leg.parked:
-                self._release(session, leg, now_ns)
+                self._release_parked(session, leg, now_ns)
             if not (leg.unanswered.count or leg.opening or leg.canceling or session.joins):
                 del busy[session]
         return touched
@@ -517,7 +517,7 @@ class CommonOrderEntry(Merging):
                     self._give_up(session, leg, now_ns)
                     for _ in range(len(leg.parked)):
                         self._offer(session, leg, leg.parked.popleft(), now_ns)
-            self._release(session, leg, now_ns)
+            self._release_parked(session, leg, now_ns)
         connection, was_opening = session.connection, session.is_opening
         if was_opening:
             self._decide_logon(session, now_ns)
