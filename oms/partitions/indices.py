@@ -117,10 +117,11 @@ def _apply(state: ExchangeState, terms: ActionTerms, before: int, after: int) ->
 
 def _drop_proposals(state: ExchangeState, terms: ActionTerms) -> list[Event]:
     """Drop the waiting changes of indices whose numbers of shares the action outdates."""
-    symbol = {ActionKind.SPLIT: terms.symbol, ActionKind.MERGER: terms.into}.get(terms.action)
+    outdated: dict[int, str] = {ActionKind.SPLIT: terms.symbol, ActionKind.MERGER: terms.into}
+    symbol = outdated.get(terms.action, "")
     events: list[Event] = []
     for number, proposal in state.proposals.pending(state.last_time_ns) if symbol else ():
-        if counts_shares_of(proposal.command, symbol or ""):
+        if counts_shares_of(proposal.command, symbol):
             del state.proposals.waiting[number]
             ending = proposal.operator, int(ChangeEnding.OVERTAKEN)
             events.append((int(EventKind.CHANGE_ENDED), "", number, *ending))

@@ -114,7 +114,7 @@ def _take_totals(state: ExchangeState, source: int, name: str, totals: Totals) -
     returns would stop a party again that an operator has reinstated meanwhile."""
     scope, who = name.split(" ", 1)
     _follow_day(state, totals.day)
-    state.summaries.totals[source, name] = totals
+    state.summaries.totals[source, name], state.summaries.seen[name] = totals, ()
     ledger = state.ledger
     if ledger is None or (sums := ledger.sums_of(Scope(int(scope))).get(who)) is None:
         return []

@@ -130,6 +130,8 @@ class _Fields:
     cursor: int = 0  # the account with which the next summary starts
     totals: BigDict[tuple[int, str], Totals] = field(default_factory=BigDict)
     readings: BigDict[str, Readings] = field(default_factory=BigDict)
+    seen: BigDict[str, tuple[int, ...]] = field(default_factory=BigDict)
+    """The day, values and limits of a party at its last summary; () after news of others."""
 
     breakers: dict[int, BreakerSum] = field(default_factory=dict)
     trips: dict[int, Trip] = field(default_factory=dict)
@@ -201,3 +203,4 @@ class Summaries(_Fields):
             self.requests.clear()
         for key in [key for key in self.totals if key[0] == number]:
             del self.totals[key]
+            self.seen[key[1]] = ()

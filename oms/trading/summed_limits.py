@@ -87,14 +87,24 @@ def _must_be_read(state: ExchangeState, sums: DaySums, day: Day) -> bool:
     )
 
 
+def _look(sums: DaySums, day: Day) -> tuple[int, ...]:
+    limits = sums.limits
+    values = sums.bought_value - sums.sold_value, sums.day_result if limits.max_day_loss else 0
+    return *map(clamped, values), limits.max_net_value, limits.max_day_loss, *day
+
+
 def has_news(state: ExchangeState, ledger: Ledger, sums: DaySums, day: Day) -> bool:
-    return _is_known(ledger, sums) and (
-        _must_be_stated(state, sums, day) or _must_be_read(state, sums, day)
-    )
+    """It runs each second for every party with such a limit, so it adds nothing up."""
+    seen = state.summaries.seen.get(party_name(sums))
+    has_result = sums.limits.max_day_loss and sums.day_result  # it is current only under a limit
+    if seen is None and sums.bought_value == sums.sold_value and not has_result:
+        return False
+    return seen != _look(sums, day) and _is_known(ledger, sums)
 
 
 def state_totals(state: ExchangeState, ledger: Ledger, sums: DaySums, day: Day) -> list[Event]:
     """State this partition's part if it has changed, and compare the sum with the limits."""
+    state.summaries.seen[party_name(sums)] = _look(sums, day)
     if _must_be_stated(state, sums, day):
         name, totals = party_name(sums), Totals(day, *_own(sums, day), state.last_time_ns)
         state.summaries.totals[state.partitions.number, name] = totals

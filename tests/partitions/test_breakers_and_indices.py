@@ -126,6 +126,25 @@ def test_no_breaker_trips_while_a_part_of_the_index_is_of_an_earlier_day(weight,
     assert states(exchange) == [HALTED] * 3
 
 
+def test_a_scheduled_day_starts_without_the_fall_of_the_day_before():
+    exchange, hour_ns = with_breakers(), 3_600 * 10**9
+
+    def run_day(date: int, price: int) -> list[int]:
+        phases = (exchange.now_ns + 10**9, TRADING), (exchange.now_ns + hour_ns, CLOSED)
+        for number in range(3):
+            exchange.apply(number, (Kind.SCHEDULE_TRADING_DAY, date, phases, ()))
+        wait(exchange, 3)
+        trade_at(exchange, "TSLA", price)
+        wait(exchange, 2)
+        found = [each.state.breaker_level for each in exchange.services]
+        exchange.advance(3_600)
+        exchange.advance(82_800)
+        return found
+
+    days = (20270301, 50), (20270302, 49), (20270303, 41)
+    assert [run_day(*each) for each in days] == [[3] * 3, [0] * 3, [1] * 3]
+
+
 # --- indices ---
 
 MEMBERS = (("AAPL", 1_000, 0), ("NVDA", 3_000, 5_000), ("TSLA", 500, 0))

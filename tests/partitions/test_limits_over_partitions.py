@@ -290,3 +290,16 @@ def test_moves_of_cash_raise_no_alert():
         exchange.operate(number, Kind.KEEP_CASH, "ANN", 9_900 * UNIT)
         assert exchange.cash("ANN")[number] >= 9_900
     assert alerts_of(exchange) == []
+
+
+def test_many_accounts_are_visited_in_pieces_that_survive_a_snapshot(monkeypatch):
+    monkeypatch.setattr("oms.trading.summaries.ACCOUNTS_PER_S", 40)
+    monkeypatch.setattr("oms.trading.summaries._MANY_ACCOUNTS", 40)
+    exchange = Partitioned({f"A{n}": ("house", 0) for n in range(60)} | ACCOUNTS)
+    limit(exchange, max_net_value=10_000 * UNIT, breach_action=BreachAction.KILL)
+    for symbol in SYMBOLS[2]:
+        exchange.trade("ANN", symbol, BUY, 60, 100)
+    for status in (Status.ACTIVE, Status.HALTED):
+        exchange.advance(1)
+        assert statuses(exchange) == [status] * 2
+        exchange.reload(1, exchange.backup(1))
