@@ -186,7 +186,7 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
 class WebSite:
     """All parts of a web gateway, and the routes that they serve."""
 
-    _stream_type = Stream
+    _stream_type: type[Stream] = Stream
     _has_seen: Callable[[str], bool] | None = None
 
     def __init__(

@@ -49,6 +49,7 @@ _STREAM_LAG_S: Final = 5.0
 _LIST_LAG_S: Final = 0.6
 """A gateway keeps its list of instruments for half a second."""
 _PAGE: Final = 500
+_START: Final[int | str] = 0
 ORDER_IS_CLOSED: Final = 42210000
 _status: Final = one_of("open", "partially_filled", "filled", "canceled", "expired", "rejected")
 
@@ -201,7 +202,10 @@ class AsyncTrader:
     async def _follow_gateway(self) -> None:
         known = list(self._orders.open.values())
         listed = {each.id: each.sequence for each in await self.orders("open")}
-        ended, last = [x for x in known if x.id not in listed], reduce(later, listed.values(), 0)
+        ended, last = (
+            [x for x in known if x.id not in listed],
+            reduce(later, listed.values(), _START),
+        )
 
         def is_level() -> bool:
             return reaches(self._stream.position, last) and not any(each.is_open for each in ended)

@@ -159,6 +159,23 @@ async def test_orders_lists_and_balances_of_both_partitions(tmp_path):
         assert history["profit_loss"][-1] == -float(fees)
         assert history["cashflow"].keys() <= {"CSD", "FEE"}
 
+        file = lab.url("/v1/statement/2027-03?format=csv")
+        assert (
+            "partition=0 to 1"
+            in (await lab.ask(ann, "GET", "/v1/statement/2027-03")).body["detail"]
+        )
+        async with lab.http.get(f"{file}&partition=1", headers=ann.headers) as reply:
+            assert [each in await reply.text() for each in ("NVDA", "AAPL")] == [True, False]
+        ids = [each["orderId"] for each in (await lab.get("/v1/orders", limit=2))["orders"]]
+        shares = {"allocationId": "X", "shares": [{"account": "ACC1", "quantity": 10}]}
+        mixed = await lab.ask(ann, "POST", "/v1/allocations", shares | {"orderIds": ids})
+        assert "several instruments" in mixed.body["detail"]
+        await lab.exchange.verb("clearing", "member", "ACC1", "--allocates", "yes")
+        booked = await lab.ask(ann, "POST", "/v1/allocations", shares | {"orderIds": ids[1:]})
+        assert booked.body["symbol"] == "NVDA", booked.body
+        cancel = {"allocationId": "Y", "replaces": "X", "shares": []}
+        assert (await lab.ask(ann, "POST", "/v1/allocations", cancel)).status == 201
+
         near = (await lab.order("AAPL", "99.00", clientOrderId="A")).body
         far = (await lab.order("NVDA", "99.00", clientOrderId="A")).body
         assert [partition_of(int(each["orderId"])) for each in (near, far)] == [0, 1]
@@ -310,6 +327,30 @@ async def test_one_partition_trades_while_the_other_is_lost(tmp_path):
         await asyncio.sleep(20)
         assert (await lab.order("NVDA")).body["code"] == 50310003
         await updates.close()
+
+
+async def test_the_journal_of_a_partition_is_restored_with_it(tmp_path):
+    async with two_partitions(tmp_path / "x") as lab:
+        exchange, only = lab.exchange, ("--partition", "1", "--yes")
+        kept = (await lab.order("NVDA")).body
+        await asyncio.sleep(1)
+        made = (await exchange.verb("backup", tmp_path / "backup"))["partitions"]
+        assert GATEWAY in made[1]["processes"]
+        undone = await lab.order("TSLA")
+        own = exchange.partitions[1]
+        for name in sorted(own.running, key=lambda name: name.startswith("node")):
+            await own.terminate(name)
+        await exchange.verb("reset", "--for-restore", *only)
+        await exchange.verb("restore", tmp_path / "backup", *only)
+        assert (await lab.order("AAPL")).status == 201
+        await exchange.start_only(*(own.config.full_name(x.name) for x in own.config.processes()))
+        assert "start it again" in str(await exchange.failure_of(GATEWAY))
+        await exchange.start_only(GATEWAY)
+        rows = (await lab.get("/v1/orders"))["orders"]
+        assert [(x["symbol"], x["orderId"] == kept["orderId"]) for x in rows] == [
+            *(("AAPL", False), ("NVDA", True))
+        ]
+        assert await close_code(await lab.stream(undone.headers["Exchange-Sequence"])) == 4410
 
 
 async def test_a_risk_user_sees_and_stops_the_firm_in_all_partitions(tmp_path):

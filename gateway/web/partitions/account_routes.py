@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 from itertools import islice
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 from msgspec import Meta, Struct, structs
 
@@ -68,7 +68,7 @@ async def show_portfolio(links: Links, lookup: CommonLookup, call: Call) -> Summ
     if missing and not (found and call.query.partial):
         raise away(missing)
     report = summed([each for _, each in found], is_whole=not missing)
-    return SummedPortfolio(*structs.astuple(portfolio_of(report)), lacks(missing))
+    return SummedPortfolio(**structs.asdict(portfolio_of(report)), incomplete=lacks(missing))
 
 
 class CommonStatementHandlers(StatementHandlers):
@@ -199,7 +199,9 @@ class CommonFeeHandlers(FeeHandlers):
         if missing := self._links.missing():
             raise away(missing)
         parts = await from_all(self._links, lambda link: FeeHandlers(link.entry).report(account))
-        sums = {field: sum(getattr(each, field) for each in parts) for field in _FEE_SUMS}
+        sums: dict[str, Any] = {
+            field: sum(getattr(each, field) for each in parts) for field in _FEE_SUMS
+        }
         return parts[HOME]._replace(**sums)
 
 

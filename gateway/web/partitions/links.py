@@ -40,6 +40,14 @@ class PartitionEntry(WebOrderEntry):
         self.is_open = number == HOME
         """Whether the journal has caught up, and the client has started. The gateway does not
         serve before that holds for home."""
+        self._inode = journal.path.stat().st_ino
+
+    def is_journal_replaced(self) -> bool:
+        """The restore of one partition replaces its data folder while the gateway runs."""
+        try:
+            return self.journal.path.stat().st_ino != self._inode
+        except FileNotFoundError:
+            return True
 
     @property
     def last_seq(self) -> int:

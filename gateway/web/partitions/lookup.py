@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from gateway.http.errors import ApiError, Code
 from gateway.web import journal_queries as queries
@@ -38,10 +38,10 @@ def summed(parts: Sequence[AccountReported], *, is_whole: bool = True) -> Accoun
     power = total("buying_power") + in_transit * BASIS_POINTS // (first.initial_bps or BASIS_POINTS)
     has_unsettled = all(each.unsettled >= 0 for each in parts)
     added = ("margin", "maintenance", "bought_value", "sold_value", "order_count")
-    sums = {field: total(field) for field in added}
+    sums: dict[str, Any] = {field: total(field) for field in added}
     sums |= {field: total(field) + in_transit for field in ("cash", "equity", "equity_before")}
     return first._replace(
-        **sums,  # type: ignore[arg-type]
+        **sums,
         status=max(each.status for each in parts),
         available=-1 if is_unlimited else max(total("available") + in_transit, 0),
         buying_power=-1 if is_unlimited else 0 if call else max(power, 0),

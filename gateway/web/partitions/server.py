@@ -48,7 +48,6 @@ from protocols.event_positions import PATTERN, numbers_in
 
 _START_S: Final = 3.0
 """How long a gateway that starts waits for the further partitions, before it serves without."""
-_ENDED_BY_A_RESTART: Final = (Refusal.NOT_KEPT, Refusal.OUTCOME_UNKNOWN, Refusal.TAKEN_OVER)
 _WITH_POSITIONS: Final = (
     "/v1/orders",
     "/v1/portfolio/history",
@@ -106,17 +105,20 @@ class CommonWebGateway(WebGateway):
 
     def _on_partition_state(self, number: int, state: ConnectionState) -> None:
         logger.info("partition %d: %s", number, state)
+        entry = self._site.links[number].entry
         if state is ConnectionState.REFUSED:
-            cluster = self._site.links[number].entry.cluster
-            self._on_refusal(number, cluster.refusal_code, cluster.refusal)
+            self._on_refusal(number, entry.cluster.refusal_code, entry.cluster.refusal)
+        elif state is ConnectionState.READY and entry.is_journal_replaced():
+            problem = f"{entry.journal.path} was replaced, as by a restore of partition {number}"
+            self._fail(RuntimeError(f"{problem}. This process stops: start it again"))
 
     def _on_refusal(self, number: int, code: Refusal | None, text: str) -> None:
-        """A refusal that needs an operator must not end trading in the other partitions."""
+        """A new start cures most refusals. One that lasts must not keep the gateway from serving the
+        other partitions."""
         problem = f"partition {number} refuses gateway {self.settings.gateway_id}: {text}"
-        if code in _ENDED_BY_A_RESTART:
-            self._fail(RuntimeError(f"{problem}. This process stops.{self._advice(code)}"))
+        if self._site.links[number].entry.is_open:
+            self._fail(RuntimeError(f"{problem}. This process stops: start it again"))
             return
-        self._site.links[number].entry.is_open = False
         remedy = "Remove the cause, and start this gateway again"
         if code is Refusal.OTHER_HISTORY:
             folder = self.settings.partitions[number - 1].data_dir
@@ -245,7 +247,7 @@ class CommonWebSite(WebSite):
         for each in self.links:
             each.accounts.use(account)
 
-    def _has_seen(self, text: str) -> bool:  # type: ignore[override]
+    def _has_seen(self, text: str) -> bool:
         """A partition that is away is not waited for: each answer that lacks it says so."""
         if not re.match(PATTERN, text) or max(ends := numbers_in(text)) >= len(self.links):
             detail = "Exchange-Sequence must be the value of that header in an earlier answer"
