@@ -555,6 +555,15 @@ def test_clients_are_informed_of_a_delay_and_of_its_end(venue):
     assert [each.split("|")[1] for each in early.news()] == ["148=Market data is current again"]
 
 
+def test_a_stale_index_keeps_its_last_complete_level_and_time(venue):
+    venue.apply((Kind.ADD_INDEX, "ONE", "", 1, False, 500_0000, (("AAPL", 0, 0),)))
+    (facts,) = index_levels(venue.machine.state).indices
+    venue.market.take_levels([facts], NOW_NS)
+    venue.market.take_levels([facts._replace(level=1, silent=(1,))], NOW_NS + 10**9)
+    index = venue.market.indices["ONE"]
+    assert (index.level, index.level_ns) == (500_0000, NOW_NS)
+
+
 @every_version
 def test_levels_of_indices_go_out_each_second(venue, version):
     def second(number):

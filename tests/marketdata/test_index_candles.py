@@ -67,6 +67,8 @@ def test_candles_have_market_hours_and_the_close_up_to_the_files_position(store)
         for at, (is_open, level, close) in enumerate(seconds):
             facts = IndexFacts("I", "", 1, False, 0, level, close, "1", 1)
             live.take(Levels(is_open, [facts]), (NOON_S + at) * 10**9)
+        stale = facts._replace(level=500, silent=(1,))
+        live.take(Levels(True, [stale]), (NOON_S + 4) * 10**9)
         await live.write_waiting()
         assert candles(store, "1m") == ([], None)
         store.add({}, (), 101)

@@ -46,7 +46,7 @@ class IndexMember(Struct):
     weightPpm: int
 
 
-class IndexComposition(IndexLevel):
+class IndexComposition(IndexLevel, kw_only=True):
     """An index with its members at `timestamp`, the heaviest first."""
 
     members: list[IndexMember]
