@@ -21,7 +21,7 @@ from exchange.http_client import CONNECT_ERRORS, get_json
 from exchange.output import listed, report, say, tell, wants_json
 from exchange.pairs import pair_of
 from oms.accounts.limits import Scope, Status
-from oms.commands import CommandKind, MoveAccount, RemoveSessions
+from oms.commands import CommandKind, MoveAccount, RemoveSessions, as_tuples
 from oms.events import AccountMoved, Event, EventKind, SessionRemoved
 from oms.state.replicated_configuration import ReplicatedConfiguration
 from oms.state.users import web_session
@@ -145,7 +145,7 @@ def _moved_in(events: Iterable[Event], account: str) -> AccountMoved:
     moves = (AccountMoved(*event) for event in events if event[0] == EventKind.ACCOUNT_MOVED)
     found = [each for each in moves if each.account == account]
     own = [each for each in found if each[:5] == found[0][:5]]  # one of each partition
-    kept = tuple(dict.fromkeys(tuple(row) for each in own for row in each.kept))
+    kept = tuple(dict.fromkeys(row for each in own for row in as_tuples(each.kept)))
     return own[0]._replace(orders=sum(each.orders for each in own), kept=kept)
 
 

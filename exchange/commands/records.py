@@ -353,12 +353,12 @@ def trades(
 
     places = _places(config, query.symbol, query.match_number)
 
-    async def start(partition: Config) -> TradePages:
+    async def first_page(partition: Config) -> TradePages:
         search = _search(partition)
         return TradePages(search, query, await search.trades(query, output.room))
 
     async def read() -> Found:
-        pages = await _of_each(places, start)
+        pages = await _of_each(places, first_page)
         found = await newest_trades(pages, output.room)
         output.add(found.rows)
         while found.next and output.room:

@@ -264,7 +264,7 @@ _ASKERS: Final[dict[str, _Asker]] = {
     "payment": _payment,
     "limits": _merged(_limits),
     "statuses": _merged(_distinct),
-    "calls": _listed(partial(_by, "account", _CALL), **_sums("issued", "liquidation_orders")),
+    "calls": _listed(partial(_by, "account", _CALL), issued=sum, liquidation_orders=sum),
     "fees": _merged(_row(fee_account=_FEES, account=_FEES)),
     "fee_accounts": _listed(partial(_by, "account", _FEES)),
     "open_orders": _merged(_row(orders=_joined, has_more=any, total=sum), needs_all=True),
