@@ -38,7 +38,9 @@ EDGE_QUERY: Final = "tree_edge"
 _FOR_ALL: Final = ("ping", "exchange", "status")
 """Queries that need no role: the HTTP port shows the same facts. This and the next constant are
 tuples, because a request may be unhashable."""
-_FOR_ROLES: Final = ("commits", "cpu", "mark", "operators", "nodes", "losses", EDGE_QUERY)
+_FOR_ROLES: Final = (
+    *("commits", "cpu", "mark", "operators", "recorders", "nodes", "losses", EDGE_QUERY),
+)
 """Queries for nodes and for every role, like those of the service. All others change something or
 reveal operators' actions, and need the operator role."""
 _FOR_THE_PAGE: Final = ("audit", "timings")
@@ -94,6 +96,11 @@ def names_in(certificate: Names) -> list[str]:
 def operators_among(grants: Grants) -> list[str]:
     """The names that may see the orders and the accounts of all members."""
     return [name for name, grant in grants.items() if grant.role in _OF_OPERATORS]
+
+
+def recorders_among(grants: Grants) -> list[str]:
+    """The post-trade processes that may read the events of all sessions."""
+    return [name for name, grant in grants.items() if _records_all(grant)]
 
 
 def narrowed(grant: Grant, needed: Grant | None) -> Grant:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import native
 from cluster import process_metrics, system
-from cluster.access import ARCHIVE_QUERY, HOLD_QUERY, operators_among
+from cluster.access import ARCHIVE_QUERY, HOLD_QUERY, operators_among, recorders_among
 from cluster.clients.long_answers import Steps
 from cluster.clients.port import ClientPort
 from cluster.codec import safe_repr
@@ -452,6 +452,7 @@ _READS: Final[dict[str, Callable[[Node], Any]]] = {
     "nodes": lambda node: node.core.changes.describe(),
     "grants": lambda node: [(name, *grant) for name, grant in node.core.grants.items()],
     "operators": lambda node: operators_among(node.core.grants),
+    "recorders": lambda node: recorders_among(node.core.grants),
     "audit": lambda node: node.core.replica.audit(),
     "losses": lambda node: losses_of(node.core.replica.membership, node.core.replica.actions),
     "timings": lambda node: {name: each.counted[1] for name, each in node.core.timings.items()},

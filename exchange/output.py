@@ -25,6 +25,8 @@ from exchange.config.location import nearest_folder
 
 LONGEST_LIST: Final = 20
 """Longer lists are truncated in tables and sentences; --json is complete."""
+COLLECTED: Final = "collected_facts"
+"""In the context's `meta`: a dict that takes the facts of `report` in place of stdout."""
 
 
 class Table(NamedTuple):
@@ -49,7 +51,8 @@ def wants_json() -> bool:
 def report(facts: Any, *parts: str | Table) -> None:
     """Print the result of a verb: with --json the facts, else the lines and tables."""
     if wants_json():
-        print_json(facts)
+        collected = click.get_current_context().meta.get(COLLECTED)
+        (print_json if collected is None else collected.update)(facts)
         return
     for part in parts:
         if isinstance(part, str):

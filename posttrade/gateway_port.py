@@ -61,6 +61,8 @@ class Certificates(NamedTuple):
     is_operator: Callable[[Names], Awaitable[bool]]
     """Whether a certificate has the role of an operator or a page now. May raise Refusal."""
     roles: GatewayRoles | None = None
+    may_read: Callable[[Names, str], Awaitable[bool]] | None = None
+    """Whether another certificate may call the route for operators with this path."""
 
 
 class GatewayPort:
@@ -140,6 +142,8 @@ async def _check_certificate(
     if caller is None:
         return
     if caller is Caller.OPERATOR:
+        if admission.may_read is not None and await admission.may_read(names, request.path):
+            return
         if not await admission.is_operator(names):
             raise Refusal(
                 401,

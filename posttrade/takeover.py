@@ -98,6 +98,12 @@ class Takeover:
         """The event to which a destination was cut back, and the confirmations until then."""
         self._free: set[str] = set()
 
+    def of_partition(self, nodes: EventReader) -> Takeover:
+        """One for the log of another partition, whose waiting destinations `behind` finds too."""
+        other = Takeover(nodes)
+        other._found = self._found
+        return other
+
     def behind(self, problem: str) -> LaterEvents | None:
         """The events for which a part with this problem waits. This does not block."""
         return next((one for one in [*self._found.values()] if one.sentence() == problem), None)

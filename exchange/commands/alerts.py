@@ -26,7 +26,7 @@ from exchange.commands.dates import (
     time_range_options,
     trade_calendar,
 )
-from exchange.commands.nodes import act, act_or_fail, end_if_waiting, proposals_in
+from exchange.commands.nodes import act, concerned, end_if_waiting, partition_with, proposals_in
 from exchange.commands.options import (
     PATH,
     Failed,
@@ -96,6 +96,7 @@ def refuse_unknown(config: Config, selected: Mapping[str, Any]) -> None:
         return
     try:
         with suppress(ClientRefused, NoQuorum, Unreachable, ConfigError):
+            config = partition_with(config, symbol) if symbol else config
             system.run(_nodes(config).ask("selected_sessions", "", account, "", symbol))
     except ValueError as error:
         if str(error).startswith("there is no "):  # else this certificate may not ask
@@ -104,12 +105,24 @@ def refuse_unknown(config: Config, selected: Mapping[str, Any]) -> None:
 
 def ask_alerts(config: Config, question: str, **values: Any) -> dict[str, Any]:
     """The answer includes all that has happened before the call, or comes with a warning."""
+    from posttrade.surveillance.merging import merged
+
+    parts = [partial(_ask_one, each) for each in concerned(config)]
+    with as_usage():
+        return merged(parts, question, values) if parts[1:] else parts[0](question, values)
+
+
+def _ask_one(config: Config, question: str, values: Mapping[str, Any]) -> dict[str, Any]:
+    from exchange.records.all_stores import naming
+
     end = _log_end(config) if config.has_surveillance else 0
-    with reraised(Unavailable, Failed), as_usage():
-        answer = AlertReader(config).answer(question, values | {"at_least": end})
+    with reraised(Unavailable, Failed), naming(config):
+        answer = AlertReader(config).answer(question, {**values, "at_least": end})
     if answer["event_seq"] < end:
         behind = counted(distance(answer["event_seq"], end), "event")
-        warn(f"surveillance is {behind} behind the exchange: see `exchange status`")
+        warn(
+            config.labelled(f"surveillance is {behind} behind the exchange: see `exchange status`")
+        )
     return answer
 
 
@@ -280,8 +293,19 @@ def _book(name: str, book: Mapping[str, Any], zone: tzinfo) -> Table:
 
 
 def submit(config: Config, commands: Sequence[Command]) -> None:
-    waiting: list[int] = []
-    act(config, *commands, on_answer=lambda events: waiting.extend(proposals_in(events)))
+    """A step of a case goes to the partition of its alert, and a setting to each one."""
+    from posttrade.surveillance.merging import partitions_of_command
+
+    waiting, places = list[int](), [each.partition for each in concerned(config)]
+    for number in places:
+        own = [
+            c for c in commands if not places[1:] or number in partitions_of_command(c, len(places))
+        ]
+        if own:
+            only = number if places[1:] else None
+            act(
+                config, *own, only=only, on_answer=lambda found: waiting.extend(proposals_in(found))
+            )
     end_if_waiting(waiting)
 
 
@@ -306,6 +330,10 @@ def _changes(words: Sequence[str]) -> dict[str, str]:
 def show_settings(config: Config, rule: str | None) -> None:
     """Show the parameters of the rules, the related accounts and the omnibus accounts."""
     facts, defaults = ask_alerts(config, "settings"), dict(Parameters().named())
+    for number in facts.get("differing", ()):
+        warn(
+            f"partition {number} has other settings: see them with --partition, and set them again"
+        )
     if rule:
         facts["parameters"] = {rule: facts["parameters"][rule]}
     rows = (
@@ -348,7 +376,7 @@ def relate(config: Config, group: str, accounts: Sequence[str], remove: bool) ->
         )
     with as_usage():
         command = notes.relating(group, accounts)
-    act_or_fail(config, command)
+    submit(config, [command])
     said = f"the group {group} is removed" if remove else f"{group} is {command.text}"
     report({"group": group, "accounts": command.text.split()}, said)
 
@@ -361,7 +389,7 @@ def omnibus(config: Config, account: str, remove: bool) -> None:
 
     The rules then follow each client that its FIX orders name, and not the account as a whole.
     """
-    act_or_fail(config, notes.declaring_omnibus(account, not remove))
+    submit(config, [notes.declaring_omnibus(account, not remove)])
     said = f"{account} is {'no longer ' * remove}an omnibus account"
     report({"account": account, "is_omnibus": not remove}, said)
 

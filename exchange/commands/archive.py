@@ -15,6 +15,7 @@ import click
 
 from cluster import system
 from exchange.commands.dates import LOCAL_DATE, is_date_alone, time_option
+from exchange.commands.in_turn import in_each_partition
 from exchange.commands.options import (
     EXIT_OK,
     EXIT_PROBLEM,
@@ -93,6 +94,7 @@ def archive() -> None:
 @config_verb(archive, "list", "exchange records archive list /mnt/archive --day 2030-01-31")
 @location_argument
 @click.option("--day", type=LOCAL_DATE, help="Show the parts of this day, or of today.")
+@in_each_partition
 def list_days(config: Config, location: str, day: int | None) -> None:
     """List the days of an archive.
 
@@ -201,6 +203,7 @@ def _row(title: str, name: object, facts: dict[str, Any]) -> dict[str, Any]:
     "these. Repeatable.  [default: the keys that each part names]",
 )
 @signatures_option
+@in_each_partition
 def verify(config: Config, location: str, key: Path | None, **options: Any) -> int:
     """Check every byte of an archive, and that no file or day is missing.
 
@@ -281,6 +284,7 @@ def _check_signed(found: Archive, verifier: Verifier, lists: list[list[Key]], ne
     help=f"How long to wait for the archive.  [default: {_FLUSH_S}; {_SILENCE_S} if the "
     "post-trade process does not answer]",
 )
+@in_each_partition
 def flush(config: Config, timeout: int | None) -> None:
     """Archive all events now, and wait until that is done.
 

@@ -16,7 +16,7 @@ from cluster.replica import ACTIONS_MAX, Action
 from cluster.server.plain_text import no_formula
 from exchange.commands.archive import archive_key_option, opened
 from exchange.commands.dates import local_calendar, time_option
-from exchange.commands.nodes import ask
+from exchange.commands.nodes import ask, concerned
 from exchange.commands.options import Failed, cli, config_verb, reraised
 from exchange.config.file import Config
 from exchange.output import Table, report, shown_zone, tell, time_text, wants_json
@@ -65,6 +65,29 @@ def list_actions(config: Config, last: int | None, wants_all: bool, **options: A
     from_ns = time_option("--from", options["start"], calendar) if options["start"] else 0
     to_ns = time_option("--to", options["end"], calendar) if options["end"] else _ALL
     count = last or (_ALL if wants_all or from_ns else _LAST)
+    places = [config] if options["archive"] else concerned(config)
+    found = [
+        (one, each) for each in places for one in _actions(each, count, from_ns, to_ns, options)
+    ]
+    if places[1:]:
+        found = sorted(found, key=lambda pair: pair[0].time_ns)[-count:]
+    rows = [
+        {"time": time_text(one.time_ns, calendar.zone), **described(one)}
+        | ({"partition": each.partition} if places[1:] else {})
+        for one, each in found
+    ]
+    if options["as_csv"]:
+        _print_csv(rows, has_partitions=bool(places[1:]))
+    elif wants_json():
+        report(rows)
+    else:
+        _print_list([_table_row(row) for row in rows])
+
+
+def _actions(
+    config: Config, count: int, from_ns: int, to_ns: int, options: dict[str, Any]
+) -> list[Action]:
+    """Those of one partition."""
     of_nodes = [] if options["archive"] else list(starmap(Action, ask(config, "audit")))
     actions = [one for one in of_nodes if from_ns <= one.time_ns < to_ns][-count:]
     # Only the archive has commands that a restore has lost. The latest few need neither.
@@ -72,18 +95,12 @@ def list_actions(config: Config, last: int | None, wants_all: bool, **options: A
     is_recent = count <= ACTIONS_MAX and (from_ns, to_ns) == (0, _ALL)
     if options["archive"] or not (is_whole or is_recent):
         actions = _reaching_back(config, (count, from_ns, to_ns), of_nodes, options)
-    rows = [{"time": time_text(one.time_ns, calendar.zone), **described(one)} for one in actions]
-    if options["as_csv"]:
-        _print_csv(rows)
-    elif wants_json():
-        report(rows)
-    else:
-        _print_list([_table_row(row) for row in rows])
+    return actions
 
 
-def _print_csv(rows: list[dict[str, Any]]) -> None:
+def _print_csv(rows: list[dict[str, Any]], *, has_partitions: bool) -> None:
     writer = csv.writer(sys.stdout, lineterminator="\n")
-    writer.writerow((*_COLUMNS, "details"))
+    writer.writerow((*_COLUMNS, *["partition"] * has_partitions, "details"))
     for row in rows:
         cells = (*_table_row(row).values(), "; ".join(row["details"]))
         writer.writerow(no_formula(cell or "") for cell in cells)
@@ -91,7 +108,7 @@ def _print_csv(rows: list[dict[str, Any]]) -> None:
 
 def _print_list(rows: list[dict[str, Any]]) -> None:
     """A table without its empty columns, or paragraphs if the terminal is too narrow for it."""
-    columns = [name for name in _COLUMNS if any(row[name] for row in rows)]
+    columns = [name for name in (*_COLUMNS, "partition") if any(row.get(name) for row in rows)]
     if rows and sys.stdout.isatty():
         cells = [[row[name] for name in columns] for row in rows]
         shown = styled("operators", columns, cells, shown_zone)
@@ -112,7 +129,9 @@ def paragraphs(table: Styled, width: int) -> list[str]:
     for cells in table.rows:
         row = dict.fromkeys(_COLUMNS, "") | dict(zip(table.headings, cells, strict=True))
         certificate = row["certificate"] and f"certificate {row['certificate']}"
-        head = "  ".join(filter(None, (row["time"], row["operator"], certificate, row["outcome"])))
+        place = f"partition {row['partition']}" if "partition" in row else ""
+        facts = row["time"], row["operator"], certificate, row["outcome"], place
+        head = "  ".join(filter(None, facts))
         reason = row["reason"] and f"    reason: {row['reason']}"
         for text in (head, f"    {row['action']}", reason):
             lines += wrapped.wrap(text)
@@ -161,4 +180,5 @@ def _table_row(row: dict[str, Any]) -> dict[str, Any]:
         "action": row["summary"],
         "reason": row["reason"],
         "outcome": outcome_text(row),
+        **({"partition": str(row["partition"])} if "partition" in row else {}),
     }

@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from cluster import system
-from exchange.commands.clearing_reader import LedgerReader
+from exchange.commands.clearing_reader import LedgerReader, ledgers_of
 from exchange.commands.dates import DATE, local_calendar
+from exchange.commands.in_turn import in_each_partition, in_turn
+from exchange.commands.nodes import concerned
 from exchange.commands.options import Failed, Function, cli, config_verb, confirm, reraised
 from exchange.config.file import Config
 from exchange.output import Table, counted, first_lines, report, say, tell, wants_json, warn
@@ -26,6 +28,8 @@ TABLE_ROWS: Final = 100
 ACCOUNTS_COMPARED_NOW: Final = 1_000
 """Each costs one question to the nodes. The comparison at the close covers all."""
 _FAILOVER_S: Final = 3.0
+_MOVED: Final = "cash from other partitions"
+"""It is compared like an asset. No symbol has spaces."""
 
 
 @cli.group(epilog="Example: exchange clearing status")
@@ -42,6 +46,7 @@ def _percent(share: float | None) -> str:
 
 
 @config_verb(clearing, "status", "exchange clearing status")
+@in_each_partition
 def status(config: Config) -> None:
     """Show what is due, the last runs, and what netting saved."""
     reader = LedgerReader(config)
@@ -141,7 +146,7 @@ def _list(config: Config, name: str, columns: str, options: dict[str, Any], **va
     if limit and options["wants_all"]:
         raise click.UsageError("choose --limit or --all")
     limit = limit or (None if as_csv or wants_json() or options["wants_all"] else TABLE_ROWS)
-    reader = LedgerReader(config)
+    reader = ledgers_of(config)
     items = reader.ask(f"clearing_{name}", limit=limit and limit + 1, **values)
     head, out = next(items), sys.stdout.buffer
     reader.note_removed(head, name)
@@ -266,13 +271,37 @@ def transfers(
 @config_verb(clearing, "check", "exchange clearing check")
 @click.option("--account", "names", multiple=True, metavar="NAME", help="Compare this account now.")
 @click.option("--quick", is_flag=True, help="Do not sum all transfers again.")
-def check(config: Config, names: Sequence[str], quick: bool) -> None:
+def check(config: Config, names: Sequence[str], quick: bool) -> int:
     """Check the ledger, and compare it with the accounts.
 
     It checks the invariants, sums all transfers again, reports the differences of the last close,
     and compares the cash and the positions that the nodes have now. Exit 1 if anything differs, or
     if the ledger is behind the exchange.
     """
+    if len(concerned(config)) == 1:
+        return _check_ledger(config, names, quick)
+    rows, code = in_turn(config, lambda each: _check_ledger(each, names, quick))
+    books = ledgers_of(config).one("cash_books")
+    cash = {
+        "in_accounts": books.get("accounts", 0),
+        "under_way": -books["moved"],
+        "from_banks": -books.get("bank", 0),
+        "from_issuers": -books.get("issuer", 0),
+        "fees": books.get("fees", 0),
+    }
+    shown = {name.replace("_", " "): format_exactly(amount) for name, amount in cash.items()}
+    problems = books["problems"]
+    facts = {
+        "partitions": rows,
+        "cash": cash,
+        "problems": problems,
+        "is_ok": not (code or problems),
+    }
+    report(facts, Table.of_values("Cash of all partitions", shown), *problems)
+    return 1 if problems else code
+
+
+def _check_ledger(config: Config, names: Sequence[str], quick: bool) -> int:
     from cluster.errors import ClientRefused, NoQuorum, Unreachable
 
     reader, stated, known = LedgerReader(config), None, 0
@@ -299,6 +328,7 @@ def check(config: Config, names: Sequence[str], quick: bool) -> None:
         raise Failed("the ledger has differences: see docs/operate/runbooks.md, The ledger differs")
     if is_behind:
         raise Failed("the ledger is not up to date, so the accounts were not compared: try again")
+    return 0
 
 
 async def _balances_now(
@@ -316,7 +346,8 @@ async def _balances_now(
         if facts is None:
             raise Failed(f"there is no account {name!r}: `exchange accounts list` shows them")
         if facts["is_counted"]:
-            found[name] = position.number, {"": facts["cash"], **facts["positions"]}
+            moved = {_MOVED: facts["moved"]} if "moved" in facts else {}
+            found[name] = position.number, {"": facts["cash"], **facts["positions"], **moved}
     return total, found
 
 
@@ -325,8 +356,12 @@ def _compare(
 ) -> tuple[int, list[dict[str, Any]]]:
     moments = {name: event_seq for name, (event_seq, _) in stated.items()}
     ledger, found = reader.one("clearing_as_traded", moments=moments), []
+    has_moves = any(_MOVED in theirs for _, theirs in stated.values())
+    moved = reader.one("moved_at", moments=moments) if has_moves else {}
     for name, ours in sorted(ledger.items()):
         event_seq, theirs = stated[name]
+        if _MOVED in theirs:  # a store that lacks the first moves cannot be compared
+            ours[_MOVED] = moved.get(name, theirs[_MOVED])
         for asset in sorted(ours.keys() | theirs.keys()):
             amounts = {"in_ledger": ours.get(asset, 0), "stated": theirs.get(asset, 0)}
             if amounts["in_ledger"] != amounts["stated"]:
@@ -335,7 +370,8 @@ def _compare(
 
 
 def _difference_line(row: dict[str, Any]) -> str:
-    ours, theirs = (asset_text(row["asset"], row[key]) for key in ("in_ledger", "stated"))
+    unit = "" if row["asset"] == _MOVED else row["asset"]
+    ours, theirs = (asset_text(unit, row[key]) for key in ("in_ledger", "stated"))
     when = f"at the close of {_date(row['date'])}" if "date" in row else "now"
     what = f"{row['account']}, {row['asset'] or 'cash'}, {when}"
     return f"{what}: {ours} in the ledger, {theirs} in the account"

@@ -11,12 +11,14 @@ from cluster import admin, system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.gaps import distance
 from cluster.reader import EventReader
+from exchange.commands.nodes import concerned
 from exchange.commands.options import ExitWith, Failed, reraised
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.config.settings import client_tls, node_addresses
 from exchange.exchange_ids import configured_exchange
 from exchange.output import counted, warn
+from exchange.records.all_stores import naming
 from exchange.records.store_reader import StoreReader
 from oms.events import Event, EventKind, SharesLent
 from oms.settlement_dates import date_text
@@ -30,6 +32,8 @@ STALLED_S: Final = 5.0
 CATCH_UP_S: Final = 60.0
 """How long it waits for one that does, or for a settlement run."""
 _POLL_S: Final = 0.05
+_TRIES: Final = 10
+"""Each waits a second for a store that is behind."""
 
 
 class LedgerReader:
@@ -69,13 +73,33 @@ class LedgerReader:
         return item
 
     def _items(self, question: str, values: dict[str, Any]) -> Iterator[Any]:
+        with reraised(Unavailable, Failed), reraised(ValueError, Failed):
+            yield from self._of_store(question, **values)
+
+    def _of_store(self, question: str, /, **values: Any) -> Iterator[Any]:
         with (
-            reraised(Unavailable, Failed),
-            reraised(ValueError, Failed),
+            naming(self._config),
             contextlib.closing(self._store.answer(question, values)) as items,
         ):
             next(items)  # the state of the store
             yield from items
+
+    def _await_store(self) -> None:
+        """Raises Unavailable unless the store gets as far as the ledger is now."""
+        (ledger,) = self._of_store("clearing_position")
+        with naming(self._config):
+            for _ in range(_TRIES):
+                state, _ = self._store.answer(
+                    "clearing_position", {"at_least": ledger["event_seq"]}
+                )
+                if state["event_seq"] >= ledger["event_seq"]:
+                    return
+            raise Unavailable("the store is behind the ledger: see `exchange status`")
+
+    def _warn(self, sentence: str) -> None:
+        if (sentence := self._config.labelled(sentence)) not in self.warnings:
+            self.warnings.append(sentence)
+            warn(sentence)
 
     def _last_event(self) -> int:
         """That of the nodes; 0 if they do not answer."""
@@ -116,16 +140,14 @@ class LedgerReader:
             sentence = f"the ledger is {counted(behind, 'event')} behind the exchange"
         else:
             sentence = "a settlement run is under way"
-        self.warnings.append(f"{sentence}: see `exchange status`")
-        warn(self.warnings[-1])
+        self._warn(f"{sentence}: see `exchange status`")
         return False
 
     def _note_gap(self, gap: int) -> None:
         from posttrade.ledger.gaps import sentence
 
-        if gap and sentence(gap) not in self.warnings:
-            self.warnings.append(sentence(gap))
-            warn(self.warnings[-1])
+        if gap:
+            self._warn(sentence(gap))
 
     def note_removed(self, head: Mapping[str, Any], what: str) -> None:
         """Warn if the head of a list says that its period has days which the store has removed."""
@@ -151,6 +173,33 @@ class LedgerReader:
                 "the command is in the log, and the ledger has not finished it yet. Do not repeat "
                 "it: `exchange clearing status` will show the result"
             )
+
+
+class _AllLedgers(LedgerReader):
+    """Gives the merged answers of all partitions. Its `nodes` are those of home."""
+
+    def __init__(self, config: Config) -> None:
+        super().__init__(config)
+        self._parts = [LedgerReader(each) for each in config.all_partitions()]
+        for each in self._parts:
+            each.warnings = self.warnings
+
+    def catch_up(self, event_seq: int = 0) -> bool:
+        self._has_waited = True
+        return all([each.catch_up() for each in self._parts])  # noqa: C419
+
+    def _of_store(self, question: str, /, **values: Any) -> Iterator[Any]:
+        """With `at_least`, every store must be as far as its own ledger."""
+        from posttrade.merged.answers import merged
+
+        for each in self._parts if values.pop("at_least", 0) else ():
+            each._await_store()
+        yield from merged([each._of_store for each in self._parts], question, **values)
+
+
+def ledgers_of(config: Config) -> LedgerReader:
+    """The ledgers of all partitions that a verb concerns, as one."""
+    return _AllLedgers(config) if concerned(config)[1:] else LedgerReader(config)
 
 
 def refusal_by_the_ledger(config: Config, events: Iterable[Event]) -> str:

@@ -115,7 +115,14 @@ def _parts(config: Config) -> Parts | None:
     status = system.run(post_trade_status(config, 0))
     if not status["reachable"]:
         return None
-    return {name: part for name, part in status["parts"].items() if name in _OUTSIDE}
+    parts = {name: part for name, part in status["parts"].items() if name in _OUTSIDE}
+    if config.partition and (home := config.of_partition(0)).notifications.is_enabled:
+        from posttrade.notifications.watcher import watcher_name
+
+        name, of_home = watcher_name(config.partition), system.run(post_trade_status(home, 0))
+        away = {"event_seq": 0, "problem": "the post-trade process of partition 0 does not answer"}
+        parts[name] = of_home["parts"].get(name, away)
+    return parts
 
 
 def _parts_at_rest(config: Config, resumed: int) -> tuple[Parts, list[str]]:

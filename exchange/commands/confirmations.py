@@ -12,7 +12,7 @@ from zoneinfo import ZoneInfo
 import click
 
 from exchange.commands.clearing import TABLE_ROWS, clearing
-from exchange.commands.clearing_reader import LedgerReader
+from exchange.commands.clearing_reader import ledgers_of
 from exchange.commands.dates import DATE, month_option, trade_calendar
 from exchange.commands.options import Failed, config_verb
 from exchange.config.file import Config
@@ -65,7 +65,7 @@ def confirmations(
     if first and last and last < first:
         raise click.UsageError(f"--to {date_text(last)} is before --from {date_text(first)}")
     days = {name: day for name, day in (("first_day", first), ("last_day", last)) if day}
-    reader = LedgerReader(config)
+    reader = ledgers_of(config)
     items = reader.ask("confirmations", account=account, symbol=symbol, status=status or "", **days)
     head = next(items)
     if not head["is_cleared"]:
@@ -125,7 +125,7 @@ def print_period_statement(config: Config, account: str, period: str, form: str)
     """`form` is html, csv, or "" for tables or JSON."""
     from posttrade.confirmations import documents
 
-    reader = LedgerReader(config)
+    reader = ledgers_of(config)
     rows = reader.ask("period_statement", account=account, period=period)
     head, out = next(rows), sys.stdout.buffer
     if wants_json():

@@ -94,6 +94,8 @@ def erase_person(
     from exchange import erasure as files
     from exchange.commands.person_search import Search
 
+    if config.partition:
+        raise click.UsageError("an erasure concerns all partitions: leave out --partition")
     if not any(who.values()):
         raise click.UsageError("name the person with --account, --user, --short-code or --identity")
     search = Search(config, register=register, **who)

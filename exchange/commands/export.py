@@ -84,6 +84,10 @@ class _Export:
             self.warnings.append("the period has not ended, so more records may follow")
         filters = zip(self.selection._fields[2:], self.selection[2:], strict=True)
         self.filters = [f"only records with {name} {value}" for name, value in filters if value]
+        if numbers := self._reading.ends.get("event_seqs"):
+            self.filters.append(f"the partitions' records reach the events {joined(numbers)}")
+        elif config.partitions:
+            self.filters.append(f"only records of partition {config.partition}")
 
     def _identifiers(self) -> Identifiers:
         """A store that starts late, or is behind, may lack values that the nodes have."""

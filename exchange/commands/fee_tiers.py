@@ -13,7 +13,7 @@ import click
 from exchange.commands.dates import local_calendar, month_option
 from exchange.commands.fees import fees
 from exchange.commands.nodes import ask, ask_all
-from exchange.commands.options import Failed, config_verb
+from exchange.commands.options import Failed, config_verb, named_partition
 from exchange.commands.report import Reading
 from exchange.config.file import FILE_NAME, Config
 from exchange.output import Table, config_words, program, report, warn
@@ -62,6 +62,8 @@ def propose(
     The command changes nothing. It prints the accounts whose tier would change, and the commands
     that change them.
     """
+    if config.partitions and named_partition() is not None:
+        raise click.UsageError("a tier follows the volume in all partitions: leave out --partition")
     calendar, zone = local_calendar(config), config.trading_day.time_zone
     first, last = month_option(month, calendar)
     thresholds = given or {

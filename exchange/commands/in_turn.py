@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import wraps
 from typing import Any
 
 import click
 
-from exchange.commands.options import named_partition
+from cluster.errors import NoQuorum, Unreachable
+from exchange.commands.nodes import concerned
+from exchange.commands.options import EXIT_PROBLEM, ExitWith, named_partition
 from exchange.config.file import Config
+from exchange.output import COLLECTED, report, say, tell, wants_json
 
 
 def home_last(config: Config) -> list[Config]:
@@ -31,3 +35,40 @@ def facts_of_each(config: Config, facts: Mapping[int, Mapping[str, Any]]) -> Map
     if not config.partitions:
         return facts[config.partition]
     return {"partitions": [{"partition": number, **facts[number]} for number in sorted(facts)]}
+
+
+def in_each_partition(verb: Callable[..., int | None]) -> Callable[..., int | None]:
+    """Run a verb for one partition after the other, unless it names an archive or a partition."""
+
+    @wraps(verb)
+    def run(config: Config, **values: Any) -> int | None:
+        if values.get("location") or len(concerned(config)) == 1:
+            return verb(config, **values)
+        of_one = {"--head": values.get("head"), "--node-key": values.get("node_keys")}
+        check_one_partition(config, of_one)
+        rows, code = in_turn(config, lambda each: verb(each, **values))
+        report({"partitions": rows})
+        return code
+
+    return run
+
+
+def in_turn(config: Config, verb: Callable[[Config], int | None]) -> tuple[list[Any], int]:
+    """Return what --json has for each partition, and the exit code. A failure is printed, and does
+    not keep the others from their turn."""
+    meta, rows, code = click.get_current_context().meta, [], 0
+    for each in concerned(config):
+        row: dict[str, Any] = {"partition": each.partition}
+        if not wants_json():
+            tell(f"partition {each.partition}")
+        meta[COLLECTED] = row
+        try:
+            code = max(code, verb(each) or 0)
+        except (ExitWith, NoQuorum, Unreachable) as error:
+            problem = str(error).removeprefix(each.labelled(""))
+            say(f"exchange: {each.labelled(problem)}")
+            row, code = row | {"error": problem}, EXIT_PROBLEM
+        finally:
+            del meta[COLLECTED]
+        rows.append(row)
+    return rows, code

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cluster.codec import REASON_LENGTH
-from exchange.commands.nodes import act_or_fail
+from exchange.commands.nodes import act_or_fail, concerned
 from exchange.commands.options import Failed, cli, config_verb, confirm, reraised, yes_option
 from exchange.config.file import Config
 from exchange.output import Table, counted, report
@@ -40,7 +40,7 @@ def _file(config: Config, *, erases: bool = False) -> Iterator[sqlite3.Connectio
     from posttrade.gateway_port import Refusal
     from posttrade.notifications.database import Database
 
-    path = of_serving(config).records_dir / FILE_NAME
+    path = of_serving(config.of_partition(0)).records_dir / FILE_NAME
     if not path.exists():
         remedy = "run this command where the post-trade process runs"
         if config.addresses.posttrade_spare:
@@ -169,7 +169,10 @@ def skip(config: Config, yes: bool) -> None:
 
     Nobody is notified of the events in between, and their splits adjust no price alert.
     """
+    from posttrade.notifications.database import skip_in
+
     confirm(yes, "Send no notifications of the events so far?", "nothing was changed")
     with _file(config) as db:
-        db.execute("UPDATE state SET number = NULL, doubts = doubts + 1")
+        for each in concerned(config):
+            skip_in(db, each.partition)
     report({"skipped": True}, "notifications that cannot read their next event continue at the end")

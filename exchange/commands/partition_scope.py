@@ -23,6 +23,7 @@ _NEEDS_ONE: Final = {
     ),
     "accounts reverse": "each partition numbers its own bookings, and payments are in partition 0",
     "clearing accept-gap": "each partition has its own ledger",
+    **dict.fromkeys(("records store rebuild", "clearing rebuild"), "each has its own store"),
     "partitions keep": "the cash is kept in one partition",
     "partitions release": "one partition is released",
 }
@@ -30,8 +31,10 @@ _NEEDS_ONE: Final = {
 _OF_ONE: Final = (
     *("cluster nodes list", "cluster snapshot", "cluster hash", "cluster bootstrap"),
     *("cluster transfer-leader", "cluster kill-leader", "market tape"),
-    *("records events read", "records events range"),
     *("recovery rescue", "recovery set-aside"),
+    *("audit keys", "audit checkpoint", "records events read", "records events range"),
+    "compliance alerts run",
+    *(f"records history {name}" for name in ("list", "download", "replay")),
 )
 """The verbs that concern one partition. Without --partition they say that it is home."""
 _OF_ALL: Final = (
@@ -41,6 +44,14 @@ _OF_ALL: Final = (
     *("market fair-access report", "market routes fills", "instruments dividends"),
     *("backup", "restore", "reset", "recovery confirm-restore", "cluster roll", "cluster upgrade"),
     "clearing collect",
+    *("accounts statement", "audit list"),
+    *(f"report {name}" for name in ("orders", "trades", "executions", "routes", "volume")),
+    *("report fill-rate", "report quality", "records store status", "records store prune"),
+    *(f"records archive {name}" for name in ("list", "verify", "flush")),
+    *(f"clearing {name}" for name in ("status", "check", "obligations", "fails", "debts", "risk")),
+    *(f"clearing {name}" for name in ("balances", "transfers", "confirmations")),
+    *(f"compliance alerts {name}" for name in ("list", "export", "settings")),
+    *("compliance export rts24", "compliance export cat", "users notifications skip"),
 )
 """The verbs that --partition narrows."""
 _HELP: Final = {

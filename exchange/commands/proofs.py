@@ -13,6 +13,7 @@ import click
 
 from cluster import system
 from cluster.errors import NoQuorum, Unreachable
+from cluster.gaps import SHARD_NUMBERS
 from exchange.commands.archive import archive_key_option, opened, signatures_option
 from exchange.commands.audit import audit
 from exchange.commands.options import (
@@ -116,6 +117,8 @@ def prove(
     event, order, trade, side = (named[each] for each in ("event", "order", "trade", "side"))
     if [event, order, trade].count(None) != 2:
         raise click.UsageError("name the event with one of --event, --order and --trade")
+    if (number := (event or order or trade) // SHARD_NUMBERS) < len(config.partitions):
+        config = config.of_partition(number)
     if (trade is None) != (side is None):
         raise click.UsageError("--trade and --side go together: each side has its own proof")
     with _refusals():

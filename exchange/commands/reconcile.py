@@ -15,7 +15,7 @@ import click
 
 from cluster import system
 from exchange.commands.clearing import clearing
-from exchange.commands.clearing_reader import LedgerReader
+from exchange.commands.clearing_reader import LedgerReader, ledgers_of
 from exchange.commands.dates import DATE
 from exchange.commands.nodes import act, act_or_fail, operator_name, proposals_in
 from exchange.commands.options import (
@@ -27,6 +27,7 @@ from exchange.commands.options import (
     acting_verb,
     column_option,
     config_verb,
+    named_partition,
     reraised,
 )
 from exchange.config.file import Config
@@ -76,6 +77,12 @@ def _text_option(name: str, about: str, metavar: str = "NAME") -> Callable[[Func
     return click.option(name, default="", metavar=metavar, callback=_text, help=about)
 
 
+def _all_ledgers(config: Config) -> LedgerReader:
+    if config.partitions and named_partition() is not None:
+        raise click.UsageError("a custodian or a bank sees whole accounts: leave out --partition")
+    return ledgers_of(config)
+
+
 def _ask_store(ledger: LedgerReader, question: str, **values: Any) -> tuple[bool, list[Any]]:
     """Whether the store, which has the notes, is as far as the ledger; and its answer."""
     at_least = ledger.one("clearing_position")["event_seq"]
@@ -92,7 +99,7 @@ class _Books:
     not work on old facts, and raises ExitWith if the store is behind."""
 
     def __init__(self, config: Config, *, writes: bool = True) -> None:
-        self.ledger = LedgerReader(config)
+        self.ledger = _all_ledgers(config)
         if not (is_current := self.ledger.catch_up()) and writes:
             system.run(self.ledger.nodes().extent())  # raises if the nodes are the cause
         has_notes, (state,) = _ask_store(self.ledger, "custody_state")
@@ -323,7 +330,7 @@ def breaks(config: Config, closed: bool, wants_all: bool, as_csv: bool, **names:
         raise click.UsageError("choose --csv or --json")
     limit = 0 if wants_all or as_csv or wants_json() else TABLE_ROWS
     values = {"is_closed": closed, "limit": limit, **names}
-    _, (head, *rows) = _ask_store(LedgerReader(config), "breaks", **values)
+    _, (head, *rows) = _ask_store(_all_ledgers(config), "breaks", **values)
     known = [each["source"] for each in head["sources"]]
     if names["source"] and names["source"] not in known:
         raise Failed(f"there is no source {names['source']!r}: the sources are {listed(known)}")

@@ -7,7 +7,7 @@ import os
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from datetime import date
-from itertools import islice
+from itertools import chain, islice
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
@@ -26,6 +26,7 @@ from exchange.commands.dates import (
     today,
 )
 from exchange.commands.events import event_reader
+from exchange.commands.nodes import concerned
 from exchange.commands.options import (
     EXIT_USAGE,
     ExitWith,
@@ -38,6 +39,7 @@ from exchange.commands.options import (
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.output import counted, say, tell, time_text, wants_json, warn
+from exchange.records.all_stores import naming
 from exchange.records.store_reader import StoreReader
 from oms.calendar import Calendar
 from oms.settlement_dates import date_text
@@ -66,8 +68,58 @@ def report() -> None:
 
 
 class Reading:
-    """Asks the store about one selection, and collects what the operator must know of the answer.
-    Raises ExitWith."""
+    """Asks the stores of the partitions that a verb concerns about one selection, and collects what
+    the operator must know of the answer. Raises ExitWith."""
+
+    def __init__(self, config: Config, selection: Selection) -> None:
+        self._parts = [_Part(each, selection) for each in concerned(config)]
+
+    @property
+    def state(self) -> dict[str, Any]:
+        """That of the first store at its first answer."""
+        return self._parts[0].state
+
+    @property
+    def ends(self) -> dict[str, Any]:
+        """The last event of the answer, and that of each partition if it has several."""
+        numbers = [each.state["event_seq"] for each in self._parts]
+        return {"event_seq": numbers[0]} | ({"event_seqs": numbers} if numbers[1:] else {})
+
+    @property
+    def has_nodes(self) -> bool:
+        """Whether the nodes have answered."""
+        return all(each.has_nodes for each in self._parts)
+
+    def open(self, question: str, **values: Any) -> Iterator[Any]:
+        """The items of an answer."""
+        if len(self._parts) == 1:
+            return self._parts[0].open(question, **values)
+        items = self._merged(question, values)
+        return chain(list(islice(items, 1)), items)  # every store has then given its state
+
+    def _merged(self, question: str, values: dict[str, Any]) -> Iterator[Any]:
+        from posttrade.merged.answers import merged
+
+        with reraised(Unavailable, Failed):
+            yield from merged([each.open for each in self._parts], question, **values)
+
+    def lag(self) -> list[str]:
+        """A sentence for each store that may lack the latest rows of the period."""
+        return [each.config.labelled(text) for each in self._parts for text in each.lag()]
+
+    def gaps(self) -> list[str]:
+        """A sentence for each reason for which a store may lack rows of the period."""
+        return [each.config.labelled(text) for each in self._parts for text in each.gaps()]
+
+    def refuse_unknown_names(self) -> None:
+        """A misspelled name must not look like a member who has not traded."""
+        problems = [each.unknown_name() for each in self._parts]
+        if all(problems):
+            raise Failed(next((p for p in problems if "instrument" not in p), problems[0]))
+
+
+class _Part:
+    """The same for one partition."""
 
     def __init__(self, config: Config, selection: Selection) -> None:
         if not config.has_store:
@@ -75,7 +127,7 @@ class Reading:
             example = '"127.0.0.1:8095"' if config.store.enabled else "true"
             raise ConfigError(key, "reports need the store of the post-trade process", example)
         self.state: dict[str, Any] = {}
-        self._config, self._selection = config, selection
+        self.config, self._selection = config, selection
         self._store = StoreReader(config)
         self._end_seq = self._ask_nodes(_end_of)
 
@@ -87,7 +139,7 @@ class Reading:
     def _ask_nodes(self, ask: Callable[[EventReader], Any]) -> Any:
         """None if they do not answer at once."""
         with contextlib.suppress(ClientRefused, NoQuorum, Unreachable, ConfigError):
-            nodes = event_reader(self._config, None, kinds=())
+            nodes = event_reader(self.config, None, kinds=())
             nodes.patience_s = 0
             return system.run(ask(nodes))
         return None
@@ -102,12 +154,16 @@ class Reading:
         return items
 
     def _items(self, question: str, values: dict[str, Any]) -> Iterator[Any]:
-        with reraised(Unavailable, Failed), reraised(ValueError, click.UsageError):
+        with (
+            reraised(Unavailable, Failed),
+            reraised(ValueError, click.UsageError),
+            naming(self.config),
+        ):
             yield from self._store.answer(question, values)
 
     def lag(self) -> list[str]:
         """A sentence if the store may lack the latest rows of the period."""
-        state, selection, zone = self.state, self._selection, local_calendar(self._config).zone
+        state, selection, zone = self.state, self._selection, local_calendar(self.config).zone
         found, until = [], time_text(state["time_ns"], zone)
         if not state["event_seq"]:
             return ["the store has no events yet: see `exchange status`"]
@@ -121,7 +177,7 @@ class Reading:
 
     def gaps(self) -> list[str]:
         """A sentence for each reason for which the store may lack rows of the period."""
-        state, selection, zone = self.state, self._selection, local_calendar(self._config).zone
+        state, selection, zone = self.state, self._selection, local_calendar(self.config).zone
         found = self.lag()
         if not state["event_seq"]:
             return found
@@ -136,15 +192,15 @@ class Reading:
             )
         return found
 
-    def refuse_unknown_names(self) -> None:
-        """A misspelled name must not look like a member who has not traded."""
+    def unknown_name(self) -> str:
         names = self._selection[2:6]
         try:
             if any(names):
                 self._ask_nodes(lambda nodes: nodes.ask("selected_sessions", *names))
         except ValueError as error:
             if str(error).startswith("there is no "):  # else this certificate may not ask
-                raise Failed(str(error)) from error
+                return str(error)
+        return ""
 
 
 async def _end_of(nodes: EventReader) -> int:
@@ -214,9 +270,9 @@ def _by(groups: Sequence[str], default: str) -> Callable[[Function], Function]:
             raise click.BadParameter(f"choose one of {', '.join(sums.PERIODS)}")
         return [name for name in names if name != "none"]
 
-    about = f"{', '.join(groups)}, or none; several with commas.  [default: {default}]"
+    text = f"{', '.join(groups)}, or none; several with commas.  [default: {default}]"
     return click.option(
-        "--by", multiple=True, default=[default], metavar="GROUP", callback=read, help=about
+        "--by", multiple=True, default=[default], metavar="GROUP", callback=read, help=text
     )
 
 
@@ -346,7 +402,7 @@ def _write(
 
     def facts() -> dict[str, Any]:
         period = selection.from_ns, selection.to_ns if selection.to_ns < NEVER_NS else None
-        found = {"from_ns": period[0], "to_ns": period[1], "event_seq": reading.state["event_seq"]}
+        found = {"from_ns": period[0], "to_ns": period[1], **reading.ends}
         return found | {"is_complete": not (warnings or is_cut), "warnings": warnings}
 
     if is_shown:
@@ -357,8 +413,10 @@ def _write(
         elif suffix == ".json":
             count = tables.write_json(file, columns, rows(), question, facts)
         elif suffix == ".parquet":
-            about = {"event_seq": str(reading.state["event_seq"]), "warnings": "; ".join(warnings)}
-            count = tables.write_parquet(file, columns, rows(), about)
+            ends = {name: str(value) for name, value in reading.ends.items()}
+            count = tables.write_parquet(
+                file, columns, rows(), ends | {"warnings": "; ".join(warnings)}
+            )
         else:
             kept = [
                 n for n, each in enumerate(columns) if not (is_list and each.name in _NOT_IN_TABLES)

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+import click
+
 from cluster import system
-from exchange.commands.clearing_reader import LedgerReader
+from exchange.commands.clearing_reader import LedgerReader, ledgers_of
 from exchange.commands.nodes import ask
-from exchange.commands.options import ExitWith
+from exchange.commands.options import ExitWith, named_partition
 from exchange.config.file import Config
 from exchange.output import counted
 from exchange.records.alert_reader import AlertReader
+from exchange.records.all_stores import naming
 from oms.events.kyc import KycState
 from oms.price import format_price
 from posttrade.consumer import Unavailable
@@ -23,12 +26,15 @@ def evidence_held(config: Config, kyc: dict[str, Any], *, keeps_reported: bool =
     pass it on to the customer."""
     account = kyc["account"]
     is_held = kyc["state"] == KycState.AML_REVIEW.name
-    if config.has_surveillance and not is_held:
-        end = system.run(LedgerReader(config).nodes().extent()).end.number
+    for part in config.all_partitions() if config.has_surveillance else ():
+        if is_held:
+            break
+        end = system.run(LedgerReader(part).nodes().extent()).end.number
         asked = {"account": account, "limit": 1, "at_least": end}
         held = [{"status": "open"}, *[{"outcome": "reported"}] * keeps_reported]
         try:
-            answers = [AlertReader(config).answer("list", asked | each) for each in held]
+            with naming(part):
+                answers = [AlertReader(part).answer("list", asked | each) for each in held]
         except Unavailable as error:
             return [f"the compliance records of {account} cannot be checked: {error}"]
         is_held = any(each["total"] for each in answers)
@@ -43,7 +49,7 @@ def evidence_held(config: Config, kyc: dict[str, Any], *, keeps_reported: bool =
 def _unpaid_dividends(config: Config, account: str) -> int:
     """The nodes count them as cash. 0 if the ledger cannot be asked."""
     try:
-        _, *books = LedgerReader(config).ask("clearing_balances", account=account)
+        _, *books = ledgers_of(config).ask("clearing_balances", account=account)
     except ExitWith:
         return 0
     return sum(each["amount"] for each in books if each["kind"].startswith("dividend"))
@@ -51,6 +57,8 @@ def _unpaid_dividends(config: Config, account: str) -> int:
 
 def open_business(config: Config, account: str) -> list[str]:
     """A sentence for the assets, the orders and the obligations that an account still has."""
+    if config.partitions and named_partition() is not None:
+        raise click.UsageError("an erasure concerns all partitions: leave out --partition")
     balances, found = ask(config, "balances", account), []
     cash = balances.get("cash", 0)
     dividends = _unpaid_dividends(config, account) if cash and config.has_store else 0
@@ -63,11 +71,12 @@ def open_business(config: Config, account: str) -> list[str]:
             found.append(f"{account} {has} {format_price(abs(amount))} in {form}")
     if positions := balances.get("positions"):
         found.append(f"{account} has {counted(len(positions), 'position')}")
-    if orders := ask(config, "open_orders", "", account, "", "", 0, "", 0, 1)["total"]:
+    question = "open_orders", "", account, "", "", 0, "", 0, 1
+    if orders := sum(ask(each, *question)["total"] for each in config.all_partitions()):
         found.append(f"{account} has {counted(orders, 'open order')}")
     if found or not (config.has_store and balances["is_counted"]):
         return found
-    ledger = LedgerReader(config)
+    ledger = ledgers_of(config)
     try:
         _, *books = ledger.ask("clearing_balances", account=account, limit=1)
     except ExitWith as error:

@@ -11,17 +11,17 @@ from typing import Any, Final
 import click
 
 from cluster import system
-from cluster.errors import ClientRefused
+from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.server.plain_text import no_formula
 from exchange.commands.accounts import accounts, amount_of
 from exchange.commands.dates import DATE, LOCAL_DATE, local_calendar
 from exchange.commands.events import event_reader
-from exchange.commands.nodes import act_or_fail, partition_with
-from exchange.commands.options import COUNT, Failed, acting_verb, config_verb, reraised
+from exchange.commands.nodes import act_or_fail, concerned, partition_with
+from exchange.commands.options import COUNT, ExitWith, Failed, acting_verb, config_verb, reraised
 from exchange.commands.payments import pay, payment_options
 from exchange.config.file import Config
 from exchange.output import Table, report, say, time_text, wants_json, warn
-from exchange.records.statements import Excerpt, read_excerpt
+from exchange.records.statements import Excerpt, joined, read_excerpt
 from oms import commands
 from oms.accounts.statement import CASH, KINDS, UNEXPLAINED, Line, Statement
 from oms.commands import CommandKind
@@ -88,14 +88,10 @@ def statement(
     zone = calendar.zone
     start_ns = calendar.bounds(first)[0] if first else 0
     stop_ns = calendar.bounds(last)[1] if last else _NEVER_NS
-    excerpt = Excerpt(Statement(account), range(start_ns, stop_ns))
-    with reraised(ClientRefused, Failed), reraised(ValueError, Failed):
-        try:
-            system.run(_read(config, excerpt, uses_store=config.has_store))
-        except Unavailable as error:
-            warn(f"only the events of the nodes are read: {error}")
-            excerpt = Excerpt(Statement(account), excerpt.period)
-            system.run(_read(config, excerpt, uses_store=False))
+    if concerned(config)[1:]:
+        excerpt = _of_all_parts(config, account, range(start_ns, stop_ns))
+    else:
+        excerpt = _excerpt(config, account, range(start_ns, stop_ns))
     lines = excerpt.lines()
     remarks = [f"the statement reaches back to {time_text(excerpt.since_ns, zone)}"]
     remarks += (gap.sentence("the statement is", zone) for gap in excerpt.gaps)
@@ -130,6 +126,39 @@ def statement(
     report(facts, Table(f"statement of {account}; times in {zone}", rows), *remarks)
 
 
+def _of_all_parts(config: Config, account: str, period: range) -> Excerpt:
+    from exchange.commands.clearing_reader import ledgers_of
+
+    parts = [_excerpt(each, account, period, is_part=True) for each in concerned(config)]
+    excerpt, values = joined(parts), [each.total_value for each in parts]
+    if None not in values:
+        excerpt.total_value = sum((each.total_value or 0) - (each.moved or 0) for each in parts)
+    elif config.has_store and period.stop <= system.time_ns():
+        try:
+            found = ledgers_of(config).one("closing_value", account=account, to_ns=period.stop)
+            excerpt.total_value = found["total_value"]
+        except ExitWith as error:
+            warn(str(error))
+    return excerpt
+
+
+def _excerpt(config: Config, account: str, period: range, *, is_part: bool = False) -> Excerpt:
+    def read(*, uses_store: bool) -> Excerpt:
+        excerpt = Excerpt(Statement(account), period, moved=0 if is_part else None)
+        try:
+            system.run(_read(config, excerpt, uses_store=uses_store))
+        except (NoQuorum, Unreachable) as error:
+            raise type(error)(config.labelled(str(error))) from error
+        return excerpt
+
+    with reraised(ClientRefused, Failed), reraised(ValueError, Failed):
+        try:
+            return read(uses_store=config.has_store)
+        except Unavailable as error:
+            warn(config.labelled(f"only the events of the nodes are read: {error}"))
+            return read(uses_store=False)
+
+
 async def _read(config: Config, excerpt: Excerpt, *, uses_store: bool) -> None:
     from exchange.records.store_reader import StoreReader
 
@@ -139,9 +168,11 @@ async def _read(config: Config, excerpt: Excerpt, *, uses_store: bool) -> None:
         raise Failed(no_such("account", name))
     if not balances["is_counted"]:
         raise Failed(NOT_COUNTED)
+    if is_part := excerpt.moved is not None:
+        excerpt.moved = balances["moved"]
     if system.time_ns() in excerpt.period:
         excerpt.total_value = balances.get("equity")  # the previous release does not send it
-    elif uses_store and excerpt.period.stop <= system.time_ns():
+    elif uses_store and not is_part and excerpt.period.stop <= system.time_ns():
         ending = {"account": name, "to_ns": excerpt.period.stop}
         found = await StoreReader(config, on_away=warn).ask("closing_value", ending)
         excerpt.total_value = found[1]["total_value"] if found else None

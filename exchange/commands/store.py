@@ -10,6 +10,7 @@ import click
 
 from cluster import system
 from exchange.commands.dates import DATE
+from exchange.commands.in_turn import in_each_partition
 from exchange.commands.options import ExitWith, Failed, cli, config_verb, confirm, reraised
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
@@ -40,6 +41,7 @@ def _location(config: Config) -> Location:
 
 
 @config_verb(store, "status", "exchange records store status")
+@in_each_partition
 def status(config: Config) -> None:
     """Show where the store is, and which events and days it has.
 
@@ -196,6 +198,7 @@ async def _check_readable(config: Config, first_seq: int, what: str) -> None:
     help="The first day that stays, as YYYY-MM-DD.",
 )
 @_yes_option
+@in_each_partition
 def prune(config: Config, before: int, yes: bool) -> None:
     """Remove the orders, trades and transfers of old days.
 

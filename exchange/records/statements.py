@@ -2,17 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import heapq
+from collections.abc import Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from itertools import takewhile
-from typing import Any
+from operator import attrgetter
+from typing import Any, Final
 
 from cluster.gaps import Gaps
 from cluster.reader import EventReader, Position
-from oms.accounts.statement import CASH, OPENING_BALANCE, Line, Statement, with_opening
-from oms.events import Event
+from oms.accounts.statement import (
+    CASH,
+    OPENING_BALANCE,
+    OPENING_CASH,
+    Line,
+    Statement,
+    with_opening,
+)
+from oms.events import BookingReason, Event
 from posttrade.missed import Missed, touching
+
+_MOVE: Final = BookingReason.PARTITION_MOVE.name.lower()
 
 
 @dataclass(slots=True)
@@ -24,14 +35,21 @@ class Excerpt:
     kept_from_ns: int = 0  # the time of the oldest event that is kept
     gaps: list[Missed] = field(default_factory=list)
     total_value: int | None = None  # at the marks, or at the closing prices of a past period
+    has_start: bool = False  # the first event of the log is kept
+    moved: int | None = None
+    """For `joined`: the cash that has moved into this part until now. Such an excerpt is read to
+    the end of the log, because the moves before its period are the rest of that sum."""
+    _moved_since: int = 0
     _before: dict[str, int] = field(default_factory=dict)
     _lines: list[Line] = field(default_factory=list)
 
     def add(self, lines: list[Line], *, starts_again: bool = False) -> None:
         """Take the next lines of the statement."""
         if starts_again:
-            self._before, self._lines = {}, []
+            self._before, self._lines, self._moved_since = {}, [], 0
         for line in lines:
+            if line.reason == _MOVE and line.time_ns >= self.period.start:
+                self._moved_since += line.amount
             if line.time_ns < self.period.start:
                 self._before |= {line.symbol: line.position, CASH: line.cash}
             elif line.time_ns < self.period.stop:
@@ -45,7 +63,8 @@ class Excerpt:
 
     def is_finished_at(self, time_ns: int) -> bool:
         """Whether later events cannot change the lines."""
-        return time_ns >= self.period.stop and self.statement.opening is not None
+        is_known = self.statement.opening is not None and self.moved is None
+        return time_ns >= self.period.stop and is_known
 
     @property
     def since_ns(self) -> int:
@@ -68,6 +87,30 @@ class Excerpt:
         return lines + [with_opening(line, opening) for line in self._lines]
 
 
+def joined(parts: Sequence[Excerpt]) -> Excerpt:
+    """The excerpt of an account from those of its parts, as if no cash had moved between them."""
+    home, period = parts[0], parts[0].period
+    # A further partition starts without cash and shares.
+    since_ns = max(each.since_ns for each in parts if each is home or not each.has_start)
+    statement = Statement(home.statement.account, 0, since_ns, is_whole=True, opening={})
+    whole = Excerpt(statement, range(max(period.start, since_ns), period.stop))
+    whole.gaps = [gap for each in parts for gap in each.gaps]
+    cash = sum(each._moved_since - (each.moved or 0) for each in parts)
+    whole._before[CASH] = cash
+    lists = (
+        [
+            line if line.event_seq else line._replace(time_ns=-1)  # it is brought forward
+            for line in each.lines()
+            if line.reason != _MOVE and (each is home or line.reason != OPENING_CASH or line.amount)
+        ]
+        for each in parts
+    )
+    for line in heapq.merge(*lists, key=attrgetter("time_ns")):
+        cash += line.amount
+        whole.add([line._replace(cash=cash)])
+    return whole
+
+
 async def read_excerpt(
     readers: tuple[EventReader, EventReader],
     excerpt: Excerpt,
@@ -84,7 +127,7 @@ async def read_excerpt(
     first, _ = await reader.extent()
     gaps, state = await reader.gaps(), next(stored or iter(()), None)
     excerpt.kept_from_ns = time_ns = await _time_of(of_all, first, end)
-    last = state["event_seq"] if state else 0
+    last, excerpt.has_start = state["event_seq"] if state else 0, first <= 1
     # A store with lost events, or one that ends before the nodes start, cannot be continued.
     is_usable = last and first - 1 <= last <= (await reader.extent()).end.number
     if (
@@ -95,6 +138,7 @@ async def read_excerpt(
         and state["first_event_seq"] <= first
     ):
         excerpt.kept_from_ns = min(state["first_time_ns"], time_ns or state["first_time_ns"])
+        excerpt.has_start = state["first_event_seq"] <= 1
         excerpt.gaps = touching(state.get("gaps", ()), excerpt.period.start, excerpt.period.stop)
         for seq, time_ns, event in takewhile(lambda each: each[0] <= end.number, stored):
             excerpt.take(seq, time_ns, event)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from functools import partial
 from importlib.util import find_spec
 
@@ -26,10 +27,11 @@ from posttrade.notifications.mail import Mailer
 from posttrade.notifications.officers import Announcer
 from posttrade.notifications.routes import Requests
 from posttrade.notifications.settings import FILE_NAME, NotificationSettings
-from posttrade.notifications.standing import Standing
+from posttrade.notifications.standing import Log, Standing
 from posttrade.notifications.watcher import NewEvents, Watcher
 from posttrade.notifications.webhooks import Webhooks
 from posttrade.server import Part
+from posttrade.surveillance.merging import AskAlerts
 from posttrade.surveillance.writer import AlertWriter
 from posttrade.takeover import Takeover
 
@@ -43,15 +45,6 @@ def notification_parts(
     share: Callable[[], Awaitable[None]] | None,
 ) -> list[Part]:
     """Return the parts, and add their routes to `for_web`. Raises ConfigError."""
-    reader = EventReader(
-        process.client_id,
-        settings.node_addresses(config),
-        categories=Watcher.categories,
-        kinds=Watcher.kinds,
-        tls=settings.client_tls(config, process.name),
-        cluster_id=configured_exchange(config),
-    )
-    source = event_source(config, reader, Watcher.categories, Watcher.kinds)
     own, database = config.notifications, Database(config.records_dir / FILE_NAME)
     if own.push_contact and find_spec("pywebpush") is None:
         problem = missing_extra("is set, and Web Push", "push")
@@ -60,10 +53,30 @@ def notification_parts(
     mailer = Mailer(own, tls, _password(own), config.web.public_url)
     dispatcher = Dispatcher(database, own, Webhooks(own, tls), mailer)
     wake = partial(asyncio.get_running_loop().call_soon_threadsafe, dispatcher.wake)
-    follower = ConsumerRunner(Watcher(database, own, wake, takeover), NewEvents(source, reader))
-    standing = Standing(database, own, reader, follower, wake)
+
+    def log_of(each: Config) -> Log:
+        nodes = partial(
+            EventReader,
+            process.client_id,
+            settings.node_addresses(each),
+            categories=Watcher.categories,
+            tls=settings.client_tls(config, process.name),
+            cluster_id=configured_exchange(each),
+        )
+        reader, its_takeover = nodes(kinds=Watcher.kinds), takeover
+        if each.partition:
+            its_takeover = takeover.of_partition(nodes(patience_s=5.0))
+        # The downloads from its archive pass through the folder of this process.
+        here = replace(config, archive=each.archive)
+        source = NewEvents(event_source(here, reader, Watcher.categories, Watcher.kinds), reader)
+        watcher = Watcher(database, own, wake, its_takeover, each.partition)
+        return Log(reader, ConsumerRunner(watcher, source))
+
+    further = config.all_partitions()[1:]
+    logs = [log_of(each) for each in (config, *further)]
+    standing = Standing(database, own, *logs[0], wake, logs[1:])
     for_web += Requests(database, own, standing, wake, share).routes()
-    parts: list[Part] = [follower, dispatcher, standing]
+    parts: list[Part] = [*(log.follower for log in logs), dispatcher, standing]
     if (signup := config.signup).is_enabled:
         limits = signup.mails_per_address, signup.mails_per_hour, signup.link_minutes
         rules = LetterRules(*limits, config.web.public_url)
@@ -72,8 +85,16 @@ def notification_parts(
         parts.append(letters)
     if surveillance is not None:
         page_url = config.operations.public_url
-        parts.insert(0, Announcer(database, own, standing, *surveillance, page_url, wake))
+        others = [_alerts_of(each, process) for each in further]
+        parts.insert(0, Announcer(database, own, standing, *surveillance, page_url, wake, others))
     return parts
+
+
+def _alerts_of(partition: Config, process: Process) -> AskAlerts:
+    from exchange.records.alert_reader import AlertReader  # noqa: PLC0415
+    from exchange.records.all_stores import seen_by  # noqa: PLC0415
+
+    return AlertReader(seen_by(process, partition)).answer
 
 
 def _trusted(own: NotificationSettings) -> ssl.SSLContext:

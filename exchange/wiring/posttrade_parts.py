@@ -20,7 +20,7 @@ from cluster.server.http_library import web
 from cluster.server.tls import client_name, server_context
 from exchange.config import settings
 from exchange.config.file import Config
-from exchange.config.process_table import WEB, Process
+from exchange.config.process_table import POST_TRADE, WEB, Process
 from exchange.exchange_ids import configured_exchange
 from exchange.records import archive_location
 from exchange.records.store_location import alerts_path, store_location, store_zone
@@ -34,7 +34,7 @@ from posttrade.gateway_port import Caller, Certificates, GatewayPort, PortRoute,
 from posttrade.gateway_roles import GatewayRoles
 from posttrade.holding import HoldReporter, Report, report_of, report_of_archive
 from posttrade.reports.entries import NEVER_SEQ
-from posttrade.reports.routes import ReportRoutes
+from posttrade.reports.routes import OfAllStores, ReportRoutes
 from posttrade.server import Part, PostTradeServer
 from posttrade.skipping import gap_routes
 from posttrade.store.source import LateOpening, StoreSource
@@ -89,7 +89,9 @@ def server(config: Config, process: Process, holder: Holder | None = None) -> Po
             parts.append(HoldReporter(archive_location.archive_client(config, process), holds))
         parts.append(_caretaker(config, process, of_store, parts, fence))
         for_web += ReportRoutes(
-            store_location(config), lambda: takeover.behind(of_store.problem)
+            store_location(config),
+            lambda: takeover.behind(of_store.problem),
+            _of_all_stores(config, process),
         ).routes()
     if config.kafka.brokers:
         from exchange.wiring.kafka_bridge import kafka_bridge  # noqa: PLC0415
@@ -130,6 +132,14 @@ def server(config: Config, process: Process, holder: Holder | None = None) -> Po
     bind, names = config.bind_of(process, "posttrade"), settings.http_names(config)
     port = gateway_port(config, process, for_web)
     return PostTradeServer(bind, names, parts, for_operators, port, counters, takeover)
+
+
+def _of_all_stores(config: Config, process: Process) -> OfAllStores | None:
+    if config.partition or not config.partitions:
+        return None
+    from exchange.records.all_stores import merged_answer  # noqa: PLC0415
+
+    return partial(merged_answer, config, process)
 
 
 def hold_reports(config: Config, *runners: ConsumerRunner) -> list[Report]:
@@ -230,7 +240,8 @@ def gateway_port(config: Config, process: Process, routes: list[PortRoute]) -> G
         roles = GatewayRoles(reader.ask, gateways) if config.tls.roles else None
         is_operator = partial(_is_operator, config, process)
         names = re.compile(re.escape(client_name(home.web.gateway_id)) + r"-\d{1,4}")
-        admission = Certificates(server_context(tls), names, is_operator, roles)
+        of_home = partial(_is_reading_of_home, config, process) if config.partition else None
+        admission = Certificates(server_context(tls), names, is_operator, roles, of_home)
     else:
         key = read_or_make_key(config.data_dir / settings.WEB_LOGINS_KEY)
         admission = Tokens(key).post_trade_key
@@ -238,14 +249,28 @@ def gateway_port(config: Config, process: Process, routes: list[PortRoute]) -> G
     return GatewayPort(bind, settings.http_names(config), admission, routes)
 
 
-async def _is_operator(config: Config, process: Process, certificate: Names) -> bool:
+async def _is_reading_of_home(
+    config: Config, process: Process, certificate: Names, path: str
+) -> bool:
+    """Home's post-trade process reads the stores for statements, and the alerts for officers."""
+    from posttrade.reports.remote import ALERTS_PATH, PATH  # noqa: PLC0415
+
+    name = client_name((config.whole or config).process(POST_TRADE).client_id)
+    if name not in certificate or not path.startswith((PATH, ALERTS_PATH)):
+        return False
+    return await _is_operator(config, process, Names([name]), "recorders")
+
+
+async def _is_operator(
+    config: Config, process: Process, certificate: Names, question: str = "operators"
+) -> bool:
     """The nodes are asked each time, so a revoked role ends at once."""
     if not config.tls.roles:
         return True  # as at the nodes
     tls = settings.client_tls(config, process.name)
     nodes = EventReader(process.client_id, settings.node_addresses(config), tls=tls, patience_s=1)
     try:
-        _, operators = await nodes.ask("operators")
+        _, operators = await nodes.ask(question)
     except (ClientRefused, NoQuorum, Unreachable, ValueError) as error:
         raise Refusal(503, f"the nodes cannot confirm the certificate's role ({error})") from error
     return any(name in operators for name in names_in(certificate))

@@ -146,6 +146,7 @@ def write_statement_csv(file: BinaryIO, head: Row, rows: Iterable[Row]) -> None:
     facts = [
         (name, str(head[name]).lower() if name == "is_final" else str(head[name])) for name in names
     ]
+    facts += [("event_seqs", _events(head))] if "event_seqs" in head else []
     facts += [("remark", remark) for remark in head["remarks"]]
     first = ({"section": "statement", "item": item, "note": text} for item, text in facts)
     account = {"account": head["account"]}
@@ -177,6 +178,11 @@ WRITERS: Final[dict[str, Callable[[BinaryIO, Row, Iterable[Row]], None]]] = {
 }
 
 
+def _events(head: Row) -> str:
+    """The last event, of each partition if the statement has several."""
+    return " and ".join(map(str, head.get("event_seqs") or [head["event_seq"]]))
+
+
 def _text(value: object) -> str:
     return escape(plain(str(value)))
 
@@ -185,7 +191,7 @@ def _html(head: Row, rows: Iterable[Row]) -> Iterator[str]:
     kind = "Monthly" if len(head["period"]) == len("2030-01") else "Daily"
     title = _text(f"{kind} statement of {head['account']}, {head['period']}")
     firm = f"Firm {head['firm']}. " if head["firm"] else ""
-    facts = f"{firm}Dates and times are in {head['time_zone']}. Up to event {head['event_seq']}."
+    facts = f"{firm}Dates and times are in {head['time_zone']}. Up to event {_events(head)}."
     yield (
         '<!doctype html>\n<html lang="en"><head><meta charset="utf-8">'
         f'<meta http-equiv="Content-Security-Policy" content="{POLICY}">'

@@ -85,6 +85,12 @@ class Quotes:
 
 def execution_quality(store: Store, selection: Selection, by: Sequence[str]) -> Iterator[Row]:
     """The orders that were entered in the period, with their executions until its end."""
+    for *key, sums in quality_sums(store, selection, by):
+        yield *key, *figures(sums)
+
+
+def quality_sums(store: Store, selection: Selection, by: Sequence[str]) -> Iterator[Row]:
+    """The key of each group, and the sums from which its `figures` follow."""
     if not set(by) <= GROUPS.keys():
         raise ValueError(f"group by any of {', '.join(GROUPS)}")
     names = sorted(dict.fromkeys(by), key=lambda name: name != "day")
@@ -105,7 +111,7 @@ def execution_quality(store: Store, selection: Selection, by: Sequence[str]) -> 
         ):
             _count(groups[tuple(GROUPS[name](record) for name in names)], record, book)
     for key, sums in sorted(groups.items()):
-        yield *key, *_figures(sums)
+        yield *key, sums
 
 
 def _count(sums: Counter[str], record: Record, book: Quotes) -> None:
@@ -136,7 +142,7 @@ def _count(sums: Counter[str], record: Record, book: Quotes) -> None:
     sums["outside"] += shares * (gain < 0)
 
 
-def _figures(sums: Counter[str]) -> tuple[Any, ...]:
+def figures(sums: Counter[str]) -> tuple[Any, ...]:
     def ratio(name: str, base: str, factor: int = 1_000_000, divisor: int = 1) -> int | None:
         whole = sums[base] * divisor
         return (2 * sums[name] * factor + whole) // (2 * whole) if whole else None

@@ -188,8 +188,10 @@ def renewal(dialect: Dialect, is_divided: bool = False) -> Iterator[str]:
             yield from (f"DROP VIEW IF EXISTS {name}", f"CREATE VIEW {name} AS {query}")
 
 
-def view_names() -> list[str]:
-    return list(_views(Dialect.POSTGRES))
+def shared_names() -> list[str]:
+    """The tables and the views that get a view over all partitions."""
+    tables = POSITION, *OF_STATE.values(), *OF_HISTORY.values()
+    return [*(table.name for table in tables), *_views(Dialect.POSTGRES)]
 
 
 def removal(dialect: Dialect) -> Iterator[str]:

@@ -26,10 +26,10 @@ from posttrade.dates import DATE_STARTED, ZoneChanges, changes_in, with_changes
 from posttrade.ledger import gaps, reading, saving
 from posttrade.ledger.debt_statements import LOAN, NOTHING, Findings, findings
 from posttrade.ledger.receivables import Row, receivable_rows
-from posttrade.ledger.schema import PAGE_TRANSFERS, LedgerPosition
+from posttrade.ledger.schema import PAGE_TRANSFERS, LedgerPosition, shared_names
 from posttrade.missed import Missed
 from posttrade.same_history import UNLESS_RESET
-from posttrade.store import lost_rows, upkeep
+from posttrade.store import lost_rows, union_views, upkeep
 from posttrade.store.connect import connect, read_store
 from posttrade.store.database import WAS_EMPTY, Database, Location, StoreState
 from posttrade.store.zones import calendar_in
@@ -117,6 +117,7 @@ class LedgerWriter(SkippingConsumer):
         saving.prepare(database)
         self._calendar = calendar_in(database, self._store)
         database.commit()
+        union_views.add(database, shared_names())
         if self._takeover and WAS_EMPTY in json.loads(self._store.carry or "{}"):
             self._takeover.exempt(str(self._location))
         with self._failures():

@@ -128,6 +128,12 @@ _TOTALS: Final = (
 )
 """With these, the metrics read no idle destination. They need no version either."""
 
+POSITIONS: Final = (
+    "CREATE TABLE IF NOT EXISTS positions "
+    "(shard INTEGER PRIMARY KEY, epoch INTEGER, number INTEGER)"
+)
+"""Those in the logs of further partitions, as in `state`. An undivided exchange lacks the table."""
+
 _Result = TypeVar("_Result")
 
 
@@ -138,6 +144,30 @@ def now_ms() -> int:
 def position_of(db: sqlite3.Connection) -> Position | None:
     row = db.execute("SELECT shard, epoch, number FROM state").fetchone()
     return None if row[2] is None else Position(*row)
+
+
+def has_positions(db: sqlite3.Connection) -> bool:
+    return db.execute("SELECT 1 FROM sqlite_master WHERE name = 'positions'").fetchone() is not None
+
+
+def position_in(db: sqlite3.Connection, partition: int) -> Position | None:
+    """That in the log of a further partition. One that is new to a file with destinations is read
+    from its start, because it may have traded before this process has learned of it."""
+    db.execute(POSITIONS)
+    row = db.execute("SELECT * FROM positions WHERE shard = ?", (partition,)).fetchone()
+    if row is not None:
+        return None if row[2] is None else Position(*row)
+    is_used = db.execute("SELECT 1 FROM destinations UNION ALL SELECT 1 FROM alerts LIMIT 1")
+    return Position() if is_used.fetchone() else None
+
+
+def skip_in(db: sqlite3.Connection, partition: int) -> None:
+    """Let a reader that opens the file continue at the end of a partition's log."""
+    if partition:
+        db.execute(POSITIONS)
+        db.execute("REPLACE INTO positions VALUES (?, NULL, NULL)", (partition,))
+    else:
+        db.execute("UPDATE state SET number = NULL, doubts = doubts + 1")
 
 
 def seen_ahead(db: sqlite3.Connection, key: str) -> int:

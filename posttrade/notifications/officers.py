@@ -21,6 +21,7 @@ from posttrade.notifications.database import Database, now_ms
 from posttrade.notifications.outbox import Outbox
 from posttrade.notifications.settings import NotificationSettings
 from posttrade.notifications.standing import Standing
+from posttrade.surveillance.merging import AskAlerts
 from posttrade.surveillance.questions import answer
 from posttrade.surveillance.writer import AlertWriter
 
@@ -29,6 +30,7 @@ RECENT_NS: Final = 30 * 86_400 * 10**9
 SINGLY_MAX: Final = 20
 """More new alerts at one time share a notification."""
 _LOOK_S: Final = 1.0
+_OTHERS_S: Final = 5.0
 _BEHIND_EVENTS: Final = 50_000
 _BEHIND_S: Final = 300.0
 """While surveillance is that far behind, its alerts are collected for this long."""
@@ -89,16 +91,41 @@ class Announcer:
         writer: AlertWriter,
         page_url: str,
         on_queued: Callable[[], object],
+        others: Sequence[AskAlerts] = (),
     ) -> None:
+        """`others` ask the further partitions, and block."""
+        self._others = others
         self._database, self._settings, self._standing = database, settings, standing
         self._surveillance, self._writer = surveillance, writer
         self._page_url, self._on_queued = page_url, on_queued
-        self.problem = ""
+        self._problems: dict[int, str] = {}
+
+    @property
+    def problem(self) -> str:
+        causes = "; ".join(self._problems.values())
+        return causes and f"compliance officers cannot be notified: {causes}"
 
     def facts(self) -> dict[str, Any]:
         return {}
 
     async def run(self) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._follow_own())
+            for number, ask in enumerate(self._others, 1):
+                tasks.create_task(self._follow_other(number, ask))
+
+    async def _follow_other(self, number: int, ask: AskAlerts) -> None:
+        while True:
+            await asyncio.sleep(_OTHERS_S)
+            try:
+                await self._look(ask)
+                self._problems.pop(number, None)
+            except TimeoutError:
+                pass  # the nodes or the follower report why
+            except (Unavailable, ClientRefused, ValueError) as error:
+                self._problems[number] = f"partition {number}: {error}"
+
+    async def _follow_own(self) -> None:
         source, seen, level_s = self._surveillance, None, system.monotonic()
         while True:
             await asyncio.sleep(_LOOK_S)
@@ -108,19 +135,20 @@ class Announcer:
             level_s, now = system.monotonic(), self._writer.revision
             try:
                 if now != seen:
-                    await self._look()
-                seen, self.problem = now, ""
+                    await self._look(partial(answer, self._writer.path))
+                seen = now
+                self._problems.pop(0, None)
             except TimeoutError:
                 pass  # the nodes or the follower report why
             except (Unavailable, ClientRefused, ValueError) as error:
-                self.problem = f"compliance officers cannot be notified: {error}"
+                self._problems[0] = str(error)
 
     async def close(self) -> None:
         """Standing closes the database."""
 
-    async def _look(self) -> None:
+    async def _look(self, ask: AskAlerts) -> None:
         since_ns = system.time_ns() - RECENT_NS
-        found = await asyncio.to_thread(answer, self._writer.path, "recent", {"from_ns": since_ns})
+        found = await asyncio.to_thread(ask, "recent", {"from_ns": since_ns})
         alerts = [Raised(*row) for row in found["alerts"]]
         if alerts := await self._database.run(lambda db: unannounced(db, alerts)):
             await self._standing.check_officers()

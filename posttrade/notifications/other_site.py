@@ -30,7 +30,14 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from cluster import system
 from cluster.reader import Position
-from posttrade.notifications.database import ALL_OTHERS, forget_seen, position_of, seen_ahead
+from posttrade.notifications.database import (
+    ALL_OTHERS,
+    POSITIONS,
+    forget_seen,
+    has_positions,
+    position_of,
+    seen_ahead,
+)
 from posttrade.notifications.outbox import Outbox
 
 NEVER: Final = -1
@@ -177,6 +184,8 @@ def changes_of(db: sqlite3.Connection) -> Changes:
         numbers += [] if offered else [number]
     whole = {table: _rows(db, f"{table} ORDER BY rowid") for table in (*_ADDED, *_REPLACED)}
     whole["seen"] = _rows(db, "seen") if is_complete else _rows(db, "seen WHERE id = ?", ALL_OTHERS)
+    if has_positions(db):
+        whole["positions"] = _rows(db, "positions")
     stamp, received, base, turns, _ = progress_of(db)
     stamps = [each for turn, each in turns.items() if turn != turn_of(stamp)]
     facts = base, is_complete, received, stamps
@@ -290,6 +299,9 @@ def merge(
     db.execute("UPDATE copies SET received = ?", (copy.stamp if has_base else LACKING,))
     if has_all := bool(has_base and copy.is_complete):
         _note_turns(db, [copy.stamp, *copy.stamps])
+    if positions := copy.tables["positions"]:  # they belong to the queues of a whole copy
+        db.execute(POSITIONS)
+        _insert(db, "positions", positions, "OR REPLACE" if is_later and has_all else "OR IGNORE")
     if is_later and has_all and copy.event_seq:
         _follow(db, copy, _unshared_rows(db))
     elif taken or position_of(db) is None:

@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 import sqlite3
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from cluster import system
 from cluster.access import EVERYBODY
@@ -26,6 +27,8 @@ from posttrade.notifications.settings import NotificationSettings
 from posttrade.notifications.watcher import Reactions
 
 PATIENCE_S: Final = 8.0
+_OTHER_LOG_S: Final = 1.0
+"""So long a user's request waits for a partition that it does not need."""
 _POLL_S: Final = 0.02
 _LOOK_S: Final = 0.5
 _INSTRUMENTS_S: Final = 5.0
@@ -41,6 +44,13 @@ _DOUBTED: Final = (
 them: if the restore has lost one, it has lost the account too, which then has no events."""
 
 
+class Log(NamedTuple):
+    """The nodes of a partition, and the part that turns its events into notifications."""
+
+    reader: EventReader
+    follower: ConsumerRunner
+
+
 class Standing:
     """A part of the post-trade process. It owns the database, and closes it."""
 
@@ -53,9 +63,11 @@ class Standing:
         reader: EventReader,
         follower: ConsumerRunner,
         on_queued: Callable[[], object],
+        others: Sequence[Log] = (),
     ) -> None:
+        """`others` are the logs of the further partitions."""
         self._database, self._settings, self._on_queued = database, settings, on_queued
-        self._reader, self._follower = reader, follower
+        self._logs = [Log(reader, follower), *others]
         self._checked_name = ""
         self.problem = ""
 
@@ -99,6 +111,8 @@ class Standing:
         _, found = await self._ask("active_users" if account else "officers", EVERYBODY, user)
         if [tuple(each) for each in found] != [(user, account, generation)]:
             raise Refusal(403, f"the login of {user} has ended: log in again")
+        if adds:
+            await asyncio.gather(*map(self._pass, self._logs[1:]))
         await self._database.run(partial(_renew_user, user, account, generation))
         if adds and not await self._column("SELECT 1 FROM users WHERE name = ?", user):
             await self.admit(user, account, generation, adds=True)  # it was the earlier user's row
@@ -116,7 +130,25 @@ class Standing:
         return [row for _, found in answers for row in found]
 
     async def is_live(self, symbol: str) -> bool:
-        return bool((await self._ask("live_instruments", symbol))[1])
+        """The partition that lists it answers, also while another is away."""
+        asking = (self._ask("live_instruments", symbol, log=log) for log in self._logs)
+        tasks = [asyncio.create_task(each) for each in asking]
+        try:
+            for task in asyncio.as_completed(tasks):
+                with suppress(TimeoutError, ClientRefused):
+                    if (await task)[1]:
+                        return True
+            return any(task.result()[1] for task in tasks)  # raises if one is away
+        finally:
+            for each in tasks:
+                each.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _pass(self, log: Log) -> None:
+        """Wait until the past of a partition is processed, unless it is away."""
+        with suppress(TimeoutError, ClientRefused):
+            async with asyncio.timeout(_OTHER_LOG_S):
+                await self._ask("live_instruments", log=log)
 
     # --- all rows ---
 
@@ -159,7 +191,12 @@ class Standing:
         symbols = await self._column("SELECT DISTINCT symbol FROM alerts WHERE status = 'ACTIVE'")
         for some in _pieces(symbols):
             seq, live = await self._ask("live_instruments", *some)
-            if ended := sorted(set(some) - set(live)):
+            ended = sorted(set(some) - set(live))
+            for log in self._logs[1:]:
+                if ended:
+                    _, live = await self._ask("live_instruments", *ended, log=log)
+                    ended = sorted(set(ended) - set(live))
+            if ended:
                 await self._database.run(partial(self._end_alerts, seq, ended))
                 self._on_queued()
 
@@ -169,17 +206,14 @@ class Standing:
             Reactions(db, outbox).end_alerts(seq, system.time_ns(), symbol)
         outbox.schedule()
 
-    async def _ask(self, question: str, *values: str) -> tuple[int, Any]:
+    async def _ask(self, question: str, *values: str, log: Log | None = None) -> tuple[int, Any]:
         """Raises TimeoutError, ClientRefused, and ValueError if the nodes refuse the question."""
+        reader, follower = log or self._logs[0]
         async with asyncio.timeout(PATIENCE_S):
-            position, answer = await self._reader.ask(question, *values)
-            while not self._has_processed(position.number):  # noqa: ASYNC110
+            position, answer = await reader.ask(question, *values)
+            while follower.position is None or follower.number < position.number:  # noqa: ASYNC110
                 await asyncio.sleep(_POLL_S)
         return position.number, answer
-
-    def _has_processed(self, event_seq: int) -> bool:
-        position = self._follower.position
-        return position is not None and position.number >= event_seq
 
     async def _column(self, query: str, *values: str) -> list[Any]:
         return await self._database.run(lambda db: [row[0] for row in db.execute(query, values)])

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
-from cluster.gaps import Gap
+from cluster.gaps import SHARD_NUMBERS, Gap
 from cluster.reader import EventReader, Position, ReadBatch
 from oms.accounts.entitlements import ActionKind
 from oms.events import (
@@ -24,7 +24,14 @@ from oms.events.table import FILLS, decode
 from oms.price import HIGHEST_PRICE
 from posttrade.consumer import Consumer, EventSource
 from posttrade.notifications import messages
-from posttrade.notifications.database import Database, forget_seen, now_ms, position_of, seen_ahead
+from posttrade.notifications.database import (
+    Database,
+    forget_seen,
+    now_ms,
+    position_in,
+    position_of,
+    seen_ahead,
+)
 from posttrade.notifications.messages import Alert, Message, Topic
 from posttrade.notifications.outbox import Outbox
 from posttrade.notifications.settings import NotificationSettings
@@ -78,7 +85,7 @@ class Reactions:
             match decoded := decode(event):
                 case CorporateActionApplied(action=ActionKind.SPLIT):
                     self._split(seq, decoded)
-                case UserRevoked():
+                case UserRevoked() if seq < SHARD_NUMBERS:  # other partitions repeat it later
                     self._revoke(seq, decoded.name)
                 case ExchangeRestored():
                     self._restore(seq, time_ns, decoded)
@@ -204,6 +211,11 @@ class Reactions:
         return [Alert(*row) for row in self._db.execute(query, values)]
 
 
+def watcher_name(partition: int) -> str:
+    """The part of home's post-trade process that reads the log of a partition."""
+    return f"notifications-partition-{partition}" if partition else "notifications"
+
+
 class Watcher(Consumer):
     """`on_queued` is called in the consumer's thread when there is something new to send."""
 
@@ -223,15 +235,19 @@ class Watcher(Consumer):
         settings: NotificationSettings,
         on_queued: Callable[[], object],
         takeover: Takeover | None = None,
+        partition: int = 0,
     ) -> None:
-        self._takeover = takeover
+        self._takeover, self._partition = takeover, partition
+        self.name = watcher_name(partition)
         self._opened_at: Position | None = None
         """Until the first write."""
         self._database, self._settings, self._on_queued = database, settings, on_queued
 
     def open(self) -> Position | None:
         with self._database.transaction() as db:
-            self._opened_at = position_of(db)
+            self._opened_at = (
+                position_in(db, self._partition) if self._partition else position_of(db)
+            )
         return self._opened_at
 
     def _require_confirmation(self, takeover: Takeover, gap: Gap) -> None:
@@ -242,6 +258,7 @@ class Watcher(Consumer):
                 return
             db.execute("UPDATE state SET doubts = max(doubts, 1)")  # the queue may have lost events
         receivers = f"the webhooks and mail addresses of members ({count:,})"
+        receivers += f" for partition {self._partition}" * bool(self._partition)
         takeover.require(LaterEvents(receivers, gap, gap.kept, 0, detail="all notifications"))
 
     def write(self, batches: Sequence[ReadBatch]) -> None:
@@ -260,8 +277,13 @@ class Watcher(Consumer):
             for batch in batches:
                 reactions.take(batch)
             outbox.schedule()
-            db.execute("UPDATE state SET shard = ?, epoch = ?, number = ?", batches[-1].position)
-            forget_seen(db, batches[-1].position.number)
+            position = batches[-1].position
+            if self._partition:
+                row = self._partition, position.epoch, position.number
+                db.execute("REPLACE INTO positions VALUES (?, ?, ?)", row)
+            else:
+                db.execute("UPDATE state SET shard = ?, epoch = ?, number = ?", position)
+                forget_seen(db, position.number)
         if outbox.changed:
             self._on_queued()
         if reactions.has_erased:

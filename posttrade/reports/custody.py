@@ -3,22 +3,27 @@ docs/reference/reconciliation.md."""
 
 from __future__ import annotations
 
+import heapq
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 from cluster import system
 from oms.accounts.entitlements import ActionKind, ActionTerms
 from oms.settlement_dates import date_text
-from posttrade.clearing.ledger import Code, Kind
+from posttrade.clearing.ledger import CASH, Code, Kind
 from posttrade.clearing.venues import is_venue
 from posttrade.ledger import reading
+from posttrade.ledger.schema import MOVE
 from posttrade.reconciliation.breaks import Breaks, describer
 from posttrade.reconciliation.comparison import Key
 from posttrade.reconciliation.notes import breaks_of
 from posttrade.reports.entries import NEVER_SEQ
+from posttrade.reports.parts import moved
 from posttrade.reports.selection import Store
 
+_NOTES: Final = "SELECT time_ns, day, content, amount FROM notes ORDER BY event_seq"
 _SETTLED: Final = (Kind.HELD, Kind.BORROWED)
 _OF_ACCOUNTS: Final = tuple(kind for kind in Kind if kind < Kind.BANK and kind != Kind.PENALTY)
 
@@ -70,10 +75,13 @@ def _late_runs(store: Store, date: int, actions: list[_Action]) -> Iterator[int]
         yield run
 
 
-def custody_holdings(store: Store, date: int) -> Iterator[list[Any]]:
+def custody_holdings(
+    store: Store, date: int, moves_from_ns: int | None = None
+) -> Iterator[list[Any]]:
     """Rows of account, asset and the fields of a Holding, at the end of a date. A settlement run
     counts on its settlement date. A date ends at midnight, or with the start of a later date's run,
-    because all that follows a run builds on its deliveries."""
+    because all that follows a run builds on its deliveries. With `moves_from_ns`, the cash is as if
+    none had moved between partitions (parts.py)."""
     database = store.database
     sums = {True: Counter[Key](), False: Counter[Key]()}
 
@@ -103,6 +111,11 @@ def custody_holdings(store: Store, date: int) -> Iterator[list[Any]]:
         f"AND event_seq NOT IN ({late_runs or 0}) "
         f"AND (day > {date:d} OR event_seq >= {early_run or NEVER_SEQ:d})"
     )
+    if moves_from_ns is not None:
+        later += f" AND code <> {MOVE:d}"
+        last_seq = reading.position(database).event_seq
+        for account, amount in moved(store, moves_from_ns, last_seq).items():
+            add(Kind.HELD, (account, CASH), -amount)
     group = f"account, asset, debit_kind, credit_kind, CASE WHEN code > {Code.BOOKING:d}"
     group += " THEN event_seq ELSE 0 END"
     bookings: defaultdict[Key, Counter[int]] = defaultdict(Counter)
@@ -121,14 +134,21 @@ def custody_holdings(store: Store, date: int) -> Iterator[list[Any]]:
             yield [*key, sums[True][key], sums[False][key], booked]
 
 
-def _breaks_of(store: Store) -> Breaks:
-    return breaks_of(store.rows("SELECT day, content, amount FROM notes ORDER BY event_seq"))
+def _breaks_of(store: Store, other_notes: Sequence[Any]) -> Breaks:
+    notes = heapq.merge(store.rows(_NOTES), other_notes, key=itemgetter(0))
+    return breaks_of(tuple(note[1:]) for note in notes)
 
 
-def custody_state(store: Store) -> Iterator[dict[str, Any]]:
+def custody_part(store: Store) -> Iterator[dict[str, Any]]:
+    """One item: what a further partition adds to `custody_state` and `breaks`."""
+    symbols = [each.symbol for each in reading.rows_of(store.database, "prices")]
+    yield {"symbols": symbols, "notes": [list(row) for row in store.rows(_NOTES)]}
+
+
+def custody_state(store: Store, other_notes: Sequence[Any] = ()) -> Iterator[dict[str, Any]]:
     """One item, from which a verb continues: the fields of each Break and of each latest Compared,
     the calendar, and the names that the ledger knows."""
-    calendar, found = reading.calendar_of(store.database), _breaks_of(store)
+    calendar, found = reading.calendar_of(store.database), _breaks_of(store, other_notes)
     recent = [each for each in found.closed() if each.closed_on >= found.latest[each.source].date]
     members = reading.rows_of(store.database, "members")
     yield {
@@ -151,11 +171,12 @@ def breaks(
     owner: str = "",
     is_closed: bool = False,
     limit: int = 0,
+    other_notes: Sequence[Any] = (),
 ) -> Iterator[dict[str, Any]]:
     """First the `total` of the selected breaks and the latest statement of each of the `sources`,
     and then up to `limit` breaks."""
     describe = describer(reading.calendar_of(store.database), _today(store))
-    found = _breaks_of(store)
+    found = _breaks_of(store, other_notes)
     counts = Counter(each.source for each in found.open())
     sources = [
         {"source": name, "date": date_text(each.date), "file": each.file, "matched": each.matched}

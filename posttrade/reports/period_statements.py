@@ -30,6 +30,7 @@ from posttrade.reports.valuation import Valuation
 
 Row: TypeAlias = dict[str, Any]
 
+PROVISIONAL: Final = "This statement is provisional: the records end within its period."
 _PERIOD: Final = re.compile(r"([0-9]{4})-([0-9]{2})(?:-([0-9]{2}))?")
 _YEARS: Final = range(1971, 2262)
 _SETTLED: Final = (Kind.HELD, Kind.BORROWED)
@@ -73,7 +74,7 @@ class Period(NamedTuple):
         return cls(text, first, first if found[3] else first + 30)
 
 
-class _Moment(NamedTuple):
+class Moment(NamedTuple):
     """The balances after an event, by asset."""
 
     totals: dict[str, int]
@@ -135,16 +136,16 @@ class PeriodStatement:
         self._held = sorted(asset for asset, n in self._closing.totals.items() if asset and n)
         self._prices = Valuation(store, account, self._at, period.last_day).prices(self._held)
 
-    def _moment(self, event_seq: int) -> _Moment:
+    def _moment(self, event_seq: int) -> Moment:
         totals = self._account.balances_before(Place(event_seq + 1, NEVER_NS - 1), self._origin)
         kinds = *_SETTLED, *_UNSETTLED, Kind.PENALTY
         books = reading.balances(self._store.database, kinds, self._name, at=event_seq)
-        return _Moment(totals, sorted(books))
+        return Moment(totals, sorted(books))
 
     def head(self) -> Row:
         remarks = []
         if not self._is_final:
-            remarks.append("This statement is provisional: the records end within its period.")
+            remarks.append(PROVISIONAL)
         if self._late_start:
             remarks.append(self._late_start)
         remarks += (
@@ -177,11 +178,12 @@ class PeriodStatement:
         }
 
     def rows(self, most_trades: int = 0) -> Iterator[Row]:
-        """With more than `most_trades` executions, they are summed. 0 is no limit."""
+        """With more than `most_trades` executions, they are summed. 0 is no limit, and -1 sums
+        them always."""
         changes, count = self._cash_changes()
         settled, penalties = self._ledger_changes()
         records = map(self._confirmations.of, self._entries.read(self._seqs))
-        is_summed = 0 < most_trades < count
+        is_summed = bool(most_trades) and most_trades < count
         sections: dict[str, Iterable[Row]] = {
             "cash": self._cash(),
             "cash_changes": ({"item": item, "amount": n} for item, n in changes.items() if n),

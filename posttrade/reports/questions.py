@@ -83,7 +83,11 @@ QUESTIONS.update(
         ("reports.risk", ("risk", "risk_backtest")),
         ("reports.custody", ("custody_holdings", "custody_actions", "custody_state", "breaks")),
         ("exports.records", ("order_records", "identifiers", "named_parties")),
-        ("exports.quality", ("execution_quality",)),
+        ("exports.quality", ("execution_quality", "quality_sums")),
+        ("reports.custody", ("custody_part",)),
+        ("merged.risk", ("closes", "risk_part")),
+        ("reports.parts", ("moves_known_from", "moved_in", "cash_books", "statement_part")),
+        ("reports.parts", ("date_ending_at", "moved_at")),
     )
     for name in names
 )

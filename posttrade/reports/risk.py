@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 from oms.events import Occasion
 from posttrade.exposure.report import (
@@ -21,7 +21,7 @@ from posttrade.exposure.returns import Action, Close, Returns, daily_returns, wi
 from posttrade.reports.selection import Store, Where
 
 
-class _Day(NamedTuple):
+class Day(NamedTuple):
     """A row of the table `closes`."""
 
     event_seq: int
@@ -30,11 +30,24 @@ class _Day(NamedTuple):
     accounts: int
 
 
-class _Records:
+class Records(Protocol):
+    """What the report reads: of one store, or of those of all partitions (posttrade/merged)."""
+
+    days: list[Day]
+    earlier: int
+    scenarios: Scenarios
+    imported: dict[str, int]
+
+    def positions(self, index: int) -> Iterator[Position]: ...
+    def equities(self, index: int, level: Level) -> Counter[str]: ...
+    def head(self) -> dict[str, Any]: ...
+
+
+class StoredRecords:
     """The closes up to a trading date, and the selected positions at each of them. `sectors` has
     the symbols of each sector. `prices` has imported closes by symbol, one for each of
     `price_dates`, or 0. Those of these dates that precede the store's first close are scenarios,
-    too: close number n is scenario `earlier` + n."""
+    too: close number n is scenario `earlier` + n. `days` replaces the closes."""
 
     def __init__(
         self,
@@ -47,14 +60,15 @@ class _Records:
         sector: str = "",
         price_dates: Sequence[int] = (),
         prices: Mapping[str, Sequence[float]] | None = None,
+        days: Sequence[Sequence[int]] | None = None,
     ) -> None:
         self._store, self._firm, self._account, self._sector = store, firm, account, sector
         self._sectors = {each: name for name, all_ in (sectors or {}).items() for each in all_}
-        sql = f"SELECT {', '.join(_Day._fields)} FROM closes WHERE trading_date <= ?"
+        sql = f"SELECT {', '.join(Day._fields)} FROM closes WHERE trading_date <= ?"
         rows = store.rows(
             f"{sql} ORDER BY event_seq DESC LIMIT {2 * WINDOW + 1}", (date or 9999_12_31,)
         )
-        self.days = sorted(map(_Day._make, rows))
+        self.days = sorted(map(Day._make, rows)) if days is None else [*map(Day._make, days)]
         self._actions: defaultdict[str, list[Action]] = defaultdict(list)
         sql = "SELECT symbol, event_seq, action, new_shares, old_shares, price_before, price_after"
         for symbol, *terms in store.rows(f"{sql} FROM corporate_actions"):
@@ -66,11 +80,11 @@ class _Records:
         before = sorted({each for each in price_dates if own and each < own[0]})
         self._dates = [*before, *own][-2 * WINDOW - 1 :]
         self.earlier = len(self._dates) - len(own)
-        self.scenarios = Scenarios(len(self._dates), self._returns)
+        self.scenarios = Scenarios(len(self._dates), self.returns)
         self.imported: dict[str, int] = {}
         """By symbol, once its returns are read: how many of the last 250 are imported."""
 
-    def _returns(self, symbol: str) -> Returns:
+    def returns(self, symbol: str) -> Returns:
         own = [*[None] * self.earlier, *self._own_returns(self._ends, symbol)]
         given = zip(self._price_dates, self._prices.get(symbol, ()), strict=False)
         returns = with_imported(own, self._dates, {day: price for day, price in given if price > 0})
@@ -120,17 +134,24 @@ class _Records:
 
     def equities(self, index: int, level: Level) -> Counter[str]:
         """By account or by firm; none for sectors."""
-        sums, where = Counter[str](), self._stated(index)
+        sums, has_idle = Counter[str](), level is Level.FIRM and not self._account
+        for account, firm, equity in self.all_equities(index, with_idle=has_idle):
+            sums[account if level is Level.ACCOUNT else firm] += equity
+        return Counter() if level is Level.SECTOR else sums
+
+    def all_equities(self, index: int, *, with_idle: bool = True) -> Iterator[tuple[str, str, int]]:
+        """The account, the firm and the equity of each selected account."""
+        where = self._stated(index)
         sql = f"SELECT account, equity FROM balances AS b WHERE {where}"
         for account, equity in self._store.rows(sql, where.parameters):
             if self._firm in ("", firm := self._firm_of(account, index)):
-                sums[account if level is Level.ACCOUNT else firm] += equity
-        if level is Level.FIRM and not self._account:
-            sums.update(self._idle_cash(index))
-        return Counter() if level is Level.SECTOR else sums
+                yield account, firm, equity
+        for account, firm, cash in self._idle_cash(index) if with_idle else ():
+            if self._firm in ("", firm) and self._account in ("", account):
+                yield account, firm, cash or 0
 
-    def _idle_cash(self, index: int) -> dict[str, int]:
-        """By firm: the cash of the accounts that a close has left out. It is that of the account's
+    def _idle_cash(self, index: int) -> Iterator[tuple[Any, ...]]:
+        """Account, firm and cash of those that a close has left out. The cash is that of the
         last booking or balances, whichever is later. O(accounts)."""
         end = self.days[index].event_seq
         start = self.days[index - 1].event_seq if index else 0
@@ -149,17 +170,14 @@ class _Records:
             f"AND b.event_seq < {end:d} AND b.occasion = {Occasion.CLOSING:d}"
         )
         sql = (
-            f"SELECT h.firm, {cash} FROM account_history AS h WHERE NOT EXISTS ({stated}) "
-            f"AND h.event_seq = {last('event_seq', 'account_history')}"
+            f"SELECT h.account, h.firm, {cash} FROM account_history AS h "
+            f"WHERE NOT EXISTS ({stated}) AND h.event_seq = {last('event_seq', 'account_history')}"
         )
-        sums = Counter[str]()
-        for firm, amount in self._store.rows(sql):
-            sums[firm] += amount or 0
-        return sums
+        return self._store.rows(sql)
 
     def head(self) -> dict[str, Any]:
         """`date` is 0 before the first close."""
-        last = self.days[-1] if self.days else _Day(0, 0, 0, 0)
+        last = self.days[-1] if self.days else Day(0, 0, 0, 0)
         known = min(max(len(self._dates) - 1, 0), WINDOW)
         return {"date": last.trading_date, "is_counted": last.accounts > 0, "history_days": known}
 
@@ -173,7 +191,12 @@ def risk(
 ) -> Iterator[dict[str, Any]]:
     """First the `date`, and the `totals` of the portfolios of each level. Then those portfolios,
     up to `limit` of each level, with the largest gross exposure first."""
-    records = _Records(store, **selected)
+    return portfolio_rows(StoredRecords(store, **selected), levels, limit, stress_bps)
+
+
+def portfolio_rows(
+    records: Records, levels: Sequence[str], limit: int, stress_bps: int
+) -> Iterator[dict[str, Any]]:
     last = len(records.days) - 1
     positions = list(records.positions(last)) if records.days else []
     grouped = {level: portfolios(positions, level) for level in map(Level, levels)}
@@ -207,7 +230,10 @@ def risk(
 def risk_backtest(store: Store, **selected: Any) -> Iterator[dict[str, Any]]:
     """First the `date`. Then each of the last 250 days that follows an evening with a VaR: that VaR
     of the selected positions as they were held, and their loss on this day."""
-    records = _Records(store, **selected)
+    return backtest_rows(StoredRecords(store, **selected))
+
+
+def backtest_rows(records: Records) -> Iterator[dict[str, Any]]:
     yield records.head()
     for day in range(max(WINDOW + 1 - records.earlier, 1), len(records.days)):
         held, scenario = Portfolio(), records.earlier + day

@@ -11,13 +11,13 @@ import contextlib
 import json
 from collections.abc import AsyncIterator, Callable, Mapping
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from cluster import system
 from cluster.server.http_library import web
 from posttrade.consumer import Unavailable
 from posttrade.gateway_port import Caller, PortRoute, Refusal
-from posttrade.reports.questions import OF_ONE_ACCOUNT, QUESTIONS, answer
+from posttrade.reports.questions import OF_ONE_ACCOUNT, QUESTIONS, Answer, answer
 from posttrade.reports.remote import PATH
 from posttrade.store.database import Database, Location
 
@@ -30,15 +30,27 @@ OPERATORS_AT_ONCE: Final = 16
 _ITEMS_PER_LINE: Final = 2_000
 _UNREAD_S: Final = 300.0
 """A reader that takes nothing for this long is given up: it keeps SQLite from emptying its log."""
+OF_ALL_PARTITIONS: Final = ("statement_file", "closing_value")
+"""The questions of web gateways that home answers for the whole account."""
+
+OfAllStores: TypeAlias = Callable[[str, Mapping[str, Any]], Answer]
 
 
 class _Reading:
     """An answer that is computed in a thread of its own."""
 
-    def __init__(self, location: Location, question: str, values: Mapping[str, Any]) -> None:
+    def __init__(
+        self,
+        location: Location,
+        question: str,
+        values: Mapping[str, Any],
+        of_all: OfAllStores | None = None,
+    ) -> None:
         self._thread = system.executor(1, "report")
         self._databases: list[Database] = []
         self._items = answer(location, question, values, self._databases.append)
+        if of_all is not None and question in OF_ALL_PARTITIONS:
+            self._items = of_all(question, values)
         self._is_busy = False
 
     async def take(self, count: int, convert: Callable[[list[Any]], Any] = list) -> Any:
@@ -63,8 +75,13 @@ def _interrupt(database: Database) -> None:
 
 
 class ReportRoutes:
-    def __init__(self, location: Location, has_lost_events: Callable[[], object] = bool) -> None:
-        self._location, self._has_lost_events = location, has_lost_events
+    def __init__(
+        self,
+        location: Location,
+        has_lost_events: Callable[[], object] = bool,
+        of_all: OfAllStores | None = None,
+    ) -> None:
+        self._location, self._has_lost_events, self._of_all = location, has_lost_events, of_all
         self._turns = asyncio.Semaphore(MEMBERS_AT_ONCE)
         self._asking: list[str] = []
         """The account of each question of a web user that runs or waits."""
@@ -85,7 +102,8 @@ class ReportRoutes:
             )
         try:
             async with asyncio.timeout(MEMBER_TIMEOUT_S), self._turn(values["account"]):
-                with contextlib.closing(_Reading(self._location, question, values)) as reading:
+                asked = self._location, question, values, self._of_all
+                with contextlib.closing(_Reading(*asked)) as reading:
                     state, item = await reading.take(2)
         except TimeoutError:
             sentence = (

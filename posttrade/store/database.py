@@ -147,6 +147,10 @@ class Database(ABC):
     @abstractmethod
     def close(self) -> None: ...
 
+    def schema_of(self, partition: int | None) -> str:
+        """In PostgreSQL: the schema of a partition's store, or that of the views over all."""
+        raise AssertionError("SQLite has a file for each partition")
+
     def one(self, sql: str, parameters: Parameters = ()) -> Row | None:
         """The row of a query that has at most one."""
         found = list(self.rows(sql, parameters))

@@ -18,6 +18,7 @@ import psycopg
 from psycopg.abc import Buffer
 from psycopg.adapt import Loader
 from psycopg.conninfo import conninfo_to_dict
+from psycopg.pq import TransactionStatus
 
 import native
 from cluster import versions
@@ -27,6 +28,7 @@ from posttrade.store.database import FENCES, TOO_MANY_DAYS, Database, Location, 
 from posttrade.store.months import day_index, is_old, month_bounds
 from posttrade.store.packed_rows import PackedRows
 from posttrade.store.schema import TABLES, Dialect, Table
+from posttrade.store.union_views import quoted
 
 _ROWS_PER_FETCH: Final = 2_000
 _ROWS_PER_MERGE: Final = 20_000
@@ -69,6 +71,31 @@ class Postgres(Database):
         if objection := _objection(self._db.info):
             self._db.close()
             raise Unavailable(f"{location} {objection}")
+        self._home = self._choice = ""
+        if location.partitions:
+            try:
+                self._choose_schema()
+            except Unavailable:
+                self._db.close()
+                raise
+
+    def _choose_schema(self) -> None:
+        """Home's store is where that of an undivided exchange is, so growth moves no table."""
+        self._home = (self.one("SELECT current_schema()") or ("",))[0] or "public"
+        if number := self.location.partition:
+            name, exists = self.schema_of(number), "SELECT 1 FROM pg_namespace WHERE nspname = ?"
+            if self._writes and self.one(exists, (name,)) is None:
+                self.execute(
+                    f"BEGIN; SELECT pg_advisory_xact_lock({_WRITERS_LOCK}, {number}); "
+                    f"CREATE SCHEMA IF NOT EXISTS {quoted(name)}; COMMIT"
+                )
+            self._choice = f"SET LOCAL search_path = {quoted(name)}"
+
+    def schema_of(self, partition: int | None) -> str:
+        prefix = "" if self._home == "public" else f"{self._home}_"
+        if partition is None:
+            return f"{prefix}all_partitions"
+        return f"{prefix}partition_{partition}" if partition else self._home
 
     def rows(self, sql: str, parameters: Parameters = ()) -> Iterator[Row]:
         with self._failures(), self._db.cursor(f"rows_{next(self._cursors)}") as cursor:
@@ -78,11 +105,22 @@ class Postgres(Database):
 
     def one(self, sql: str, parameters: Parameters = ()) -> Row | None:
         with self._failures():
-            return self._db.execute(_with_placeholders(sql), parameters).fetchone()
+            return self._run(sql, parameters).fetchone()
 
     def execute(self, sql: str, parameters: Parameters = ()) -> None:
         with self._failures():
-            self._db.execute(_with_placeholders(sql), parameters)
+            self._run(sql, parameters)
+
+    def _run(self, sql: str, parameters: Parameters) -> psycopg.Cursor[Row]:
+        """Each transaction of a further partition first chooses its schema."""
+        if self._choice and self._db.info.transaction_status is TransactionStatus.IDLE:
+            begin, _, rest = sql.partition(";")
+            if not begin.startswith("BEGIN"):
+                with self._db.transaction():
+                    self._db.execute(self._choice)
+                    return self._db.execute(_with_placeholders(sql), parameters)
+            sql = f"{begin}; {self._choice}; {rest}"
+        return self._db.execute(_with_placeholders(sql), parameters)
 
     def has_table(self, name: str) -> bool:
         query = "SELECT 1 FROM pg_tables WHERE tablename = ? AND schemaname = current_schema()"
@@ -272,6 +310,8 @@ def _remedy(error: psycopg.Error) -> str:
         return "a backup or a long query uses the table, so try again later"
     if "max_locks_per_transaction" in (error.diag.message_hint or ""):
         return TOO_MANY_DAYS
+    if "permission denied for database" in str(error):
+        return "each partition needs a schema, so grant CREATE on the database to this user"
     if "statement pooling" in str(error):
         return "the store needs transactions, so set PgBouncer's pool_mode to transaction"
     return "check the server, and store.postgres in exchange.toml"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from oms.events import EventKind
 from posttrade.store import schema as tables
+from posttrade.store import union_views
 from posttrade.store.database import Database, StoreState
 from posttrade.store.lost_rows import set_aside
 from posttrade.store.mapping import KEEP_THE_NAME, bust_marks, fill_mark
@@ -20,6 +21,7 @@ def prepare(database: Database, time_zone: str) -> StoreState:
             for statement in tables.create_table(table, database.dialect):
                 database.execute(statement)
     if version < VERSION:
+        union_views.remove(database, shared_names() if state else ())
         for name in views(database.dialect) if state else ():
             database.execute(f"DROP VIEW IF EXISTS {name}")
         for migration in MIGRATIONS[version:]:
@@ -37,6 +39,11 @@ def prepare(database: Database, time_zone: str) -> StoreState:
         database.execute("DELETE FROM codes")
         database.insert(tables.CODES, codes)
     return state
+
+
+def shared_names() -> list[str]:
+    """The tables and the views that get a view over all partitions."""
+    return [*(table.name for table in tables.TABLES), *views(Dialect.POSTGRES)]
 
 
 def save_state(database: Database, state: StoreState) -> None:

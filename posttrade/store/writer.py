@@ -17,7 +17,7 @@ from posttrade.consumer import SkippingConsumer, Unavailable
 from posttrade.dates import ZoneChanges
 from posttrade.missed import Missed
 from posttrade.same_history import foreign_store
-from posttrade.store import lost_rows, upkeep
+from posttrade.store import lost_rows, union_views, upkeep
 from posttrade.store import schema as tables
 from posttrade.store.connect import connect
 from posttrade.store.database import WAS_EMPTY, Database, Location, Row, StoreState
@@ -83,6 +83,7 @@ class StoreWriter(SkippingConsumer):
         memory = memory_in(database, Carry(**carried))
         calendar = self._calendar = calendar_in(database, state)
         database.commit()
+        union_views.add(database, upkeep.shared_names())
         if state.event_seq and not calendar.changes and state.time_zone != str(self._zone):
             logger.warning(
                 "%s uses the time zone %s for its days, but the exchange uses %s: run `exchange "

@@ -21,8 +21,11 @@ from exchange.records.store_location import store_location
 from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind
 from oms.queries.accounts import instruments_page
+from posttrade.consumer import Unavailable
 from posttrade.exposure.report import Backtest, Scenarios
 from posttrade.exposure.returns import Action, Close, daily_returns, with_imported
+from posttrade.merged.answers import merged
+from posttrade.reports.questions import answer
 
 
 def scenarios(**returns):
@@ -148,7 +151,8 @@ def run(year, monkeypatch):
     """The verb's stdout and stderr. The state machine answers in place of the nodes."""
     path, log, *_ = year
     monkeypatch.setattr(value_at_risk, "ask_all", lambda *_: instruments_page(log.machine.state, 0))
-    monkeypatch.setattr(value_at_risk.Reading, "_ask_nodes", lambda *_: log.batches[0].events[0][0])
+    first_seq = log.batches[0].events[0][0]
+    monkeypatch.setattr("exchange.commands.report._Part._ask_nodes", lambda *_: first_seq)
 
     def run(*words):
         line = ["clearing", "risk", *words, "--config", str(path)]
@@ -192,6 +196,29 @@ def test_the_backtest_takes_the_positions_of_each_evening(year, run):
         assert (row["var"], row["loss"]) == pytest.approx((var, loss), abs=1)
         assert row["is_exceeded"] == (loss > var)
     assert facts["exceedances"] == sum(row["is_exceeded"] for row in facts["days"]) > 0
+
+
+def test_two_partitions_give_the_var_and_the_backtest_of_the_whole_portfolio(year):
+    location, sectors = year[1].location, {"A": ["AAPL"], "M": ["MSFT"]}
+
+    def part(**own):
+        def ask(question, **values):
+            values |= {key: own[key] for key in own if key in values}
+            return iter(json.loads(json.dumps([*answer(location, question, values)][1:])))
+
+        return ask
+
+    def figures(rows):
+        return [{key: row[key] for key in row.keys() - {"equity"}} for row in rows]
+
+    asked = {"account": "ACC1", "sectors": sectors, "sector": "", "date": 0}
+    for question, more in (("risk", {"levels": ["account"]}), ("risk_backtest", {})):
+        whole = list(part()(question, **asked, **more))
+        found = merged([part(sector="A"), part(sector="M")], question, **asked, **more)
+        assert figures(found) == figures(whole)
+        assert whole[1]["var"]
+    with pytest.raises(Unavailable, match="partition 1 has no close of 2030-09-20"):
+        list(merged([part(), part(date=20300919)], "risk", levels=["firm"], **asked))
 
 
 def test_a_short_history_gives_the_exposure_and_says_why_there_is_no_var(run):

@@ -115,8 +115,8 @@ class CommonStatementHandlers(StatementHandlers):
         return reaches[HOME]._replace(since_ns=since_ns, cash=total), page
 
     async def closing_value(self, account: str, until_ns: int) -> int | None:
-        values = await from_all(self._of, lambda x: self._of[x].closing_value(account, until_ns))
-        return None if None in values else sum(filter(None, values))
+        """The post-trade process of home gives the value of the whole account."""
+        return await self._of[HOME].closing_value(account, until_ns)
 
 
 def _cash_before(lines: list[Line]) -> int:

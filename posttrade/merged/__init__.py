@@ -1,0 +1,1 @@
+"""The answers of the stores of all partitions as one (docs/reference/partitions.md)."""

@@ -1,0 +1,81 @@
+"""The alerts of all partitions as one list. An alert and its case belong to the partition of the
+event that its id names."""
+
+from __future__ import annotations
+
+import heapq
+import json
+from collections.abc import Callable, Mapping, Sequence
+from itertools import islice
+from operator import itemgetter
+from typing import Any, TypeAlias
+from zoneinfo import ZoneInfo
+
+from cluster.gaps import SHARD_NUMBERS
+from oms.commands import Command, CommandKind
+from oms.operators.surveillance import CLOSE
+from posttrade.surveillance import case_files
+
+Facts: TypeAlias = dict[str, Any]
+AskAlerts: TypeAlias = Callable[[str, Mapping[str, Any]], Facts]
+"""Asks one partition a question of questions.py."""
+
+
+def partition_of_alert(alert_id: str, count: int) -> int:
+    """Home for an id that names none of so many partitions."""
+    number = alert_id.rpartition("-")[2]
+    is_number = number.isascii() and number.isdigit() and len(number) < 19
+    return found if is_number and (found := int(number) // SHARD_NUMBERS) < count else 0
+
+
+def partitions_of_command(command: Command, count: int) -> Sequence[int]:
+    """Where a WorkCase or a NoteSurveillance belongs. Every partition needs the settings."""
+    if command[0] == CommandKind.WORK_CASE or command[1] == CLOSE:
+        return [partition_of_alert(command[2], count)]
+    return range(count)
+
+
+def merged(parts: Sequence[AskAlerts], question: str, values: Mapping[str, Any]) -> Facts:
+    """Raises as the `parts` do. The settings are those of home, and `differing` lists the
+    partitions that have others."""
+    if "id" in values:
+        return parts[partition_of_alert(values["id"], len(parts))](question, values)
+    if question == "list":
+        return _list(parts, values)
+    if question == "export":
+        return _export(parts, values)
+    answers = [ask(question, values) for ask in parts]
+    own = [each | {"event_seq": 0} for each in answers]
+    return answers[0] | {"differing": [n for n, each in enumerate(own) if each != own[0]]}
+
+
+def _joined(pages: Sequence[Facts], most: int | None = None) -> Facts:
+    alerts = heapq.merge(
+        *(each["alerts"] for each in pages), key=itemgetter("time_ns"), reverse=True
+    )
+    return pages[0] | {
+        **{name: sum(each[name] for each in pages) for name in ("total", "open")},
+        "alerts": list(islice(alerts, most)),
+        "gaps": [gap for each in pages for gap in each["gaps"]],
+    }
+
+
+def _list(parts: Sequence[AskAlerts], values: Mapping[str, Any]) -> Facts:
+    """The cursor is those of the partitions, with commas between them."""
+    before = values.get("before", "")
+    cursors = before.split(",") if before else [""] * len(parts)
+    if len(cursors) != len(parts):
+        raise ValueError(f"`before` cannot be {before!r}: give the `next` of the previous page")
+    pages = [ask("list", {**values, "before": at}) for ask, at in zip(parts, cursors, strict=True)]
+    found = _joined(pages, values.get("limit", 100))
+    for alert in found["alerts"]:
+        cursors[partition_of_alert(alert["id"], len(parts))] = "{event_seq}.{id}".format(**alert)
+    is_cut = len(found["alerts"]) < sum(len(each["alerts"]) for each in pages)
+    return found | {"next": ",".join(cursors) if is_cut or any(p["next"] for p in pages) else ""}
+
+
+def _export(parts: Sequence[AskAlerts], values: Mapping[str, Any]) -> Facts:
+    files = [ask("export", {**values, "format": "json"}) for ask in parts]
+    found = _joined([json.loads(each["text"]) for each in files])
+    text = case_files.list_file(found, values["format"], ZoneInfo(values.get("zone", "UTC")))
+    return files[0] | {"text": text, "total": found["total"], "gaps": found["gaps"]}

@@ -1,0 +1,183 @@
+"""Stores, archives, alerts and notifications of two partitions, also when a part fails."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+
+import pytest
+from support.embedded import embedded_exchange, verb
+from support.notified_user import Story, webhooks
+from support.web_lab import WebLab
+from trading_parts import BASE, DAY, comparable, enter, play, trade
+
+from cluster.server.http_library import aiohttp
+from exchange.config.keys import toml_text
+from exchange.records.store_location import store_location
+from harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
+
+pytestmark = pytest.mark.embedded
+
+
+@pytest.mark.embedded(start="2027-03-01T23:59:52-05:00")
+async def test_balances_are_right_on_both_sides_of_a_midnight_with_cash_under_way(tmp_path):
+    changes = WITH_POST_TRADE | {"trading_day.time_zone": '"America/New_York"'}
+    async with embedded_exchange(tmp_path, changes, partitions=2) as exchange:
+        await exchange.verb("accounts", "type", "ACC1", "cash")
+        await trade(exchange, 2, 3, 1, "NVDA", 100, 0)
+        await exchange.kill("partition-1/relay")
+        await enter(exchange, 1, 1, 10, "NVDA", 100_0000, "W", settles=False)
+        await asyncio.sleep(10)
+        assert exchange.leader_now().state.partitions.moved("ACC1") == -(5 * 10**9)
+        await exchange.restart("partition-1/relay")
+        await exchange.settle()
+        await trade(exchange, 1, 2, 10, "NVDA", 100, 1)
+        await trade(exchange, 1, 2, 10, "AAPL", 100, 2)
+
+        async def statement(*words):
+            return await exchange.verb("accounts", "statement", "ACC1", *words)
+
+        first, second = await statement("--to", DAY), await statement("--from", "2027-03-02")
+        assert (first["cash"], first["total_value"]) == (10**10, 10**10)
+        assert [(line["reason"], line["cash"] - 10**10) for line in second["lines"]] == [
+            *(("opening_balance", 0), ("buy", -1000_0000), ("buy", -2000_0000))
+        ]
+        days = [await statement("--day", day) for day in (DAY, "2027-03-02")]
+        cash = [[row["amount"] for row in day["rows"] if row["section"] == "cash"] for day in days]
+        assert cash == [[0, 10**10], [10**10, 10**10 - 2000_0000]]
+        assert [day["is_final"] for day in days] == [True, False]
+
+
+@pytest.mark.embedded(start="now")  # certificates
+async def test_home_notifies_of_every_log_and_reads_the_others_records(tmp_path, monkeypatch):
+    async with webhooks() as (url, taken, _):
+        changes = WITH_POST_TRADE | WITH_WEB | {"surveillance.enabled": "true"}
+        changes["notifications.webhook_hosts"] = f'["{url}"]'
+        changes["notifications.webhook_networks"] = '["127.0.0.1"]'
+        async with embedded_exchange(tmp_path, changes, partitions=2, tls=True) as exchange:
+            # Each process is as on a machine of its own, which lacks the files of the others.
+            for module, name, nowhere in (
+                (
+                    "store_reader",
+                    "store_location",
+                    lambda c: store_location(c)._replace(path=tmp_path / "no"),
+                ),
+                ("alert_reader", "alerts_path", lambda c: tmp_path / "no"),
+            ):
+                monkeypatch.setattr(f"exchange.records.{module}.{name}", nowhere)
+            trust = ssl.create_default_context(cafile=exchange.config.tls.authority)
+            async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=trust)) as http:
+                lab, story = WebLab(exchange, http), Story(http, url, taken)
+                story.users["ann"] = await lab.add_user("ann", "ACC1")
+                story.users["bob"] = await lab.add_user("bob", "ACC2")
+                await members_story(exchange, story)
+                await lab.add_user("cleo", "", "compliance")
+                await officers_story(exchange, story)
+
+
+async def members_story(exchange, story):
+    await story.trade(exchange, 99, "NVDA")  # the past
+    await story.add_hook(exchange, "/ann")
+    await story.trade(exchange, 100, "NVDA")
+    await story.gets("/ann", 100)
+    await exchange.kill("posttrade")
+    await story.trade(exchange, 101, "NVDA")
+    await story.trade(exchange, 102, "AAPL")
+    await exchange.restart("posttrade")
+    await story.gets("/ann", 100, 101, 102)
+    await asyncio.sleep(1)
+    assert len(story.taken) == 3
+    period = (await exchange.verb("accounts", "statement", "ACC1", "--day", "today"))["period"]
+    text = str(await story.ask(exchange, "GET", f"/v1/statement/{period}?format=csv"))
+    assert ("NVDA" in text, "AAPL" in text) == (True, True)
+
+
+async def officers_story(exchange, story):
+    async def alerts(*words):
+        return await exchange.verb("compliance", "alerts", *words)
+
+    await alerts("notify", "cleo", f"{story.url}/cleo")
+    await alerts("set", "wash_trades.value=1")
+    await alerts("relate", "ONE", "ACC1", "ACC2")
+    assert (await alerts("settings", "--partition", 1))["related"] == {"ONE": ["ACC1", "ACC2"]}
+    for symbol in ["MSFT"] * 3 + ["GOOG"] * 3:
+        await story.trade(exchange, 100, symbol)
+    await exchange.verb("market", "end-day")
+    first = await alerts("list", "--limit", 1)
+    second = await alerts("list", "--limit", 1, "--before", first["next"])
+    found = [*first["alerts"], *second["alerts"]]
+    assert ([each["symbol"] for each in found], second["next"]) == (["GOOG", "MSFT"], "")
+
+    def notified():
+        return sorted(body["data"]["alertId"] for path, body in story.taken if path == "/cleo")
+
+    await wait_for(lambda: notified() == sorted(each["id"] for each in found), "cleo knows", 20)
+    await exchange.verb("compliance", "kyc", "set", "ACC1", "account-closed", "--reason", "left")
+    for alert, is_held in zip(found, (True, False), strict=True):
+        await alerts("close", alert["id"], "--reason", "nothing")
+        erasure = await exchange.verb(
+            "compliance", "erase-person", "--account", "ACC1", "--dry-run"
+        )
+        assert any("must be kept for now" in each for each in erasure["obstacles"]) is is_held
+
+
+async def test_each_partition_has_its_own_archive_and_proofs(tmp_path):
+    changes = WITH_POST_TRADE | {"archive.folder": '"archive"', "audit.checkpoint_s": "60"}
+    async with embedded_exchange(tmp_path, changes, partitions=2) as exchange:
+        await trade(exchange, 1, 2, 10, "NVDA", 100, 0)
+        flushed = (await exchange.verb("records", "archive", "flush"))["partitions"]
+        assert [each["event_seq"] // BASE for each in flushed] == [0, 1]
+        checked = await exchange.verb("records", "archive", "verify", "--replay")
+        assert len({each["head"] for each in checked["partitions"]}) == 2
+        proof, keys = tmp_path / "proof", tmp_path / "keys"
+        await exchange.verb("audit", "prove", "--trade", BASE + 1, "--side", "buy", "-o", proof)
+        for number, code in ((1, 0), (0, 1)):
+            keys.write_text(await exchange.output("audit", "keys", "--partition", number))
+            assert verb("audit", "verify", proof, "--key", keys).returncode == code
+
+
+async def test_no_sum_lacks_a_partition_in_silence(tmp_path):
+    async with embedded_exchange(tmp_path, WITH_POST_TRADE, partitions=2) as exchange:
+        await trade(exchange, 1, 2, 10, "AAPL", 100, 0)
+        await exchange.kill("partition-1/posttrade")
+        await trade(exchange, 1, 2, 10, "NVDA", 100, 1)
+        facts = await exchange.verb("report", "volume")
+        assert not facts["is_complete"]
+        assert facts["warnings"][0].startswith("partition 1: the store")
+        store_location(exchange.config.of_partition(1)).path.unlink()
+        for line in ("report volume", f"accounts statement ACC1 --day {DAY}", "clearing risk"):
+            assert "partition 1: " in await exchange.refusal(*line.split())
+        assert (await exchange.verb("report", "volume", "--partition", 0))["is_complete"]
+        statuses = await exchange.command("records", "store", "status", as_json=True)
+        assert statuses.returncode == 1
+        assert ["error" in each for each in statuses.json()["partitions"]] == [False, True]
+
+
+async def test_one_postgres_has_a_schema_for_each_and_views_over_them(tmp_path, postgres_server):
+    psycopg, server = pytest.importorskip("psycopg"), postgres_server
+    name = server.new_database()
+    changes = WITH_POST_TRADE | {
+        "store.postgres": toml_text(server.url(name, with_password=False)),
+        "store.password_file": toml_text(server.password_file),
+    }
+
+    def rows(query):
+        with psycopg.connect(server.url(name)) as connection:
+            return connection.execute(query).fetchall()
+
+    async with embedded_exchange(tmp_path, changes, partitions=2) as exchange:
+        await play(exchange)
+        assert (await exchange.verb("clearing", "check"))["is_ok"]
+        before = await exchange.verb("accounts", "statement", "ACC1", "--day", DAY)
+        assert (await exchange.verb("clearing", "risk"))["portfolios"]
+        counts = "SELECT partition, count(*) FROM all_partitions.trades_view GROUP BY 1 ORDER BY 1"
+        transit = "SELECT count(*), sum(amount) FROM all_partitions.clearing_balances_view "
+        transit += "WHERE book = 'transit'"
+        assert (rows(counts), rows(transit)) == ([(0, 2), (1, 5)], [(2, 0)])
+        assert rows("SELECT DISTINCT symbol FROM public.trades") == [("AAPL",)]
+        await exchange.verb("records", "store", "rebuild", "--yes", "--partition", 1)
+        await exchange.kill("partition-1/posttrade")
+        await exchange.restart("partition-1/posttrade")
+        after = await exchange.verb("accounts", "statement", "ACC1", "--day", DAY)
+        assert comparable(after) == comparable(before)
+        assert (rows(counts), rows(transit)) == ([(0, 2), (1, 5)], [(2, 0)])
