@@ -160,12 +160,8 @@ async def test_orders_lists_and_balances_of_both_partitions(tmp_path):
         assert history["cashflow"].keys() <= {"CSD", "FEE"}
 
         file = lab.url("/v1/statement/2027-03?format=csv")
-        assert (
-            "partition=0 to 1"
-            in (await lab.ask(ann, "GET", "/v1/statement/2027-03")).body["detail"]
-        )
-        async with lab.http.get(f"{file}&partition=1", headers=ann.headers) as reply:
-            assert [each in await reply.text() for each in ("NVDA", "AAPL")] == [True, False]
+        async with lab.http.get(file, headers=ann.headers) as reply:
+            assert [each in await reply.text() for each in ("NVDA", "AAPL")] == [True, True]
         ids = [each["orderId"] for each in (await lab.get("/v1/orders", limit=2))["orders"]]
         shares = {"allocationId": "X", "shares": [{"account": "ACC1", "quantity": 10}]}
         mixed = await lab.ask(ann, "POST", "/v1/allocations", shares | {"orderIds": ids})

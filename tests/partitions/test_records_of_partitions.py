@@ -88,8 +88,10 @@ async def members_story(exchange, story):
     await asyncio.sleep(1)
     assert len(story.taken) == 3
     period = (await exchange.verb("accounts", "statement", "ACC1", "--day", "today"))["period"]
-    text = str(await story.ask(exchange, "GET", f"/v1/statement/{period}?format=csv"))
-    assert ("NVDA" in text, "AAPL" in text) == (True, True)
+    url = WebLab(exchange, story.http).url(f"/v1/statement/{period}?format=csv")
+    async with story.http.get(url, headers=story.users["ann"].headers) as reply:
+        text = await reply.text()
+    assert [each in text for each in ("NVDA", "AAPL", "partition_move")] == [True, True, False]
 
 
 async def officers_story(exchange, story):

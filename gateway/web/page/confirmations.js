@@ -113,12 +113,8 @@ export function StatementBar() {
     const period = isMonthly ? date.slice(0, 7) : date;
     setBusy(true);
     try {
-      const count = store.state.status?.partitions; // each partition has its own file
-      for (let number = 0; number < (count ?? 1); number++) {
-        const text = await requestOnce("GET", `/v1/statement/${period}?format=${format}${count ? `&partition=${number}` : ""}`);
-        const name = `statement-${account}-${period}${count ? `-partition-${number}` : ""}.${format}`;
-        saveBlob(name, new Blob([text], { type: `text/${format};charset=utf-8` }));
-      }
+      const text = await requestOnce("GET", `/v1/statement/${period}?format=${format}`);
+      saveBlob(`statement-${account}-${period}.${format}`, new Blob([text], { type: `text/${format};charset=utf-8` }));
     } catch (error) {
       if (!isLoggedOut(error)) notify("bad", `No statement was saved: ${messageOf(error)}`);
     }

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import heapq
 from itertools import islice
-from typing import Annotated, Any, Final
+from typing import Any, Final
 
-from msgspec import Meta, Struct, structs
+from msgspec import Struct, structs
 
 from cluster.server.http_library import web
 from gateway.dates import Dates
@@ -22,13 +22,12 @@ from gateway.web.v1.allocations import AllocationHandlers
 from gateway.web.v1.confirmations import (
     ConfirmationHandlers,
     ConfirmationList,
-    StatementFileQuery,
 )
 from gateway.web.v1.fees import FeeHandlers
 from gateway.web.v1.models import Portfolio
 from gateway.web.v1.statement import StatementHandlers
 from oms.accounts.statement import OPENING_CASH, Line
-from oms.commands import HOME, PARTITIONS_MAX, AllocateShares
+from oms.commands import HOME, AllocateShares
 from oms.events import AllocationAnswered, FeesReported
 from oms.events.clearing import AllocationRefusal
 from protocols.event_positions import numbers_in, partition_of, start_of, text_of
@@ -54,12 +53,6 @@ class JoinedConfirmationList(ConfirmationList, omit_defaults=True):
     `sequence`, which has a position for each partition."""
 
     sequence: str  # type: ignore[assignment]
-
-
-class PartFileQuery(StatementFileQuery, forbid_unknown_fields=True):
-    """The form of the statement, and the partition whose part of the account it shows."""
-
-    partition: Annotated[int, Meta(ge=0, le=PARTITIONS_MAX - 1)] | None = None
 
 
 async def show_portfolio(links: Links, lookup: CommonLookup, call: Call) -> SummedPortfolio:
@@ -175,18 +168,8 @@ class CommonConfirmationHandlers(ConfirmationHandlers):
         )
 
     async def statement(self, call: Call) -> web.Response:
-        number, last = call.query.partition, len(self._links) - 1
-        if number is None or number > last:
-            raise ApiError(
-                Code.INVALID_FIELD,
-                f"each partition has its own file of a statement: give partition=0 to {last}, or "
-                "read all lines with GET /v1/statement",
-            )
-        with self._links[number].naming():
-            response = await self._of[self._links[number]].statement(call)
-        name, _, form = response.headers["Content-Disposition"].rpartition(".")
-        response.headers["Content-Disposition"] = f"{name}-partition-{number}.{form}"
-        return response
+        """The post-trade process of home makes the statement of the whole account."""
+        return await self._of[self._links[HOME]].statement(call)
 
 
 class CommonFeeHandlers(FeeHandlers):

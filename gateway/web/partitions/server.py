@@ -230,7 +230,6 @@ class CommonWebSite(WebSite):
                 "answer": of_market.PlacedInstrumentList,
             },
             "/v1/confirmations": {"answer": of_account.JoinedConfirmationList},
-            "/v1/statement/{period}": {"query": of_account.PartFileQuery},
             "/v1/status": {"handler": self._statuses.state},
             "/v1/trading-status": {"answer": of_market.PartitionedStatus},
             "/v1/quotes": {"answer": of_market.JoinedQuoteList},
