@@ -113,8 +113,8 @@ class CommonWebGateway(WebGateway):
             self._fail(RuntimeError(f"{problem}. This process stops: start it again"))
 
     def _on_refusal(self, number: int, code: Refusal | None, text: str) -> None:
-        """A new start cures most refusals. One that lasts must not keep the gateway from serving the
-        other partitions."""
+        """A new start cures most refusals. One that lasts must not keep the gateway from serving
+        the other partitions."""
         problem = f"partition {number} refuses gateway {self.settings.gateway_id}: {text}"
         if self._site.links[number].entry.is_open:
             self._fail(RuntimeError(f"{problem}. This process stops: start it again"))
