@@ -137,7 +137,7 @@ class FaultyOrderEntry(OrderEntry):
                 return
             head = int(CommandKind.PROVOKE_ORDER), fix.peer, entry.number
             order = fault.subject, fault.amount, fault.name == FaultName.CANCEL
-            self._provoke(session, ProvokeOrder(*head, *order))
+            self._queue.submit(ProvokeOrder(*head, *order))
             entry.state = State.SUBMITTED
         elif _is_immediate(fault) and fix.state is not SessionState.ACTIVE:
             faults.end(entry, State.REFUSED, f"{fix.peer} is not logged on")
@@ -145,10 +145,6 @@ class FaultyOrderEntry(OrderEntry):
             fix.is_silent, entry.until_ns = True, now_ns + fault.amount * NS_PER_SECOND
         elif _is_immediate(fault):
             faults.end(entry, State.DONE, self._disturb(session, faults, fault, now_ns))
-
-    def _provoke(self, session: ClientSession, command: ProvokeOrder) -> None:
-        """A common gateway asks the partitions in turn for the order."""
-        self._queue.submit(command)
 
     def _disturb(
         self, session: ClientSession, faults: SessionFaults, fault: Fault, now_ns: int

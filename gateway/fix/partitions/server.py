@@ -9,17 +9,14 @@ from functools import partial
 from typing import Any, Final, cast
 
 from cluster.client import ClusterClient
-from gateway.fix.client_session import ClientSession, Times
 from gateway.fix.faults.order_entry import FaultyOrderEntry
 from gateway.fix.partitions.links import Link, Links
 from gateway.fix.partitions.merging import CommonDropCopy, Merging
 from gateway.fix.partitions.order_entry import CommonOrderEntry
-from gateway.fix.partitions.session import CommonSession
 from gateway.fix.server import DropCopyGateway, FaultyFixGateway, FixGateway
 from gateway.metrics import Gauge
 from gateway.process import OrderEntry
-from oms.commands import HOME, ProvokeOrder
-from oms.events import Event, EventKind, OrderProvoked
+from oms.commands import HOME
 from oms.queries.instrument_names import InstrumentNames
 
 
@@ -100,33 +97,7 @@ class CommonGateway(_Common):
 
 
 class _FaultyCommonEntry(FaultyOrderEntry, CommonOrderEntry):
-    """A fault names an order by its ClOrdID, so the partitions are asked for it in turn."""
-
-    def _load(self) -> None:
-        super()._load()
-        self._provoked: dict[int, ProvokeOrder] = {}
-
-    def _provoke(self, session: ClientSession, command: ProvokeOrder) -> None:
-        self._ask(session, command, HOME)
-
-    def _ask(self, session: ClientSession, command: ProvokeOrder, first: int) -> bool:
-        """Returns whether a partition from `first` on is available."""
-        assert isinstance(session, CommonSession), "_session_class has made it"
-        leg = next((each for each in session.legs[first:] if not each.is_down), None)
-        if leg is not None:
-            self._provoked[command.fault_number] = command
-            self._submit(session, leg, command)
-        return leg is not None
-
-    def _on_event(
-        self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
-    ) -> None:
-        if event[0] == EventKind.ORDER_PROVOKED:
-            answer = OrderProvoked(*event)
-            command = self._provoked.pop(answer.fault_number, None)
-            if command and answer.problem and self._ask(session, command, self._link.number + 1):
-                return
-        super()._on_event(session, seq, event, times, is_past)
+    """A fault that concerns an order comes from the partition of that order."""
 
 
 class FaultyCommonGateway(CommonGateway, FaultyFixGateway):
