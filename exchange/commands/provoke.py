@@ -246,8 +246,7 @@ def _provoke(config: Config, session: str, fault: Fault) -> None:
         _add_counterparty(config.of_partition(HOME))
     command = Provoke(CommandKind.PROVOKE, session, *fault)
     act_or_fail(config, command, only=_partition_for(config, session, fault))
-    after = max((row["number"] for row in earlier), default=0)
-    row = system.run(_taken(config, session, fault, after))
+    row = system.run(_taken(config, session, fault, {row["number"] for row in earlier}))
     if row["state"] == "refused":
         raise Failed(row["result"])
     report({"session": session, **row}, f"{row['fault']}: {row['result'] or row['state']}")
@@ -284,12 +283,12 @@ def _add_counterparty(config: Config) -> None:
     say(f"added the house account {COUNTERPARTY.account}, which takes the other side of fills")
 
 
-async def _taken(config: Config, session: str, fault: Fault, after: int) -> Row:
+async def _taken(config: Config, session: str, fault: Fault, earlier: set[int]) -> Row:
     """The gateway's row of a fault, once it waits for the client or has ended."""
     deadline_s = system.monotonic() + _ANSWER_S
     while system.monotonic() < deadline_s:
         rows = (await _faults(config, session))[session]
-        new = (row for row in rows if row["number"] > after and row["name"] == fault.name)
+        new = (row for row in rows if row["number"] not in earlier and row["name"] == fault.name)
         if (row := next(new, None)) is not None and row["state"] != "submitted":
             return row
         await asyncio.sleep(_POLL_S)

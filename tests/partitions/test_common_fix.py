@@ -5,18 +5,29 @@ from __future__ import annotations
 import asyncio
 import random
 from collections import Counter
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import pytest
 
 import native
 from cluster import system
+from exchange.config.file import load
 from gateway.fix.partitions import joins
+from harness.local import WITH_FIX_MARKET_DATA
 from oms.handlers import queries
 from protocols.fix import format_utc_timestamp
-from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from protocols.ouch50 import decode_outbound
+from protocols.ouch50_codes import RejectReason
+from protocols.ouch50_messages import EnterOrder
+from replicated_exchange.clients.fix_client import FixClient, FixClientError, new_order_single
+from replicated_exchange.clients.ouch_client import OuchClient
 from tests.support.drop_copy_reader import READER, Reader
-from tests.support.embedded import embedded_exchange
+from tests.support.embedded import (
+    EmbeddedExchange,
+    embedded_exchange,
+    new_embedded_exchange,
+    started,
+)
 from tests.support.resetting_client import ResettingClient
 
 pytestmark = pytest.mark.embedded
@@ -52,7 +63,10 @@ class Member:
     async def rest(self, *orders):
         for name, symbol in orders:
             self.order(name, symbol)
-        await until(lambda: all(self.told(name, 150) == [("8", "0")] for name, _ in orders))
+        await until(lambda: all(self.told(name) for name, _ in orders))
+        assert [self.told(name, 150, 58) for name, _ in orders] == [[("8", "0", None)]] * len(
+            orders
+        )
 
     @property
     def news(self):
@@ -335,3 +349,141 @@ async def test_a_partition_that_was_away_learns_of_a_reset_and_of_a_disconnect(t
         await until(lambda: again.told("SENT-OFFLINE", 150) == [("8", "0")])
         assert [each.get(150) for each in again.messages].count("4") == 9
         await again.client.stop()
+
+
+async def restore(exchange, number, backup):
+    own, only = exchange.partitions[number], ("--partition", number, "--yes")
+    for name, service in sorted(own.running.items(), key=lambda e: e[0].startswith("node")):
+        if service.runs:
+            await own.terminate(name)
+    await exchange.verb("reset", "--for-restore", *only)
+    await exchange.verb("restore", backup, *only)
+    await exchange.start_only(*(own.config.full_name(e.name) for e in own.config.processes()))
+    await exchange.settle()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("lost", [1, 0])
+async def test_the_restore_of_one_partition_repeats_no_order_and_loses_no_other(tmp_path, lost):
+    there, here = ("AAPL", "NVDA")[lost], ("NVDA", "AAPL")[lost]
+    async with trading(tmp_path / "x") as (exchange, member):
+        idle = Member(exchange, "CLIENT2")
+        await idle.client.start()
+        await member.rest(("KEPT", there), ("H1", here))
+        await exchange.verb("backup", tmp_path / "backup")
+        await member.rest(("LOST", there), ("H2", here))
+        gateway = exchange.running[GATEWAY].service
+        await restore(exchange, lost, tmp_path / "backup")
+        if lost:  # a client that has lost nothing only gets News
+            await until(lambda: "Partition 1 is available again" in idle.news)
+            await until(lambda: any("was restored" in each for each in idle.news))
+            await idle.rest(("I", there))
+            assert (idle.client.disconnects, exchange.running[GATEWAY].service) == (0, gateway)
+        await idle.client.stop()
+        await until(lambda: not member.client.is_logged_on)
+        with suppress(FixClientError):
+            await member.client.stop()
+
+        address = exchange.config.fix_address("CLIENT1")
+        client = await ResettingClient("CLIENT1").log_on(address)
+        again = await client.everything()
+        assert sorted(again) == [(name, "0", "0", "Y") for name in ("H1", "H2", "KEPT")]
+        assert "was restored" in client.news[0]
+        for name, symbol in ("T", there), ("H3", here):
+            client.send("D", *new_order_single(name, symbol, 1, 10, "100"))
+        await client.until(lambda: len(client.reports) == 5)
+        assert open_orders(exchange, lost) == ["KEPT", "T"]
+        assert open_orders(exchange, 1 - lost) == ["H1", "H2", "H3"]
+        await client.drop()
+        await asyncio.sleep(1.5)  # the gateway stores the receipt
+        await exchange.kill(GATEWAY)
+        await exchange.restart(GATEWAY)
+        client = await ResettingClient("CLIENT1").log_on(address)
+        assert (await client.everything(), client.news) == ([], [])
+        await client.drop()
+
+
+@pytest.mark.long
+async def test_a_session_keeps_its_numbers_and_messages_when_the_exchange_grows(tmp_path):
+    async with embedded_exchange(tmp_path) as one:
+        member = Member(one)
+        await member.client.start()
+        await member.rest(("OLD", "AAPL"))
+        await one.verb("partitions", "add", "--yes", "--symbols", "N-Z")
+    async with started(EmbeddedExchange(load(one.config.source))) as two:
+        await member.client.wait_logged_on()
+        await two.verb("instruments", "add", "NEWCO", "--reference-price", "100.00")
+        await two.verb("market", "open", "NEWCO")
+        await member.rest(("NEW", "NEWCO"), ("HOME", "AAPL"))
+        assert (open_orders(two, 0), open_orders(two, 1)) == (["HOME", "OLD"], ["NEW"])
+        await member.client.stop()
+        again = Member(two)  # it has lost all messages
+        again.client.next_out = member.client.next_out
+        await again.client.start()
+        await until(lambda: len(again.messages) == len(member.messages))
+        assert values(again.messages, 34, 17) == values(member.messages, 34, 17)
+        await again.client.stop()
+
+
+@pytest.mark.long
+async def test_other_clients_of_an_exchange_with_partitions(tmp_path):
+    """Tied and added sessions, faults, an emergency, OUCH and market data."""
+    changes = WITH_FIX_MARKET_DATA | {"fix.test_exchange": "true"}
+    more = '\n[[market_data_sessions]]\ncomp_id = "MD1"\n'
+    path = new_embedded_exchange(tmp_path, changes, more=more, partitions=2).config.source
+    ties = {"number = 0  # home\n": "CLIENT2", "number = 1\n": "CLIENT3"}
+    for line, name in ties.items():
+        path.write_text(path.read_text().replace(line, f'{line}sessions = ["{name}"]\n'))
+    async with started(EmbeddedExchange(load(path))) as exchange:
+        with path.open("a") as file:
+            file.write('\n[[fix_sessions]]\ncomp_id = "ADDED"\naccount = "ACC1"\n')
+        await exchange.verb("config", "apply")
+        exchange.config = load(path)
+        members = [Member(exchange, name) for name in ("ADDED", "CLIENT2", "CLIENT3")]
+        for member in members:
+            await member.client.start()
+            for symbol in "AAPL", "NVDA":
+                member.order(symbol, symbol)
+        await until(lambda: all(len(each.messages) == 2 for each in members))
+        told = [[each.told(name, 150)[0][1] for name in ("AAPL", "NVDA")] for each in members]
+        assert told == [["0", "0"], ["0", "8"], ["8", "0"]]
+
+        await exchange.verb("sim", "provoke", "cancel", "ADDED", "--order", "NVDA")
+        await until(lambda: members[0].told("NVDA", 150) == [("8", "0"), ("8", "4")])
+        await exchange.verb("sim", "provoke", "cancel", "ADDED", "--order", "AAPL")
+
+        answers = []
+        ouch = OuchClient(exchange.config.addresses.ouch, "OUCH1", lambda _, m: answers.append(m))
+        await ouch.start()
+        ouch.send(EnterOrder(1, "B", 10, "NVDA", 100_0000, "0", "Y", "A", "N", "N", "a"))
+        await until(lambda: answers and answers[-1][:1] == b"J")
+        assert decode_outbound(answers[-1]).reason == RejectReason.INVALID_SYMBOL
+        await ouch.stop()
+
+        address = exchange.partitions[1].config.addresses.fix_market_data[0]
+        reader = await ResettingClient("MD1").log_on(address)
+        reader.send("x", (320, "X"), (559, 4))
+        await reader.until(lambda: reader.messages[-1].msg_type == "y")
+        assert values(reader.messages[-1:], 393, 58) == [("y", "4", "tick 0.01, partition 1")]
+        await reader.drop()
+
+        await exchange.verb("market", "emergency-close", "--yes")
+        await exchange.settle()
+        for member in members:
+            await member.client.stop()
+        assert members[0].news == members[1].news == ["Every symbol is closed in an emergency"]
+
+
+@pytest.mark.long
+async def test_a_session_that_the_operator_removes_is_logged_out_once(tmp_path):
+    more = '\n[[fix_sessions]]\ncomp_id = "GONE"\naccount = "ACC1"\n'
+    async with embedded_exchange(tmp_path, more=more, partitions=2) as exchange:
+        member, path = Member(exchange, "GONE", reconnect=False), exchange.config.source
+        await member.client.start()
+        await member.rest(("N", "NVDA"))
+        path.write_text(path.read_text().replace(more, ""))
+        await exchange.verb("config", "apply")
+        await exchange.settle()
+        assert not member.client.is_logged_on
+        assert member.news == ["The exchange operator has removed this session"]
+        assert not open_orders(exchange, 1, "GONE")

@@ -16,7 +16,6 @@ from gateway.fix.client_session import ClientSession, Times
 from gateway.fix.drop_copy import DropCopy
 from gateway.fix.order_entry import OrderEntry
 from gateway.fix.partitions.links import Link
-from gateway.fix.restores import has_lost_reports
 from gateway.fix.session_layer.store import PROGRESS_FILE, ProgressFile, SessionStore
 from gateway.order_entry import PastEvent
 from native.events import NumberedEvents
@@ -24,8 +23,6 @@ from oms.commands import HOME, PARTITIONS_MAX
 from oms.events import EmergencyClosed, Event, EventKind, SessionRestored, StatusSet
 from protocols.fix import NS_PER_SECOND, parse_utc_timestamp
 
-_COMMON: Final = "common"
-"""The first mark of a store."""
 _OF_ALL_PARTITIONS: Final = frozenset((EventKind.STATUS_SET, EventKind.EMERGENCY_CLOSED))
 """Without a symbol, each partition has such an event."""
 _SAME_STOP_S: Final = 2
@@ -59,7 +56,7 @@ class Merging(OrderEntry):
 
     def _adopt(self, store: SessionStore) -> None:
         """Mark a store that is new, or that has known only one partition."""
-        store.append_mark(_COMMON, 1)
+        store.append_mark(f"restored {HOME}", store.numbering.restored_s)
 
     # ---- events ----
 
@@ -138,17 +135,16 @@ class Merging(OrderEntry):
             super()._on_event(session, seq, event, times, is_past)
 
     def _on_restore(self, session: ClientSession, event: Event) -> None:
-        """The stores are in home's folder, so for them the restore of another partition is like a
-        rescue. Lost reports count even if a later restore of another partition is known."""
-        store, restored = session.store, SessionRestored(*event)
-        if self._link.number != HOME:
-            restored = restored._replace(is_rescue=True)
-        if has_lost := has_lost_reports(store, restored):
-            restored_s = max(restored.restored_s, store.numbering.restored_s + 1)
-            restored = restored._replace(restored_s=restored_s)
-        super()._on_restore(session, restored)
-        if has_lost:
-            store.append_passed(restored.next_event_seq)
+        """Each restore of each partition counts once, whatever their order. The stores are in
+        home's folder, so for them the restore of another partition is like a rescue. Only home can
+        say whether they were restored too."""
+        store, restored, number = session.store, SessionRestored(*event), self._link.number
+        if restored.restored_s <= store.marks.get(f"restored {number}", 0):
+            return
+        is_rescue = restored.is_rescue or (number != HOME and self.links[HOME].was_reached)
+        restored_s = max(restored.restored_s, store.numbering.restored_s + 1)
+        super()._on_restore(session, restored._replace(is_rescue=is_rescue, restored_s=restored_s))
+        store.append_mark(f"restored {number}", restored.restored_s)
 
     # ---- time, and the end ----
 

@@ -306,7 +306,7 @@ class CommonOrderEntry(Merging):
                     leg.verdict = TimedEvent(seq, event, "")
         elif len(session.legs) > 1 and (key := key_of(event)) is not None:
             self._on_part(session, leg, key, TimedEvent(seq, event, times.transact))
-        elif kind != EventKind.SESSION_REMOVED or leg.is_open:
+        elif kind != EventKind.SESSION_REMOVED or leg.covered is not None:
             if kind == EventKind.SESSION_RESTORED:
                 session.doubt_numbers(leg, SessionRestored(*event))
             for join in session.joins if kind in ORDER_REPORTS else ():

@@ -48,7 +48,8 @@ class _Common(FixGateway):
         """`connectors` and `partition_of` are those of Links, and the rest those of FixGateway."""
         super().__init__(*arguments, **options)
         of_home = partial(self._make_cluster, self.settings.gateway_id, self.settings.nodes)
-        self._connectors, self._partition_of = {**connectors, HOME: of_home}, partition_of
+        self._connectors = dict(connectors)
+        self._connectors[HOME], self._partition_of = of_home, partition_of
 
     @property
     def _each(self) -> list[Link]:
@@ -62,7 +63,7 @@ class _Common(FixGateway):
         return entry, cluster
 
     def _gauges(self) -> dict[str, Gauge]:
-        text = "Partitions that this gateway cannot reach"
+        text = "Partitions that a gateway for common sessions cannot reach"
         missing = Gauge(text, lambda: sum(link.is_down for link in self._each))
         return super()._gauges() | {"partitions_missing": missing}
 
