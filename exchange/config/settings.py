@@ -435,16 +435,17 @@ def _post_trade_settings(
 def watched_processes(config: Config) -> tuple[Watched, ...]:
     """The processes that the operations page lists."""
     processes = config.processes()
-    names = {(each.client_id, each.is_spare): each.name for each in processes}
+    names = {(each.client_id, each.is_spare): config.full_name(each.name) for each in processes}
     return tuple(
         Watched(
-            name=each.name,
+            name=config.full_name(each.name),
             title=each.kind.title,
             task=each.kind.task,
             http=each.http,
             takes_orders=each.kind.takes_orders,
             has_sessions=each.kind.takes_orders or bool(each.kind.clients),
             has_parts=each.kind is kinds.POST_TRADE,
+            is_relay=each.kind is kinds.RELAY,
             can_have_spare=bool(each.kind.spare_ports),
             partner=names.get((each.client_id, not each.is_spare)),
         )

@@ -220,9 +220,15 @@ def operations(config: Config, process: Process) -> Factory:
     cluster, store = _cluster_client(config, process), store_asker(config, process.name, PAGE_S)
     ledger = store_asker(config, process.name, LEDGER_S)
     reader, notifies = AlertReader(config, process.name), config.notifications.is_enabled
+    partitions = None
+    if config.partitions:
+        from exchange.wiring.operations_parts import partitioned
+
+        partitions = partitioned(config, process)
     return partial(
         OperationsSite,
         own,
+        partitions=partitions,
         cluster=cluster,
         tls=tls,
         store=store,

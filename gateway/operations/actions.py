@@ -4,21 +4,23 @@ the person who is logged in and the reason."""
 from __future__ import annotations
 
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from enum import StrEnum
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final, Literal, Protocol
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
 from cluster import admin
 from cluster.codec import REASON_LENGTH
 from cluster.settings import Address
+from gateway.all_partitions.commands import Given, give
+from gateway.all_partitions.nodes import AWAY, Partitions, local_number, unique_number
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code
-from gateway.operations.facts import change_number
-from gateway.operations.overview import Overview
+from gateway.operations.facts import PartitionQuery, change_number, partition_in
 from oms.accounts.limits import HIGHEST_VALUE, Scope, Setter, Status
 from oms.commands import (
+    HOME,
     AdjustCash,
     ApproveChange,
     Command,
@@ -154,11 +156,22 @@ class FactorReset(Struct, forbid_unknown_fields=True):
 
 class Outcome(Struct):
     """The result of a command: a sentence, and the number of the change if it waits for a second
-    operator. `question` has the warnings about a payment that has not been booked."""
+    operator. `question` has the warnings about a payment that has not been booked.
+    `partition` is that of the change, and `missing_partitions` may not have the command."""
 
     text: str
     change: int | None = None
     question: list[str] | UnsetType = UNSET
+    partition: int | UnsetType = UNSET
+    missing_partitions: list[int] | UnsetType = UNSET
+
+
+class Targets(Protocol):
+    """The part of the overview of one partition, or of all, that is needed."""
+
+    def on_command(self) -> None: ...
+    async def symbols(self) -> list[str] | None: ...
+    async def has_limits(self, scope: int, name: str) -> bool: ...
 
 
 class Actions:
@@ -166,12 +179,18 @@ class Actions:
 
     def __init__(
         self,
-        nodes: dict[int, Address],
+        partitions: Sequence[dict[int, Address]],
         tls: ssl.SSLContext | None,
-        overview: Overview,
+        overview: Targets,
+        only: int | None = None,
     ) -> None:
-        """`overview` is notified of each command, and supplies the names of its targets."""
-        self._nodes = nodes
+        """`partitions` has the nodes of each. `overview` is notified of each command, and supplies
+        the names of its targets. With `only`, all commands are for that partition."""
+        self._partitions, self._only = partitions, only
+        self._nodes = partitions[HOME]
+        self.has_partitions = len(partitions) > 1
+        """The events of a command may then be those of only some partitions, so the answers count
+        no instruments and no orders."""
         self._tls = tls
         self._overview = overview
 
@@ -180,7 +199,9 @@ class Actions:
         return [
             _route("/v1/market", self.change_market, "Open, halt, resume or close", MarketChange),
             _route("/v1/status", self.set_status, "Set or lift a kill switch", StatusChange),
-            _route("/v1/changes/{number}", self.answer, "Approve or reject a change", Answer),
+            _route(
+                "/v1/changes/{number}", self.answer, "Approve or reject a change", Answer
+            )._replace(query=PartitionQuery),
             _route("/v1/deposits", self.deposit, "Book cash", Deposit),
             _route("/v1/limits", self.set_limits, "Set limits", LimitsChange),
             _route("/v1/factor-resets", self.reset_factor, "Remove a second factor", FactorReset),
@@ -196,6 +217,8 @@ class Actions:
             changed = {TradingAction(*each).symbol for each in actions}
             if any(each[0] == EventKind.OPENING_HELD for each in events) and not changed:
                 return "nothing has changed"
+            if self.has_partitions and not asked.symbol:
+                return f"the instruments are {_DONE[asked.action]}"
             if not changed:
                 return f"nothing has changed: {asked.symbol or 'all'} already had this state"
             who = f"{asked.symbol} is" if asked.symbol else f"{len(changed):,} instruments are"
@@ -224,6 +247,8 @@ class Actions:
             text = f"{who} is {Status(now.status).name.lower()}"
             if now.status != status:
                 text += f", because the {'firm' if now.by_firm else 'exchange'} has set that status"
+            if self.has_partitions:
+                return text + "; its open orders are being canceled" * (now.status == Status.HALTED)
             return text + (f"; {now.orders:,} open orders are being canceled" if now.orders else "")
 
         return await self.give(call, command, done)
@@ -231,7 +256,8 @@ class Actions:
     async def answer(self, call: Call) -> Outcome:
         """POST /v1/changes/{number}."""
         number = change_number(call)
-        command = ApproveChange(CommandKind.APPROVE_CHANGE, number, call.body.isApproved)
+        unique = unique_number(partition_in(call, len(self._partitions)), number)
+        command = ApproveChange(CommandKind.APPROVE_CHANGE, unique, call.body.isApproved)
 
         def done(events: list[Event]) -> str:
             if any(each[0] == EventKind.SHARES_LENT for each in events):
@@ -248,6 +274,8 @@ class Actions:
         asked: Deposit = call.body
 
         def done(events: list[Event]) -> str:
+            if self.has_partitions:  # the event has only the cash at home
+                return f"{money_text(command.amount)} is booked for {asked.account}"
             cash = next(CashAdjusted(*e).cash for e in events if e[0] == EventKind.CASH_ADJUSTED)
             return f"{asked.account} has {money_text(cash)} in cash"
 
@@ -330,15 +358,7 @@ class Actions:
         operator = call.identity.user.name
         reason = call.body.reason.strip() if reason is None else reason
         try:
-            events = await admin.submit_operator_command(
-                self._nodes,
-                command,
-                operator=operator,
-                reason=reason,
-                tls=self._tls,
-                owners=("",),
-                is_under_way=TaskWatch([command], operator, reason).is_under_way,
-            )
+            given = await self._submit(command, operator, reason)
         except admin.Unreachable as error:
             raise ApiError(Code.EXCHANGE_AWAY, f"nothing was done: {error}") from error
         except admin.NoQuorum as error:
@@ -346,7 +366,7 @@ class Actions:
             raise ApiError(Code.EXCHANGE_AWAY, detail) from error
         finally:
             self._overview.on_command()
-        events = answer_to(command, operator, reason, events)
+        events = given.events
         check(events)
         result = result_of(events)
         if result.problem.endswith(NOTHING_NEW):
@@ -354,12 +374,37 @@ class Actions:
         if result.problem:
             raise ApiError(Code.COMMAND_REFUSED, result.problem)
         if result.outcome == outcomes.Outcome.PROPOSED:
+            partition, number = local_number(result.change)
+            name = f"{number} of partition {partition}" if self.has_partitions else number
             waits = (
-                f"change {result.change} has not taken effect: it needs four-eyes approval by a "
-                "second operator"
+                f"change {name} has not taken effect: it needs four-eyes approval by a second "
+                "operator"
             )
-            return Outcome(waits, result.change)
-        return Outcome("; ".join([done(events), *result.notes[:_NOTES_SHOWN]]))
+            return Outcome(waits, number, partition=partition if self.has_partitions else UNSET)
+        notes = *result.notes[:_NOTES_SHOWN], *filter(None, [given.missing_text()])
+        missing = sorted(given.missing) or UNSET
+        return Outcome("; ".join([done(events), *notes]), missing_partitions=missing)
+
+    async def _submit(self, command: Command, operator: str, reason: str) -> Given:
+        """Raises Unreachable and NoQuorum."""
+        options: dict[str, Any] = {"operator": operator, "reason": reason, "owners": ("",)}
+        if not self.has_partitions:
+            watch = TaskWatch([command], operator, reason)
+            events = await admin.submit_operator_command(
+                self._nodes, command, tls=self._tls, is_under_way=watch.is_under_way, **options
+            )
+            return Given({HOME: answer_to(command, operator, reason, events)})
+        nodes = dict(enumerate(self._partitions))
+        if command[0] != CommandKind.NOTE_SURVEILLANCE:
+            return await give(Partitions(nodes, self._tls, only=self._only), command, **options)
+        given = await give(Partitions(nodes, self._tls), command, **options)
+        for number in range(1, len(nodes)):  # each has its own settings
+            try:
+                there = await give(Partitions(nodes, self._tls, only=number), command, **options)
+                given.answers |= there.answers
+            except AWAY as error:
+                given.missing[number], given.must_repeat = str(error), True
+        return given
 
 
 def _route(path: str, handler: Any, summary: str, body: Any) -> Route:

@@ -209,11 +209,12 @@ class Cases:
         group, accounts = asked.group, " ".join(sorted(set(asked.accounts)))
         if problem := surveillance.problem_of(surveillance.RELATED, group, accounts):
             raise ApiError(Code.INVALID_FIELD, problem)
-        old = " ".join((await self._compliance.ask_latest("settings"))["related"].get(group, ()))
+        settings = await self._compliance.ask_latest("settings")
+        old = " ".join(settings["related"].get(group, ()))
         done = f"{group} is {accounts}" if accounts else f"there is no group {group}"
-        if old == accounts:
+        if old == accounts and not settings.get("differing"):
             return Outcome(f"nothing has changed: {done}")
-        if old and not asked.replaces:
+        if old not in ("", accounts) and not asked.replaces:
             detail = f"{group} is {old} already: choose another name, or change that group"
             raise ApiError(Code.COMMAND_REFUSED, detail)
         command = NoteSurveillance(
@@ -247,7 +248,7 @@ class Cases:
 
         def done(events: list[Event]) -> str:
             changes = (KycStateSet(*e) for e in events if e[0] == EventKind.KYC_STATE_SET)
-            orders = sum(each.orders for each in changes)
+            orders = 0 if self._actions.has_partitions else sum(each.orders for each in changes)
             return f"{name} is {wanted}" + f"; open orders being canceled: {orders:,}" * (
                 orders > 0
             )

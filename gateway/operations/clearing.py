@@ -160,12 +160,15 @@ class Clearing:
     async def _sectors(self) -> dict[str, list[str]]:
         found: dict[str, list[str]] = {}
         first = 0
-        while rows := (await self._readers().ask("instruments", first))[1]["instruments"]:
+        while rows := (await self._instruments(first))["instruments"]:
             first += len(rows)
             for row in rows:
                 if row.get("sector"):
                     found.setdefault(row["sector"], []).append(row["symbol"])
         return found
+
+    async def _instruments(self, first: int) -> Any:
+        return (await self._readers().ask("instruments", first))[1]
 
     async def _settle(self, call: Call) -> Outcome:
         day: datetime.date = call.body.date

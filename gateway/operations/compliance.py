@@ -81,9 +81,7 @@ class Compliance:
             Route("GET", f"{AT}/alerts", self._list, "List alerts", only, query=AlertsQuery),
             Route("GET", one, self._show, "Show an alert with its evidence", only),
             Route("GET", f"{AT}/settings", self._settings, "Show the settings of the rules", only),
-            Route(
-                "GET", f"{AT}/orders", self._orders, "List orders", only, query=StoredOrdersQuery
-            ),
+            Route("GET", f"{AT}/orders", self.orders, "List orders", only, query=StoredOrdersQuery),
         ]
 
     async def ask(self, question: str, **values: Any) -> dict[str, Any]:
@@ -113,10 +111,10 @@ class Compliance:
         asked: AlertsQuery = call.query
         found = await self.ask("list", before=asked.before, limit=asked.limit, **selected_by(asked))
         if not found["alerts"]:
-            await self._refuse_unknown("", asked.account, "", asked.symbol)
+            await self.refuse_unknown("", asked.account, "", asked.symbol)
         return found
 
-    async def _refuse_unknown(self, *names: str) -> None:
+    async def refuse_unknown(self, *names: str) -> None:
         """Takes firm, account, session and symbol. A misspelled name must not look like a member
         without alerts or orders. The lists also work without the nodes, so their absence passes."""
         if not any(names):
@@ -135,13 +133,13 @@ class Compliance:
     async def _settings(self, _: Call) -> dict[str, Any]:
         return await self.ask("settings")
 
-    async def _orders(self, call: Call) -> dict[str, Any]:
+    async def orders(self, call: Call, most: int = ROWS) -> dict[str, Any]:
         asked: StoredOrdersQuery = call.query
         if self._store is None:
             detail = "this list needs the post-trade process and its store: set addresses.posttrade"
             raise ApiError(Code.NOT_FOUND, detail)
         terms = asked.symbol, asked.side, asked.status, 0, asked.name
-        page = {"before": asked.before or NEVER_NS, "most": ROWS + 1}
+        page = {"before": asked.before or NEVER_NS, "most": most + 1}
         values = {"selection": (*_period(asked), *asked.members(), *terms), **page}
         async with self._lookup.searching():
             found = await self._store("latest_orders", values)
@@ -152,10 +150,10 @@ class Compliance:
             raise ApiError(Code.NO_POST_TRADE, detail)
         state, *rows = found
         if not rows:
-            await self._refuse_unknown(*asked.members(), asked.symbol)
+            await self.refuse_unknown(*asked.members(), asked.symbol)
         return {
-            "orders": rows[:ROWS],
-            "next": rows[ROWS - 1]["event_seq"] if len(rows) > ROWS else None,
+            "orders": rows[:most],
+            "next": rows[most - 1]["event_seq"] if len(rows) > most else None,
             "stored_from_ns": state["first_time_ns"],
             "stored_to_ns": state["time_ns"],
             "gaps": [{"from_ns": gap[2], "to_ns": gap[3]} for gap in state.get("gaps", ())],

@@ -11,6 +11,7 @@ from typing import Annotated, Any, Final
 
 from msgspec import Meta, Struct
 
+from gateway.all_partitions.nodes import unique_number
 from gateway.http.endpoint import Access, Call, Handler, Route
 from gateway.http.errors import ApiError, Code
 from gateway.operations.audiences import may_read, proposals_for
@@ -35,15 +36,25 @@ class AccountsQuery(PageQuery):
     find: Annotated[str, Meta(max_length=64)] | None = None
 
 
+class PartitionQuery(Struct):
+    """Each partition numbers its own nodes and changes."""
+
+    partition: int | None = None
+
+
 class Facts:
     """The routes that read what the leader has."""
 
     def __init__(
-        self, cluster: Questions, connections: Callable[[str], Awaitable[list[Any]]]
+        self,
+        cluster: Questions,
+        connections: Callable[[str], Awaitable[list[Any]]],
+        partitions: int = 1,
     ) -> None:
         """`connections` gives the rows that the gateways have for a session."""
         self._connections = connections
         self._cluster = cluster
+        self._partitions = partitions
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
@@ -59,7 +70,12 @@ class Facts:
             ("/v1/statuses", self._statuses, "List kill switches and restrictions", None),
             ("/v1/calls", self._calls, "List the accounts that must meet a call", PageQuery),
             ("/v1/changes", self._changes, "List the changes that await approval", None),
-            ("/v1/changes/{number}", self._change, "Show a change that awaits approval", None),
+            (
+                "/v1/changes/{number}",
+                self._change,
+                "Show a change that awaits approval",
+                PartitionQuery,
+            ),
             ("/v1/instruments", self._instruments, "List instruments", PageQuery),
         ]
         return [
@@ -119,7 +135,8 @@ class Facts:
 
     async def _change(self, call: Call) -> Any:
         number = change_number(call)
-        found = await self.ask("proposal", number)
+        unique = unique_number(partition_in(call, self._partitions), number)
+        found = await self.ask("proposal", unique)
         if found is None or not may_read(call.identity.user.role, found):
             raise ApiError(
                 Code.NOT_FOUND,
@@ -156,11 +173,24 @@ class Facts:
 def change_number(call: Call) -> int:
     """The number of a change in the path. Raises ApiError."""
     text = call.path("number")
-    if not (text.isascii() and text.isdigit() and len(text) < 19):
+    if not (text.isascii() and text.isdigit() and len(text) < 16):
         raise ApiError(
             Code.NOT_FOUND, f"there is no change {text[:20]}: give the number of a change"
         )
     return int(text)
+
+
+def partition_in(call: Call, count: int) -> int:
+    """The parameter `partition`, which an exchange with several needs. Raises ApiError."""
+    number: int | None = call.query.partition
+    if number is None and count == 1:
+        return 0
+    if number is None or not 0 <= number < count:
+        known = f"0 to {count - 1}" if count > 1 else "only 0"
+        raise ApiError(
+            Code.INVALID_FIELD, f"give the parameter partition: the exchange has {known}"
+        )
+    return number
 
 
 def _readable(call: Call, account: dict[str, Any]) -> dict[str, Any]:

@@ -10,9 +10,11 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
+from gateway.relay.problems import relay_problems
 from oms.calendar import zone_named
 
 _NAMES_SHOWN: Final = 5
+_NO_LEADER: Final = "The exchange has no leader"
 _COLLECTING: Final = {"PRE_OPEN", "OPENING_AUCTION", "CLOSING_AUCTION", "AUCTION_CALL"}
 _STOPPED: Final = {"HALTED", "EMERGENCY_CLOSED"}
 
@@ -49,7 +51,8 @@ def leader_of(nodes: Mapping[int, dict[str, Any]]) -> dict[str, Any] | None:
 def overall_state(overview: Mapping[str, Any], of_access_log: str = "") -> dict[str, Any]:
     """The level of the worst reason, and all reasons, from the other parts of /v1/overview and the
     problem of the page's own access log."""
-    found = [*_of_nodes(overview), *_of_market(overview), *_of_processes(overview)]
+    of_nodes = _of_partitions if "partitions" in overview else _of_nodes
+    found = [*of_nodes(overview), *_of_market(overview), *_of_processes(overview)]
     if of_access_log:
         text = f"At this page, {of_access_log}."
         found.append(Reason(Level.DEGRADED, "The access log is incomplete", text))
@@ -61,6 +64,42 @@ def overall_state(overview: Mapping[str, Any], of_access_log: str = "") -> dict[
     return {"level": found[0].level if found else Level.OK, "reasons": reasons}
 
 
+def _of_partitions(overview: Mapping[str, Any]) -> Iterator[Reason]:
+    """While another partition takes orders, the exchange is not down."""
+    parts = {each["partition"]: [*_of_partition(overview, each)] for each in overview["partitions"]}
+    is_down = all(any(each.level is Level.DOWN for each in own) for own in parts.values())
+    for number, reasons in parts.items():
+        for level, title, text, view, is_urgent in reasons:
+            yield Reason(
+                level if is_down or level is not Level.DOWN else Level.DEGRADED,
+                f"Partition {number}: {title[0].lower()}{title[1:]}",
+                text,
+                view.replace("nodes/", f"nodes/{number}/"),
+                is_urgent,
+            )
+
+
+def _of_partition(overview: Mapping[str, Any], part: Mapping[str, Any]) -> Iterator[Reason]:
+    nodes = [each for each in overview["nodes"] if each["partition"] == part["partition"]]
+    reasons = [*_of_nodes({"nodes": nodes, "topology": part["topology"]})]
+    lack = "" if part["answers"] else " Lists and sums on this page lack it."
+    if reasons and reasons[0].title == _NO_LEADER:
+        stops = "" if part["partition"] else " Deposits and reinstatements are refused; stops work."
+        text = f"Its instruments do not trade, and its cash is frozen.{stops}{lack}"
+        yield Reason(Level.DOWN, "No node leads", text, "nodes")
+        return
+    yield from reasons
+    if lack:
+        yield Reason(Level.DEGRADED, "The nodes answer late", lack.strip())
+    if others := " and ".join(map(str, part["comparing"])):
+        text = f"It accepts no orders until it has compared its cash with partition {others}."
+        yield Reason(
+            Level.DOWN, "The cash is being compared", f"{text} Start all nodes and relays."
+        )
+    for each in relay_problems({name: one for name, one in part["relays"].items() if one}):
+        yield Reason(Level.DEGRADED, each.title, f"{each.effect}. {each.remedy}.", is_urgent=False)
+
+
 def _of_nodes(overview: Mapping[str, Any]) -> Iterator[Reason]:
     """Only voters count for the majority."""
     nodes = [node for node in overview["nodes"] if node.get("isVoter", True)]
@@ -68,7 +107,7 @@ def _of_nodes(overview: Mapping[str, Any]) -> Iterator[Reason]:
     if not any(node["role"] == "leader" and node["isReady"] for node in nodes):
         text = f"{answering} of {len(nodes)} nodes answer, and {needed} are needed."
         text = f"No order, cancel or action is accepted. {text}"
-        yield Reason(Level.DOWN, "The exchange has no leader", text)
+        yield Reason(Level.DOWN, _NO_LEADER, text)
         return
     ready = sum(node["isReady"] for node in nodes)
     spare = f"{ready} of {len(nodes)} nodes are ready, and {needed} are needed."

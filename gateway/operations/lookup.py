@@ -79,26 +79,26 @@ class Lookup:
         """The routes of this file."""
         return [
             Route(
-                *("GET", "/v1/orders", self._orders, "List open orders", Access.VIEWER),
+                *("GET", "/v1/orders", self.orders, "List open orders", Access.VIEWER),
                 query=OrdersQuery,
             ),
             Route(
-                *("GET", "/v1/orders/history", self._order, "Find an order", Access.VIEWER),
+                *("GET", "/v1/orders/history", self.order, "Find an order", Access.VIEWER),
                 query=OrderQuery,
             ),
             Route(
-                "GET", "/v1/trades", self._trades, "List trades", Access.VIEWER, query=TradesQuery
+                "GET", "/v1/trades", self.trades, "List trades", Access.VIEWER, query=TradesQuery
             ),
         ]
 
-    async def _orders(self, call: Call) -> dict[str, Any]:
+    async def orders(self, call: Call, most: int = ROWS) -> dict[str, Any]:
         asked: OrdersQuery = call.query
         async with self.searching():
-            question = asked.members(), asked.symbol, asked.side, ROWS, asked.after
+            question = asked.members(), asked.symbol, asked.side, most, asked.after
             page = await open_orders(self._readers(), *question)
         return {"orders": page.rows, "total": page.total, "next": page.next or None}
 
-    async def _order(self, call: Call) -> dict[str, Any]:
+    async def order(self, call: Call) -> dict[str, Any]:
         asked: OrderQuery = call.query
         if bool(asked.id) is bool(asked.name):
             raise ApiError(
@@ -110,12 +110,12 @@ class Lookup:
             found = await search.orders(asked.members(), asked.id, asked.name)
         return {"orders": found.rows, "is_complete": not found.next, **_reach(found)}
 
-    async def _trades(self, call: Call) -> dict[str, Any]:
+    async def trades(self, call: Call, most: int = ROWS) -> dict[str, Any]:
         asked: TradesQuery = call.query
         times = time_ns_of("since", asked.since, 0), time_ns_of("until", asked.until, NEVER_NS)
         query = TradeQuery(asked.members(), asked.symbol, *times, asked.match, asked.before)
         async with self.searching():
-            found = await new_search(self._readers, self._store, _PATIENCE_S).trades(query, ROWS)
+            found = await new_search(self._readers, self._store, _PATIENCE_S).trades(query, most)
         return {"trades": found.rows, "next": found.next or None, **_reach(found)}
 
     @asynccontextmanager

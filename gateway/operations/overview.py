@@ -141,6 +141,11 @@ class Overview:
             for each in processes
             if each.has_parts
         ]
+        self._relays = {
+            each.name: _Part(1.0, partial(self._get, each.http, "/status"))
+            for each in processes
+            if each.is_relay
+        }
 
     async def start(self) -> None:
         """Be ready to ask."""
@@ -273,6 +278,10 @@ class Overview:
             "auditCount": {"total": len(readable), "found": len(actions)},
             "calls": None if calls is None else _calls(calls),
         }
+        if relays := self._relays:
+            answers = await asyncio.gather(*(part.read() for part in relays.values()))
+            found["relays"] = dict(zip(relays, answers, strict=True))
+            found["comparing"] = (leader or {}).get("partition", {}).get("comparing", [])
         return found | {"state": overall_state(found)}
 
     # --- questions ---

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import logging
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal
@@ -55,15 +55,25 @@ from gateway.operations.busts import Busts
 from gateway.operations.cases import Cases
 from gateway.operations.clearing import Clearing
 from gateway.operations.compliance import AskAlerts, Compliance
-from gateway.operations.facts import Facts
+from gateway.operations.facts import Facts, PartitionQuery, partition_in
 from gateway.operations.health import overall_state
 from gateway.operations.lookup import Lookup
 from gateway.operations.notifications import notification_routes
 from gateway.operations.overview import Overview
+from gateway.operations.partitions.overview import JointOverview, joined_history
+from gateway.operations.partitions.routes import joint_routes
+from gateway.operations.partitions.sources import (
+    FurtherPartition,
+    Link,
+    Partitioned,
+    Records,
+    Source,
+)
 from gateway.operations.sampler import OF_THE_EXCHANGE, Sampler, figures_of
-from gateway.operations.settings import OperationsSettings
+from gateway.operations.settings import OperationsSettings, Watched
 from gateway.records.store_search import AskStore
 from gateway.web.page import PAGE
+from gateway.web.page.status import Questions
 from oms.events.users import TO_OPERATIONS_PAGES, UserRole
 
 COOKIE: Final = "exchange_operations"
@@ -95,6 +105,7 @@ class HistoryQuery(Struct, forbid_unknown_fields=True):
 
     range: Literal["5m", "1h", "24h"] = "5m"
     node: Annotated[int, Meta(ge=0, le=1_000)] = 0
+    partition: int | None = None
 
 
 class Person(Struct, omit_defaults=True):
@@ -123,13 +134,13 @@ class OperationsSite:
         ledger: AskStore | None = None,
         alerts: AskAlerts | None = None,
         notifications: AskAlerts | None = None,
+        partitions: Partitioned | None = None,
     ) -> None:
         """`tls`: the certificate with which commands are given. `ledger` asks the same store as
-        `store`, and waits longer."""
+        `store`, and waits longer. With `partitions`, these and the settings are home's."""
         self._settings = settings
         self._tls = tls
-        self._store, self._ledger, self._alerts = store, ledger, alerts
-        self._notifications = notifications
+        self._notifications, self._partitions = notifications, partitions
         self._users = UserDirectory(TO_OPERATIONS_PAGES)
         self._knows_users = False
         self._counters = Counters()
@@ -147,19 +158,18 @@ class OperationsSite:
         )
         self._users.attach(self._cluster)
         self._dates = Dates(partial(self._cluster.query, "node"), settings.time_zone)
-        self._overview = Overview(
-            self._cluster,
-            settings.nodes,
-            settings.processes,
-            settings.processes_now,
-            settings.marketdata,
-            self._dates,
-            settings.company_names,
+        home = self._source(
+            settings, self._cluster, Records(store, ledger, alerts), settings.processes_now
         )
-        self._readers = partial(
-            EventReader, settings.client_id, settings.nodes, tls=tls, patience_s=_NODES_S
+        self._sources, self._links = [home], list[Link]()
+        for each in partitions.further if partitions else ():
+            self._links.append(link := Link(each.connect))
+            self._sources.append(self._source(each, link, each.records, lambda: None))
+        self._overview = (
+            JointOverview([each.overview for each in self._sources])
+            if partitions
+            else home.overview
         )
-        self._sampler = Sampler(self._cluster, settings.nodes, self._readers)
         self._threads = CheckThreads()
         self._tasks: list[asyncio.Task[None]] = []
         self._stopped: asyncio.Future[None] | None = None
@@ -167,6 +177,26 @@ class OperationsSite:
         self._listener = client_listener(
             "operations port", lambda names: self._connection(), settings.tls, _HANDSHAKE_S
         )
+
+    def _source(
+        self,
+        partition: OperationsSettings | FurtherPartition,
+        cluster: Questions,
+        records: Records,
+        processes_now: Callable[[], Sequence[Watched] | None],
+    ) -> Source:
+        nodes, name = partition.nodes, self._settings.client_id
+        overview = Overview(
+            cluster,
+            nodes,
+            partition.processes,
+            processes_now,
+            partition.marketdata,
+            self._dates,
+            partition.company_names,
+        )
+        readers = partial(EventReader, name, nodes, tls=self._tls, patience_s=_NODES_S)
+        return Source(nodes, cluster, overview, Sampler(cluster, nodes, readers), readers, records)
 
     async def start(self) -> None:
         """Listen. Raises OSError for a port that is taken, or a key that cannot be read."""
@@ -192,9 +222,11 @@ class OperationsSite:
         if self._log is not None:
             self._log.start()
         await self._http.set_up()
-        await self._overview.start()
+        for source in self._sources:
+            await source.overview.start()
         await self._listener.start(self._settings.bind)
-        watching = (self._overview.watch(), self._sampler.run(), self._dates.follow())
+        watching = [work for e in self._sources for work in (e.overview.watch(), e.sampler.run())]
+        watching += [self._dates.follow(), *(link.run() for link in self._links)]
         for work in (self._connect(), *watching, self._on_time(authentication)):
             task = asyncio.create_task(work)
             task.add_done_callback(report_failure)
@@ -213,7 +245,8 @@ class OperationsSite:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         await self._cluster.close()
-        await self._overview.close()
+        for source in self._sources:
+            await source.overview.close()
         if self._http is not None:
             await self._http.close()
         if self._log is not None:
@@ -279,10 +312,6 @@ class OperationsSite:
         return application
 
     def _routes(self) -> list[Route]:
-        actions = Actions(self._settings.nodes, self._tls, self._overview)
-        lookup = Lookup(self._readers, self._store)
-        facts = Facts(self._cluster, self._overview.connections)
-        compliance = Compliance(lookup, self._readers, self._alerts, self._ledger)
         return [
             Route(
                 *("GET", "/v1/overview", self._show_overview, "Show the state of the exchange"),
@@ -306,12 +335,28 @@ class OperationsSite:
                 self._show_node,
                 "Show the status of a node",
                 Access.VIEWER,
+                query=PartitionQuery,
             ),
+            *self._routes_of_views(),
+        ]
+
+    def _routes_of_views(self) -> list[Route]:
+        if self._partitions is not None:
+            assert isinstance(self._overview, JointOverview), "the constructor has made it"
+            return joint_routes(
+                *(self._sources, self._partitions.merged, self._overview, self._tls),
+                *(self._users, self._dates, self._notifications),
+            )
+        nodes, _, _, _, readers, (store, ledger, alerts) = self._sources[0]
+        actions, lookup = Actions([nodes], self._tls, self._overview), Lookup(readers, store)
+        facts = Facts(self._cluster, self._overview.connections)
+        compliance = Compliance(lookup, readers, alerts, ledger)
+        return [
             *facts.routes(),
             *lookup.routes(),
             *actions.routes(),
-            *Busts(actions, lookup, self._readers).routes(),
-            *Clearing(actions, lookup, self._readers, self._ledger).routes(),
+            *Busts(actions, lookup, readers).routes(),
+            *Clearing(actions, lookup, readers, ledger).routes(),
             *compliance.routes(),
             *Cases(actions, compliance, facts, self._users, self._dates).routes(),
             *notification_routes(self._notifications, actions),
@@ -340,23 +385,21 @@ class OperationsSite:
         return found | {"user": user.name}
 
     async def _show_history(self, call: Call) -> dict[str, Any]:
-        node_id = call.query.node and self._node_id(str(call.query.node))
-        names = figures_of(node_id) if node_id else OF_THE_EXCHANGE
-        return self._sampler.history.read(call.query.range, names)
+        asked: HistoryQuery = call.query
+        if self._partitions and asked.partition is None and not asked.node:
+            histories = (each.sampler.history for each in self._sources)
+            return joined_history([each.read(asked.range, OF_THE_EXCHANGE) for each in histories])
+        source = self._sources[partition_in(call, len(self._sources))]
+        names = figures_of(_node_id(source, str(asked.node))) if asked.node else OF_THE_EXCHANGE
+        return source.sampler.history.read(asked.range, names)
 
     async def _show_node(self, call: Call) -> dict[str, Any]:
-        node_id = self._node_id(call.path("number"))
-        status = await self._overview.node(node_id)
+        source = self._sources[partition_in(call, len(self._sources))]
+        node_id = _node_id(source, call.path("number"))
+        status = await source.overview.node(node_id)
         if status is None:
             raise ApiError(Code.EXCHANGE_AWAY, f"node {node_id} does not answer: see its log")
         return status
-
-    def _node_id(self, text: str) -> int:
-        known = list(map(str, self._settings.nodes))
-        if text not in known:
-            detail = f"there is no node {text[:20]}: the nodes are {', '.join(known)}"
-            raise ApiError(Code.NOT_FOUND, detail)
-        return int(text)
 
     async def _show_names(self, _: Call) -> dict[str, list[str]]:
         return await self._overview.names()
@@ -367,6 +410,14 @@ class OperationsSite:
         if self._knows_users:
             return web.Response(text="ready\n")
         return web.Response(status=503, text=f"cluster {self._cluster.state}\n")
+
+
+def _node_id(source: Source, text: str) -> int:
+    known = list(map(str, source.nodes))
+    if text not in known:
+        detail = f"there is no node {text[:20]}: the nodes are {', '.join(known)}"
+        raise ApiError(Code.NOT_FOUND, detail)
+    return int(text)
 
 
 async def _healthz(_: web.Request) -> web.Response:

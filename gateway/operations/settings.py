@@ -28,6 +28,7 @@ class Watched:
     has_sessions: bool
     has_parts: bool = False
     """Its /status lists the parts that read the events."""
+    is_relay: bool = False
     can_have_spare: bool = False
     partner: str | None = None
     """The other process of its pair, if it has a spare or is one."""

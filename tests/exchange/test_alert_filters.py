@@ -56,7 +56,7 @@ def test_the_page_refuses_an_unknown_account(name, query):
     view = Compliance(Lookup(Nodes), Nodes, no_alerts, no_orders)
 
     def rows(account):
-        answer = view._list if name == "alerts" else view._orders
+        answer = view._list if name == "alerts" else view.orders
         return asyncio.run(answer(SimpleNamespace(query=query(account=account))))[name]
 
     assert rows("ACC1") == rows("AWAY") == []

@@ -60,11 +60,11 @@ class OperationsLab:
 
 @asynccontextmanager
 async def operations_lab(
-    folder: Path, changes: dict[str, str] | None = None, *, tls: bool = False
+    folder: Path, changes: dict[str, str] | None = None, *, tls: bool = False, **options: Any
 ) -> AsyncIterator[OperationsLab]:
     """Start an exchange with risk control and an operations page."""
     settings = ADDRESS | {"risk.enabled": "true", "web.burst": "100000"} | (changes or {})
-    async with web_lab(folder, settings, tls=tls) as web:
+    async with web_lab(folder, settings, tls=tls, **options) as web:
         passwords = {name: system.token_urlsafe(9) for name in PEOPLE}
         for name, role in PEOPLE.items():
             credentials = (str(hash_password(passwords[name])), "", b"")

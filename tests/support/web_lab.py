@@ -213,14 +213,19 @@ async def close_code(socket: aiohttp.ClientWebSocketResponse) -> int:
 
 @asynccontextmanager
 async def web_lab(
-    folder: Path, changes: dict[str, str] | None = None, *, tls: bool = False, more: str = ""
+    folder: Path,
+    changes: dict[str, str] | None = None,
+    *,
+    tls: bool = False,
+    more: str = "",
+    **options: Any,
 ) -> AsyncIterator[WebLab]:
     """Start an exchange with a web gateway, unless `changes` say otherwise. It is embedded if
     the test is, and consists of processes otherwise."""
     is_embedded = isinstance(asyncio.get_running_loop(), EmbeddedLoop)
     start = embedded_exchange if is_embedded else local_exchange
     async with (
-        start(folder / "x", WITH_WEB | (changes or {}), tls=tls, more=more) as exchange,
+        start(folder / "x", WITH_WEB | (changes or {}), tls=tls, more=more, **options) as exchange,
         aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=False)) as http,
     ):
         yield WebLab(exchange, http)

@@ -10,6 +10,7 @@ import { Refusal, messageOf, requestOnce } from "../../web/page/requests.js";
 import { useStore } from "../../web/page/store.js";
 import { typedAmount, typedCount } from "../../web/page/typed-numbers.js";
 import { namedTime } from "../../web/page/times.js";
+import { partitionQuery } from "./address.js";
 import { reload, store } from "./state.js";
 
 const SUGGESTIONS = 30;
@@ -142,18 +143,19 @@ export function reinstate({ scope, name, symbol, set_by: setBy }) {
 }
 
 /**
- * @param {{number: number, change: string, operator: string, reason: string}} change
+ * @param {{number: number, change: string, operator: string, reason: string, partition?: number}} change
  * @param {boolean} isApproved
  * @returns {Action}
  */
-export function answerChange({ number, change, operator, reason }, isApproved) {
+export function answerChange({ number, change, operator, reason, partition }, isApproved) {
+  const path = `/v1/changes/${number}${partitionQuery({ partition })}`;
   const verb = isApproved ? "Approve" : "Reject";
   return {
-    title: `${verb} change ${number}`,
+    title: `${verb} change ${number}${partition === undefined ? "" : ` of partition ${partition}`}`,
     text: `${operator} has proposed: ${change}${reason && ` (${reason})`}`,
-    detailsAt: `/v1/changes/${number}`,
+    detailsAt: path,
     button: verb,
-    path: `/v1/changes/${number}`,
+    path,
     body: () => ({ isApproved }),
   };
 }
@@ -253,7 +255,7 @@ function ActionForm({ action }) {
         return;
       }
       if (action.fileName) saveBlob(action.fileName(sent), new Blob([found]));
-      else notify(found.change ? "plain" : "good", found.text);
+      else notify(found.missing_partitions ? "bad" : found.change ? "plain" : "good", found.text);
       close();
     } catch (error) {
       const isInDoubt = error instanceof Refusal && error.isInDoubt;

@@ -28,6 +28,14 @@ export function queryText(values) {
 }
 
 /**
+ * The query that names the partition of a row, or "".
+ * @param {{partition?: number}} row
+ */
+export function partitionQuery({ partition }) {
+  return queryText({ partition: partition?.toString() });
+}
+
+/**
  * @param {string} view
  * @param {string | number} [name]
  * @param {Record<string, unknown>} [query]

@@ -45,9 +45,10 @@ function rangeOf({ query }) {
  * The answer of /v1/history for the range in the address.
  * @param {import("./address.js").Place} place
  * @param {string} [node]
+ * @param {string} [partition]
  */
-export function useHistory(place, node) {
-  return useAnswer(`/v1/history${queryText({ range: rangeOf(place), node })}`, POLL_MS, `history ${node}`);
+export function useHistory(place, node, partition) {
+  return useAnswer(`/v1/history${queryText({ range: rangeOf(place), node, partition })}`, POLL_MS, `history ${node} ${partition}`);
 }
 
 /**
@@ -74,7 +75,7 @@ export function Charts({ charts, history, place }) {
   const range = rangeOf(place);
   return html`<div class="view">
     <div class="heading ranges whole">
-      <h2>Over time</h2>
+      <h2>Over time${place.query.partition && ` in partition ${place.query.partition}`}</h2>
       <p class="key"><span><i class="gap"></i>not measured</span><span><i class="occurrence"></i>new leader or restart</span>
         ${history.value && html`<span>${zoneText()}, in steps of ${stepText(history.value.stepS)}</span>`}</p>
       <div class="choices" role="group" aria-label="Period">

@@ -8,7 +8,7 @@ import { countText, countedText, exactText, moneyText, priceText } from "../../w
 import { Table } from "../../web/page/table.js";
 import { ask } from "./actions.js";
 import { addressOf, queryText } from "./address.js";
-import { Figures, Panel, Party, Trouble, useAnswer, words } from "./parts.js";
+import { Figures, Panel, Party, Trouble, inPartition, useAnswer, words } from "./parts.js";
 import { Filters, Refresh, only } from "./records.js";
 
 const VAR_DAYS = 250;
@@ -54,9 +54,12 @@ export function ClearingView({ overview, place: { name, query }, mayAct }) {
         ${Object.entries(TABS).map(([tab, text]) => html`<a href=${addressOf("clearing", tab)} aria-current=${tab === name ? "page" : undefined}>${text}</a>`)}
       </nav>
     </div>
-    ${waiting && html`<p class="trouble whole" role="alert">These values may be old, because “${waiting.name}” in the post-trade process is waiting: ${waiting.problem}</p>`}
+    ${waiting && html`<p class="trouble whole" role="alert">These values may be old, because “${inPartition(waiting, waiting.name)}” in the post-trade process is waiting: ${waiting.problem}</p>`}
     ${fields && html`<${Filters} key=${name + queryText(query)} view=${`clearing/${name}`} what=${name} fields=${fields} query=${query} />`}
-    ${Tab
+    ${Tab === Settlement && overview.partitions ? overview.partitions.map((/** @type {any} */ each) => html`
+      <div class="heading whole"><h2>Partition ${each.partition}</h2></div>
+      <${Settlement} query=${{ partition: String(each.partition) }} mayAct=${mayAct} />
+    `) : Tab
       ? html`<${Tab} query=${only(query, (fields ?? []).map(([key]) => key))} mayAct=${mayAct} />`
       : html`<p class="empty whole">Clearing has no view “${name}”.</p>`}
   </div>`;
@@ -101,11 +104,12 @@ function List({ title, answer, rows = [], total = answer.value?.total, noun, ver
 
 /**
  * @param {number} date
+ * @param {boolean} hasPartitions
  * @returns {import("./actions.js").Action}
  */
-function settle(date) {
+function settle(date, hasPartitions) {
   return {
-    title: "Settle",
+    title: hasPartitions ? "Settle in all partitions" : "Settle",
     text: "Everything that is due on this date or earlier is netted, paid and delivered. This cannot be undone, and no later run can have an earlier date.",
     button: "Settle",
     path: "/v1/clearing/settlements",
@@ -142,8 +146,8 @@ function closeOut({ account: name, symbol, quantity, lacking, under_way: underWa
 }
 
 /** @param {TabProps} props */
-function Settlement({ mayAct }) {
-  const answer = useAnswer("/v1/clearing", 0);
+function Settlement({ query, mayAct }) {
+  const answer = useAnswer(`/v1/clearing${queryText(query)}`, 0);
   const status = answer.value;
   if (!status) return html`<${Trouble} answer=${answer} />`;
   const { cycles, netting, comparison, runs, due } = status;
@@ -166,7 +170,7 @@ function Settlement({ mayAct }) {
     ]} />
     ${!status.is_started && html`<p class="empty whole">The ledger starts when the exchange first reports its balances and positions.</p>`}
     ${status.refused.map((/** @type {any} */ each) => html`<p class="trouble whole">The ledger has refused event ${each.event_seq}: ${each.refusal}</p>`)}
-    <${Panel} title="Not yet netted" kind="third" tools=${mayAct && html`<button type="button" onClick=${() => ask(settle(status.next_date))}>Settle</button>`}>
+    <${Panel} title="Not yet netted" kind="third" tools=${mayAct && html`<button type="button" onClick=${() => ask(settle(status.next_date, Boolean(query.partition)))}>Settle</button>`}>
       ${due.length
         ? html`<${Table} caption="Not yet netted" heads=${["Due", "Trades#", "Instruments#"]} rows=${due}
             cells=${(/** @type {any} */ each) => [dateText(each.date), countText(each.trades), countText(each.instruments)]} />`
@@ -179,23 +183,24 @@ function Settlement({ mayAct }) {
         ? html`<${Table} caption="Last runs" heads=${["Date", "~State", "Trades#", "~Deliveries#", "~Saved#", "Delivered#", "Failed#"]} rows=${runs} cells=${runCells} />`
         : html`<p class="empty">No settlement has run yet.</p>`}
     <//>
-    ${status.fails > 0 && html`<${Fails} query=${{}} mayAct=${mayAct} kind="whole" />`}
-    ${status.debtors > 0 && html`<${Debts} />`}
-    <${Comparison} comparison=${comparison} />
+    ${status.fails > 0 && html`<${Fails} query=${query} mayAct=${mayAct} kind="whole" />`}
+    ${status.debtors > 0 && html`<${Debts} query=${query} />`}
+    <${Comparison} comparison=${comparison} query=${query} />
   `;
 }
 
-function Debts() {
-  const answer = useAnswer("/v1/clearing/debts", 0);
+/** @param {{query: Record<string, string>}} props */
+function Debts({ query }) {
+  const answer = useAnswer(`/v1/clearing/debts${queryText(query)}`, 0);
   /** @param {any} each */
   const cells = (each) => [account(each.account), html`<span class="down">${exactText(each.amount)}</span>`, dateText(each.since), dateText(each.close_out_date)];
   return html`<${List} title="Debts" answer=${answer} rows=${answer.value?.debts} noun="debt" verb="debts --all" cells=${cells}
     heads=${["Account", "Not covered#", "~Since", "Close out by"]} more="A deposit of the amount ends the debt." />`;
 }
 
-/** @param {{comparison: any}} props */
-function Comparison({ comparison }) {
-  const answer = useAnswer("/v1/clearing/differences", 0);
+/** @param {{comparison: any, query: Record<string, string>}} props */
+function Comparison({ comparison, query }) {
+  const answer = useAnswer(`/v1/clearing/differences${queryText(query)}`, 0);
   const empty = comparison
     ? `The ledger agrees with all ${countedText(comparison.accounts, "account")} as stated on ${dateText(comparison.date)}.`
     : "The ledger is compared with the accounts at each close.";

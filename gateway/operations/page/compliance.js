@@ -14,7 +14,7 @@ import { Alert, AlertStatus, Named } from "./compliance-alert.js";
 import { ALERTS, AT, Accounts, COLLEAGUE_MS, OUTCOMES, Reviews, exportList, outcomeText, relate } from "./compliance-case.js";
 import { Notifications } from "./compliance-notifications.js";
 import { StoredOrders } from "./compliance-orders.js";
-import { Facts, Panel, Trouble, useAnswer, words } from "./parts.js";
+import { Facts, Panel, Trouble, inPartition, useAnswer, words } from "./parts.js";
 import { Filters, OF_TIMES, Refresh, inZone, only } from "./records.js";
 import { reload, store } from "./state.js";
 
@@ -31,9 +31,9 @@ const news = new Store({ count: 0 });
 /** @param {import("./parts.js").ViewProps} props */
 export function ComplianceView({ overview, place: { name, query }, seesAlerts }) {
   if (!seesAlerts) return html`<p class="empty whole">This view needs the role compliance. <a href="#/">Show the overview</a></p>`;
-  const part = overview.postTrade.find((/** @type {any} */ each) => each.name === (name === "orders" ? "store" : "surveillance"));
+  const part = overview.postTrade.find((/** @type {any} */ each) => each.problem && each.name === (name === "orders" ? "store" : "surveillance"));
   const isAway = !overview.postTrade.length && overview.processes.some((/** @type {any} */ each) => each.name === "posttrade");
-  const problem = isAway ? "the post-trade process does not answer." : part?.problem && `the part “${part.name}” waits: ${part.problem}`;
+  const problem = isAway ? "the post-trade process does not answer." : part?.problem && `the part “${inPartition(part, part.name)}” waits: ${part.problem}`;
   const warning = problem && html`<p class="trouble whole" role="alert">These values may be old, because ${problem}</p>`;
   if (!Object.hasOwn(TABS, name)) return html`<div class="view">${warning}<${Alert} key=${name} id=${name} /></div>`;
   return html`<div class="view">

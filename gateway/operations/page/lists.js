@@ -6,7 +6,7 @@ import { Table } from "../../web/page/table.js";
 import { shownTime, zoned } from "../../web/page/times.js";
 import { ALL_INSTRUMENTS, ask, changeInstrument } from "./actions.js";
 import { addressOf } from "./address.js";
-import { Find, Panel, countOf, words } from "./parts.js";
+import { Find, Panel, Partition, countOf, words } from "./parts.js";
 
 const ACTIONS_KEPT = 1_000;
 
@@ -14,7 +14,7 @@ const ACTIONS_KEPT = 1_000;
 export function Instruments({ overview: { market }, mayAct }) {
   /** @param {any} each */
   const cells = (each) => [
-    html`<strong>${each.symbol}</strong>`, html`<bdi>${each.name}</bdi>`,
+    html`<strong>${each.symbol}</strong><${Partition} row=${each} />`, html`<bdi>${each.name}</bdi>`,
     html`<span class=${`state ${stateClass(each.state)}`}>${words(each.state)}</span>`,
     each.reason + (each.isHeld ? " held" : ""), each.last ?? "–", countText(each.volume),
     ["orders", "trades"].map((view) => html`<a href=${addressOf(view, "", { symbol: each.symbol })}>${view}<span class="hidden"> in ${each.symbol}</span></a>`),
@@ -68,8 +68,8 @@ export function AuditTable({ rows }) {
       <caption class="hidden">What operators did, the newest first</caption>
       <thead><tr>${[zoned("Time"), "Operator", "Action", "Reason", "Outcome"].map((head) => html`<th scope="col">${head}</th>`)}</tr></thead>
       <tbody>${rows.map((each) => html`
-        <tr key=${each.time + each.summary}>
-          <td>${shownTime(each.time)}</td>
+        <tr key=${each.time + each.summary + each.partition}>
+          <td>${shownTime(each.time)}<${Partition} row=${each} /></td>
           <td><strong>${each.operator}</strong>${each.certificate && each.certificate !== each.operator && html` <small>through ${each.certificate}${each.addedBy && `, added by ${each.addedBy}`}</small>`}</td>
           <td>${each.details.length === 0 ? each.summary : html`
             <details>

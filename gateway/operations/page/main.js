@@ -15,7 +15,7 @@ import { Audit, Instruments } from "./lists.js";
 import { Accounts, Sessions } from "./members.js";
 import { Nodes } from "./nodes.js";
 import { Overview } from "./overview.js";
-import { Sign } from "./parts.js";
+import { Sign, inPartition } from "./parts.js";
 import { OrdersView, TradesView, orderAddress } from "./records.js";
 import { LEVELS, VIEWS, levelOf, logIn, logOut, resume, start, store } from "./state.js";
 
@@ -141,9 +141,9 @@ function Navigation({ overview, problem, place, seesAlerts }) {
       </ul>
       <ul class="of-nodes">
         ${overview?.nodes.map((/** @type {any} */ node) => html`
-          <li><a href=${addressOf("nodes", node.node)}>
+          <li><a href=${addressOf("nodes", inPartition(node, node.node))}>
             <${Sign} level=${problem ? "unknown" : !node.role ? "down" : node.isReady && !node.warnings.length ? "ok" : "degraded"} />
-            Node ${node.node}<small>${problem ? "" : node.role ?? "no answer"}</small>
+            Node ${inPartition(node, node.node)}<small>${problem ? "" : node.role ?? "no answer"}</small>
           </a></li>
         `)}
       </ul>

@@ -7,7 +7,7 @@ import { namedTime } from "../../web/page/times.js";
 import { DEPOSIT, LIMITS, RESET_FACTOR, ask, reinstate, stop } from "./actions.js";
 import { addressOf, queryText } from "./address.js";
 import { Kyc, KycState } from "./compliance-case.js";
-import { Facts, Figures, Find, Heading, POLL_MS, Panel, Party, Status, Trouble, countOf, useAnswer, words } from "./parts.js";
+import { Facts, Figures, Find, Heading, POLL_MS, Panel, Partition, Party, Status, Trouble, countOf, useAnswer, words } from "./parts.js";
 import { OpenOrders, Trades } from "./records.js";
 
 const ACCOUNTS_PER_PAGE = 100; // oms/queries/accounts.py has the same
@@ -79,7 +79,7 @@ export function NearLimits({ near, hasMore }) {
     <${Panel} title="Near their limits" kind="whole marked" foot=${hasMore && `More than these ${near.length} may be near a limit.`}>
       <${Table} caption="Firms and accounts that have used most of a limit" heads=${["~Who", "Name", "Limit", "Used#", "~Of#", "%#"]}
         rows=${near} cells=${(/** @type {any} */ each) => [
-          each.scope, html`<${Party} scope=${each.scope} name=${each.name} />`, words(each.limit), each.used, each.most,
+          each.scope, html`<${Party} scope=${each.scope} name=${each.name} /><${Partition} row=${each} />`, words(each.limit), each.used, each.most,
           html`<span class=${each.usedPercent >= 100 ? "down" : "own-text"}>${each.usedPercent.toFixed(0)}</span>`,
         ]} />
     <//>

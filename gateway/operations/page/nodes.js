@@ -4,11 +4,12 @@ import { html } from "../../web/page/vendor/preact-htm.js";
 import { countText } from "../../web/page/numbers.js";
 import { durationText } from "../../web/page/status.js";
 import { Table } from "../../web/page/table.js";
-import { addressOf } from "./address.js";
+import { addressOf, queryText } from "./address.js";
 import { Charts, bytesText, useHistory } from "./charts.js";
-import { Facts, Figures, Heading, POLL_MS, Panel, Trouble, useAnswer } from "./parts.js";
+import { Facts, Figures, Heading, POLL_MS, Panel, Trouble, inPartition, useAnswer } from "./parts.js";
 
 const CLOCK_WARN_MS = 50;
+const PARTITION_NUMBERS = 1e15; // the events of partition n count from n times this
 
 /** @type {Record<string, string>} */
 const ROLES = {
@@ -22,10 +23,16 @@ const ROLES = {
 export function Nodes({ overview, place }) {
   if (place.name) return html`<${Node} key=${place.name} overview=${overview} place=${place} />`;
   return html`<div class="view">
-    <${Figures} figures=${memberFigures(overview)} />
-    <${Panel} title="Nodes" kind="whole"><${NodeTable} nodes=${overview.nodes} /><//>
-    <${Sites} topology=${overview.topology} />
-    <${Observers} topology=${overview.topology} />
+    ${(overview.partitions ?? [overview]).map((/** @type {any} */ { partition, topology }) => {
+      const nodes = overview.nodes.filter((/** @type {any} */ each) => each.partition === partition);
+      return html`
+        ${partition !== undefined && html`<div class="heading whole"><h2>Partition ${partition}</h2></div>`}
+        <${Figures} figures=${memberFigures({ nodes, topology })} />
+        <${Panel} title="Nodes" kind="whole"><${NodeTable} nodes=${nodes} /><//>
+        <${Sites} topology=${topology} />
+        <${Observers} topology=${topology} partition=${partition} />
+      `;
+    })}
     <${Panel} title="Roles" kind="whole"><${Facts} facts=${Object.entries(ROLES)} /><//>
   </div>`;
 }
@@ -86,13 +93,19 @@ function Sites({ topology }) {
   <//>`;
 }
 
-/** @param {{topology: any}} props */
-function Observers({ topology }) {
+/** @param {{partition?: number, node: number}} props */
+function NodeLink({ partition, node }) {
+  const name = inPartition({ partition }, node);
+  return html`<a href=${addressOf("nodes", name)}>Node ${name}</a>`;
+}
+
+/** @param {{topology: any, partition?: number}} props */
+function Observers({ topology, partition }) {
   if (!topology.observers.length) return null;
   return html`<${Panel} title="Observers" kind="whole" foot="The lag is the age of the oldest committed entry that a disk lacks.">
     <${Table} caption="Observers" heads=${["Node", "Follows", "State", "Entries not on disk#", "Lag#"]} rows=${topology.observers}
       cells=${(/** @type {any} */ each) => [
-        html`<a href=${addressOf("nodes", each.node)}>Node ${each.node}</a>`, each.source ? `node ${each.source}` : "–",
+        html`<${NodeLink} partition=${partition} node=${each.node} />`, each.source ? `node ${each.source}` : "–",
         ...lagCells(each, topology, "connected"),
       ]} />
   <//>`;
@@ -103,7 +116,7 @@ export function NodeTable({ nodes }) {
   const hasSites = nodes.some((each) => each.site);
   /** @param {any} each */
   const cells = (each) => [
-    html`<a href=${addressOf("nodes", each.node)}>Node ${each.node}</a>`,
+    html`<${NodeLink} partition=${each.partition} node=${each.node} />`,
     ...(hasSites ? [each.site] : []),
     html`<span class=${each.role === "leader" ? "own-text" : ""} title=${ROLES[each.role]}>${each.role ?? (each.isVoter ? "–" : "observer")}</span>`,
     html`<${NodeState} node=${each} />`,
@@ -132,8 +145,10 @@ function clockText(milliseconds) {
 
 /** @param {{overview: any, place: import("./address.js").Place}} props */
 function Node({ overview, place }) {
-  const answer = useAnswer(`/v1/nodes/${encodeURIComponent(place.name)}`, POLL_MS);
-  const node = overview.nodes.find((/** @type {any} */ each) => String(each.node) === place.name);
+  const [number, partition] = place.name.split("/").reverse();
+  const path = `/v1/nodes/${encodeURIComponent(number)}${queryText({ partition })}`;
+  const answer = useAnswer(path, POLL_MS);
+  const node = overview.nodes.find((/** @type {any} */ each) => inPartition(each, each.node) === place.name);
   const status = node?.role && answer.value;
   const followed = status?.source_id ?? status?.leader_id;
   return html`<div class="view">
@@ -144,7 +159,7 @@ function Node({ overview, place }) {
       <${Figures} figures=${[
         ["Role", node.role, `term ${countText(node.term)}`],
         ["Log entries", countText(node.logIndex), `${countText(node.lagEntries)} behind the leader`],
-        ["Events", countText(status.event_seq), `of ${countText(status.applied_commands)} commands`],
+        ["Events", countText(status.event_seq % PARTITION_NUMBERS), `of ${countText(status.applied_commands)} commands`],
         ["Disk free", bytesText(node.diskFreeBytes), `reserve ${bytesText(status.disk_reserve_bytes)}`, node.isShortOfDisk],
         ["Clock", clockText(node.clockOffsetMs), "against the leader's", Math.abs(node.clockOffsetMs) > CLOCK_WARN_MS],
         ["Up for", durationText(node.uptimeS), `longest pause ${countText(Math.round(status.longest_pause_ms))} ms`],
@@ -169,7 +184,7 @@ function Node({ overview, place }) {
         ["Applied", `up to entry ${countText(status.applied_index)}`],
         ["Snapshot", status.snapshot_problem ?? (status.snapshot_index ? `after entry ${countText(status.snapshot_index)}` : "none yet")],
         ["Replay check", status.replay_check_problem ?? (status.replay_check_index ? `passed at entry ${countText(status.replay_check_index)}` : "none yet")],
-        ["All facts", html`<a href=${`/v1/nodes/${node.node}`} target="_blank">as JSON</a>`],
+        ["All facts", html`<a href=${path} target="_blank">as JSON</a>`],
       ]} /><//>
     `}
   </div>`;
@@ -177,7 +192,7 @@ function Node({ overview, place }) {
 
 /** @param {{place: import("./address.js").Place}} props */
 function NodeCharts({ place }) {
-  const { name } = place;
+  const [name, partition] = place.name.split("/").reverse();
   /** @type {import("./charts.js").Chart[]} */
   const charts = [
     { title: "Sync of the disk", unit: "time", lines: [["p50", `fsync.${name}`, "p50Us"], ["p99", `fsync.${name}`, "p99Us"]] },
@@ -185,5 +200,5 @@ function NodeCharts({ place }) {
     { title: "Log entries behind the leader", unit: "count", lines: [["Not applied", `lag.${name}`, "level"]] },
     { title: "Size of the journal", unit: "bytes", lines: [["On disk", `journal.${name}`, "level"]] },
   ];
-  return html`<${Charts} charts=${charts} history=${useHistory(place, name)} place=${place} />`;
+  return html`<${Charts} charts=${charts} history=${useHistory(place, name, partition)} place=${place} />`;
 }

@@ -6,12 +6,12 @@ import { Latency, TimeLine, millisecondsText } from "../../web/page/status.js";
 import { Table } from "../../web/page/table.js";
 import { namedTime, shownTime, zoned } from "../../web/page/times.js";
 import { Details, answerChange, ask, reinstate } from "./actions.js";
-import { addressOf } from "./address.js";
+import { addressOf, partitionQuery } from "./address.js";
 import { Charts, rateText, recentRate, useHistory } from "./charts.js";
 import { AuditTable } from "./lists.js";
 import { NearLimits } from "./members.js";
 import { NodeTable } from "./nodes.js";
-import { Figures, Panel, Party, Sign, words } from "./parts.js";
+import { Figures, Panel, Partition, Party, Sign, inPartition, words } from "./parts.js";
 import { LEVELS, levelOf } from "./state.js";
 
 const RECENT_ACTIONS = 5;
@@ -28,18 +28,19 @@ const CHARTS = [
 
 /** @param {import("./parts.js").ViewProps} props */
 export function Overview({ overview, problem, mayAct, place }) {
-  const history = useHistory(place);
+  const history = useHistory(place, "", place.query.partition);
   return html`<div class="view">
     <${State} overview=${overview} problem=${problem} />
     <${Changes} changes=${overview.changes} mayAct=${mayAct} />
     <${Stopped} rows=${overview.stopped} mayAct=${mayAct} />
     <${Calls} calls=${overview.calls} />
     <${NearLimits} ...${overview.limits} />
-    <${Figures} figures=${figuresOf(overview, history.value)} />
+    <${Partitions} overview=${overview} place=${place} />
+    <${Figures} figures=${figuresOf(overview, history.value, place.query.partition)} />
     <${Charts} charts=${CHARTS} history=${history} place=${place} />
     <${Panel} title="Nodes"><${NodeTable} nodes=${overview.nodes} /><//>
     <${Processes} processes=${overview.processes} gateways=${overview.gateways} parts=${overview.postTrade} />
-    <${Panel} title="Latency by stage" kind="third"><${Latency} stages=${overview.latency} /><//>
+    <${Panel} title="Latency by stage" kind="third" foot=${overview.partitions && "Each stage in the partition where it is slowest."}><${Latency} stages=${overview.latency} /><//>
     <${Panel} title="Failovers" kind="third"><${TimeLine} failovers=${overview.failovers} now=${Date.parse(overview.timestamp)} /><//>
     <${Feed} feed=${overview.feed} />
     <${Panel} title="What operators did" kind="whole wrapping" tools=${html`<a href=${addressOf("audit")}>Search the audit trail</a>`}>
@@ -70,28 +71,65 @@ function State({ overview, problem }) {
 /**
  * @param {any} overview
  * @param {any} history
+ * @param {string} [partition] the one whose history it is
  * @returns {import("./parts.js").Figure[]}
  */
-function figuresOf({ nodes, latency, market, gateways, sessions, state }, history) {
+function figuresOf({ nodes, latency, market, gateways, sessions, state, partitions, missing_partitions: missing = [] }, history, partition) {
   const leader = nodes.filter((/** @type {any} */ node) => node.role === "leader").sort((/** @type {any} */ a, /** @type {any} */ b) => b.term - a.term)[0];
   const ready = nodes.filter((/** @type {any} */ node) => node.isReady).length;
   const replicate = latency.find((/** @type {any} */ each) => each.stage === "replicate");
-  const trading = state.level === "down" ? 0 : market?.tradable;
+  const trading = state.level === "down" ? 0 : partitions?.reduce((/** @type {number} */ sum, /** @type {any} */ each) => sum + tradingIn(each, nodes), 0) ?? market?.tradable;
   const isAnySilent = gateways.some((/** @type {any} */ each) => each.sessions === null);
   const connected = gateways.reduce((/** @type {number} */ sum, /** @type {any} */ each) => sum + (each.connected ?? 0), 0);
   /** @param {string} name @param {string} figure @returns {import("./parts.js").Figure} */
   const rate = (name, figure) => {
     const { value, period } = recentRate(history, figure);
-    return [name, rateText(value), value === null ? "not measured" : `per second, last ${period}`];
+    return [partition ? `${name} in partition ${partition}` : name, rateText(value), value === null ? "not measured" : `per second, last ${period}`];
   };
   return [
     rate("Orders", "orders"),
     rate("Trades", "trades"),
     ["Replication, p99", replicate ? millisecondsText(replicate.p99Us) : "–", replicate ? `p50 ${millisecondsText(replicate.p50Us)}` : ""],
-    ["Trading", market ? `${countText(trading)} of ${countText(market.total)}` : "–", "instruments", state.level === "down"],
+    ["Trading", market ? `${countText(trading)} of ${countText(market.total)}` : "–", missing.length ? "instruments that are known" : "instruments", state.level === "down" || missing.length > 0],
     ["Connected", countText(connected), `of ${countedText(sessions.total, "session")}${isAnySilent ? " that are known" : ""}`, isAnySilent],
-    ["Nodes ready", `${ready} of ${nodes.length}`, leader ? `node ${leader.node} leads` : "no leader", ready < nodes.length],
+    ["Nodes ready", `${ready} of ${nodes.length}`, partitions ? `in ${partitions.length} partitions` : leader ? `node ${leader.node} leads` : "no leader", ready < nodes.length],
   ];
+}
+
+/** @param {any} part a partition @param {any[]} nodes */
+function leaderOf(part, nodes) {
+  return nodes.find((each) => each.partition === part.partition && each.role === "leader" && each.isReady);
+}
+
+/** @param {any} part a partition @param {any[]} nodes */
+function tradingIn(part, nodes) {
+  return leaderOf(part, nodes) && !part.comparing.length ? part.tradable ?? 0 : 0;
+}
+
+/** @param {{overview: any, place: import("./address.js").Place}} props */
+function Partitions({ overview: { partitions, nodes }, place }) {
+  if (!partitions) return null;
+  /** @param {string} text */
+  const bad = (text) => html`<span class="down">${text}</span>`;
+  /** @param {any} each */
+  const cells = (each) => {
+    const leader = leaderOf(each, nodes);
+    const lags = Object.values(each.relays).filter(Boolean).map((relay) => Math.max(...relay.sources.map((/** @type {any} */ source) => source.behind_s)));
+    const lag = Math.min(...lags);
+    const isShown = place.query.partition === String(each.partition);
+    return [
+      html`<strong>Partition ${each.partition}</strong>${each.partition === 0 && html` <small>home</small>`}`,
+      !leader ? bad("away") : each.comparing.length ? bad("compares its cash") : `node ${leader.node} leads`,
+      !lags.length ? bad("no answer") : !leader ? "–" : lag < 1 ? "up to date" : bad(`${countText(Math.round(lag))} s behind`),
+      each.instruments == null ? "–" : `${countText(tradingIn(each, nodes))} of ${countText(each.instruments)}`,
+      html`<a href=${addressOf("", "", { ...place.query, partition: !isShown && String(each.partition) })}>${isShown ? "show all" : "show only this one"}</a>`,
+    ];
+  };
+  return html`
+    <${Panel} title="Partitions" kind="whole">
+      <${Table} caption="Partitions" heads=${["Partition", "State", "Relay", "Instruments trading#", "~Charts"]} rows=${partitions} cells=${cells} />
+    <//>
+  `;
 }
 
 /** @param {{processes: any[], gateways: any[], parts: any[]}} props */
@@ -117,7 +155,7 @@ function Processes({ processes, gateways, parts }) {
       <${Table} caption="Processes" heads=${["Process", "~Kind", "State", "Sessions connected#"]} rows=${processes} cells=${cells} />
       ${parts.length > 0 && html`<${Table} caption="Parts of the post-trade process" heads=${["Post-trade part", "State", "~Last event#", "Events behind#"]}
         rows=${parts} cells=${(/** @type {any} */ each) => [
-          html`<strong>${each.name}</strong>`, each.problem ? html`<span class="down">${each.problem}</span>` : "ready",
+          html`<strong>${each.name}</strong><${Partition} row=${each} />`, each.problem ? html`<span class="down">${each.problem}</span>` : "ready",
           ...[each.eventSeq, each.behind].map((count) => (count == null ? "–" : countText(count))),
         ]} />`}
     <//>
@@ -148,9 +186,9 @@ function Calls({ calls }) {
   return html`
     <${Panel} title="Margin calls" kind="whole marked">
       <${Table} caption="Accounts that have a margin call and may only reduce positions" heads=${["Account", "Reason", "Equity#", "Margin#", "Due#", zoned("Since"), "Liquidation from"]}
-        rows=${calls.rows} keyOf=${(/** @type {any} */ each) => each.account}
+        rows=${calls.rows} keyOf=${(/** @type {any} */ each) => inPartition(each, each.account)}
         cells=${(/** @type {any} */ each) => [
-          html`<${Party} scope="account" name=${each.account} /> <small>${each.firm}</small>`, html`<span class="state halted">${each.reason}</span>`,
+          html`<${Party} scope="account" name=${each.account} /> <small>${each.firm}</small><${Partition} row=${each} />`, html`<span class="state halted">${each.reason}</span>`,
           moneyText(toUnits(each.equity)), dueText(toUnits(each.maintenance)), dueText(toUnits(each.amount)),
           moment(each.since), moment(each.deadline),
         ]} />
@@ -165,15 +203,15 @@ function Changes({ changes, mayAct }) {
   return html`
     <${Panel} title="Waiting for four-eyes approval" kind="whole marked wrapping">
       <${Table} caption="Changes that wait" heads=${["~Number", "Change", "Proposed by", "~Reason", "~Time", ...(mayAct ? ["Action#"] : [])]}
-        rows=${changes.waiting} keyOf=${(/** @type {any} */ each) => each.number}
+        rows=${changes.waiting} keyOf=${(/** @type {any} */ each) => inPartition(each, each.number)}
         cells=${(/** @type {any} */ each) => [
-          each.number,
+          inPartition(each, each.number),
           html`<strong>${each.change}</strong><${Details} lines=${each.details} />
-            ${!each.details && html` <a href=${`/v1/changes/${each.number}`} target="_blank">All its lines</a>`}`,
+            ${!each.details && html` <a href=${`/v1/changes/${each.number}${partitionQuery(each)}`} target="_blank">All its lines</a>`}`,
           each.operator, each.reason, namedTime(each.time),
           ...(mayAct ? [html`
-            <button type="button" onClick=${() => ask(answerChange(each, true))}>Approve<span class="hidden"> change ${each.number}</span></button>
-            <button type="button" onClick=${() => ask(answerChange(each, false))}>Reject<span class="hidden"> change ${each.number}</span></button>
+            <button type="button" onClick=${() => ask(answerChange(each, true))}>Approve<span class="hidden"> change ${inPartition(each, each.number)}</span></button>
+            <button type="button" onClick=${() => ask(answerChange(each, false))}>Reject<span class="hidden"> change ${inPartition(each, each.number)}</span></button>
           `] : []),
         ]} />
     <//>

@@ -60,6 +60,8 @@ export function useAnswer(path, everyMs, subject = path) {
  * @param {{answer: Answer}} props
  */
 export function Trouble({ answer: { value, problem, timeMs } }) {
+  const missing = value?.missing_partitions;
+  if (!problem && missing?.length) return html`<p class="trouble whole" role="alert">These values lack partition ${missing.join(" and ")}: no answer.</p>`;
   if (!problem) return value ? null : html`<p class="empty whole">Reading …</p>`;
   const sentence = `${problem[0].toUpperCase()}${problem.slice(1)}${problem.endsWith(".") ? "" : "."}`;
   return html`<p class="trouble whole" role="alert">${sentence}${value && ` The values are of ${namedTime(timeMs)}.`}</p>`;
@@ -148,6 +150,23 @@ export function Party({ scope, name }) {
 /** @param {{status: string, hasCall?: boolean}} props */
 export function Status({ status, hasCall }) {
   return html`<span class=${`state ${status === "ACTIVE" && !hasCall ? "" : "halted"}`}>${hasCall && status === "ACTIVE" ? "margin call" : words(status)}</span>`;
+}
+
+/**
+ * The name of something that each partition has: 1/2 is node 2 of partition 1.
+ * @param {{partition?: number}} row
+ * @param {string | number} name
+ */
+export function inPartition({ partition }, name) {
+  return partition === undefined ? String(name) : `${partition}/${name}`;
+}
+
+/**
+ * The partition of a row, if the exchange has several.
+ * @param {{row: {partition?: number}}} props
+ */
+export function Partition({ row }) {
+  return row.partition !== undefined && html` <small>partition ${row.partition}</small>`;
 }
 
 /** @param {string} name */

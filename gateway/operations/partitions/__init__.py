@@ -1,0 +1,1 @@
+"""One operations page for all partitions of an exchange."""
