@@ -23,6 +23,7 @@ def connectors(config: Config, process: Process) -> dict[int, Callable[..., Clus
             settings.node_addresses(each),
             tls=tls,
             cluster_id=configured_exchange(each),
+            trace_one_in=config.trace.one_in,
         )
         for each in config.all_partitions()
     }

@@ -10,7 +10,9 @@ import pytest
 from exchange.http_client import get_text
 from gateway.relay.problems import relay_problems
 from harness.local import local_exchange, new_local_exchange
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from tests.support.embedded import embedded_exchange, verb
+from tests.support.web_lab import web_lab
 
 
 @pytest.mark.embedded
@@ -51,6 +53,27 @@ async def test_the_commands_show_all_partitions_and_name_the_one_that_is_away(tm
         metrics = await get_text(exchange.config.addresses.relay[0], "/metrics")
         assert "exchange_relay_behind_seconds 0.0" not in metrics
         assert "exchange_relay_behind_seconds " in metrics
+
+
+@pytest.mark.embedded
+async def test_the_common_gateways_have_traces_of_each_partition(tmp_path):
+    async with web_lab(tmp_path, partitions=2) as lab:
+        exchange, user = lab.exchange, await lab.add_user("ann")
+        order = {"symbol": "NVDA", "side": "BUY", "quantity": 1, "price": "99.00"}
+        await lab.ask(user, "POST", "/v1/orders", order)
+        fix = FixClient(exchange.config.fix_address("CLIENT2"), "CLIENT2", lambda *_: None)
+        await fix.start()
+        for symbol in ("AAPL", "NVDA"):
+            fix.send("D", new_order_single(symbol, symbol, 1, 1, "99.00"))
+        await exchange.settle()
+        await fix.stop()
+        traces = (await exchange.verb("cluster", "trace"))["traces"]
+    found = sorted((each["gateway"], each["partition"]) for each in traces)
+    assert found == [("gateway-fix", 0), ("gateway-fix", 1), ("gateway-web-1", 1)]
+    for trace in traces:
+        assert trace["duration_ns"] < 10**9
+        feed = next(each for each in trace["spans"] if each["name"] == "feed")
+        assert feed["process"] == "partition-1/" * trace["partition"] + "marketdata"
 
 
 def test_one_relay_that_is_up_to_date_is_enough():

@@ -94,6 +94,7 @@ class Links:
         self._tasks: set[asyncio.Task[None]] = set()
         self._followers: dict[Link, asyncio.Task[None]] = {}
         self._wanted: Sequence[str] = ()
+        self._samples = ClientTrace().samples
         for link in self._links:
             self._make_client(link)
 
@@ -205,6 +206,7 @@ class Links:
             fills_gaps=True,
         )
         client.round_trips, client.batch_timings = self.round_trips, self.batch_timings
+        client.trace.samples = self._samples  # /traces has those of all partitions
         client.attach(asyncio.get_running_loop().call_soon)  # commands may precede its start
 
     async def _connect(self, client: ClusterClient) -> None:

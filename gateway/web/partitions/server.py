@@ -187,6 +187,7 @@ class CommonWebSite(WebSite):
         connect = partial(self._connectors[number - 1], max_pending=self.settings.max_pending)
         entry = PartitionEntry(number, journal, connect)
         entry.counters = self.entry.counters
+        self.entry.trace_also(entry)
         needs_key = own.post_trade is not None and own.post_trade.tls is None
         key = Tokens(read_or_make_key(own.token_key)).post_trade_key if needs_key else ""
         post_trade = PostTrade(own.post_trade, key)
