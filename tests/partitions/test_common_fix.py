@@ -13,9 +13,11 @@ import native
 from cluster import system
 from exchange.config.file import load
 from gateway.fix.partitions import joins
+from harness.fix_subscriber import FixSubscriber
 from harness.local import WITH_FIX_MARKET_DATA
 from oms.handlers import queries
 from protocols.fix import format_utc_timestamp
+from protocols.fix_dictionary import FIX44, FIX50SP2
 from protocols.ouch50 import decode_outbound
 from protocols.ouch50_codes import RejectReason
 from protocols.ouch50_messages import EnterOrder
@@ -89,6 +91,7 @@ async def trading(folder, changes=None, **options):
             yield exchange, member
         finally:
             await member.client.stop()
+    assert not [problem for each in member.messages if (problem := FIX44.validate(each))]
 
 
 def nodes(exchange, number):
@@ -208,6 +211,11 @@ async def test_requests_without_a_symbol_get_one_answer(tmp_path, monkeypatch):
         ended = await member.ask("K", (66, "OCO"), now())
         assert [each.msg_type for each in ended] == ["8", "8", "N"]
 
+        head = (70, "J"), (71, 0), (626, 2), (857, 1), (73, 1), (11, "A0"), (37, 1), (54, 1)
+        block = (55, "NVDA"), (53, 10), (6, 100), (75, "20270301"), (78, 1), (79, "ACC2"), (80, 10)
+        [refused] = await member.ask("J", *head, *block)
+        assert (refused.get(87), "different partitions" in refused.get(58)) == ("1", True)
+
         canceled = await member.ask("q", (11, "Q"), (530, 7), now())
         assert member.told("Q", 531, 533) == [("r", "7", "6")]
         assert len(canceled) == 7
@@ -215,7 +223,10 @@ async def test_requests_without_a_symbol_get_one_answer(tmp_path, monkeypatch):
         assert not any(each.startswith("Booking") for each in member.news)  # cash has moved
 
 
-@pytest.mark.parametrize(("lost", "there", "here"), [(1, "NVDA", "AAPL"), (0, "AAPL", "NVDA")])
+@pytest.mark.parametrize(
+    ("lost", "there", "here"),
+    [(1, "NVDA", "AAPL"), pytest.param(0, "AAPL", "NVDA", marks=pytest.mark.long)],
+)
 async def test_the_others_trade_while_a_partition_is_down(tmp_path, lost, there, here):
     async with trading(tmp_path) as (exchange, member):
         await member.rest(("T1", there), ("H1", here))
@@ -253,7 +264,7 @@ async def test_the_others_trade_while_a_partition_is_down(tmp_path, lost, there,
         assert [len(member.told(name)) for name in ("EARLY", "T2", "Q", "H2")] == [1, 1, 1, 3]
 
 
-@pytest.mark.parametrize("is_in_log", [False, True])
+@pytest.mark.parametrize("is_in_log", [False, pytest.param(True, marks=pytest.mark.long)])
 async def test_after_a_crash_only_the_message_that_its_partition_lacks_is_submitted(
     tmp_path, is_in_log
 ):
@@ -292,6 +303,7 @@ async def test_after_a_crash_only_the_message_that_its_partition_lacks_is_submit
         )
 
 
+@pytest.mark.long
 async def test_nothing_is_lost_or_doubled_whenever_the_gateway_is_killed(tmp_path):
     chance, names = random.Random(5), []
     async with trading(tmp_path) as (exchange, member):
@@ -460,12 +472,14 @@ async def test_other_clients_of_an_exchange_with_partitions(tmp_path):
         assert decode_outbound(answers[-1]).reason == RejectReason.INVALID_SYMBOL
         await ouch.stop()
 
-        address = exchange.partitions[1].config.addresses.fix_market_data[0]
-        reader = await ResettingClient("MD1").log_on(address)
-        reader.send("x", (320, "X"), (559, 4))
-        await reader.until(lambda: reader.messages[-1].msg_type == "y")
-        assert values(reader.messages[-1:], 393, 58) == [("y", "4", "tick 0.01, partition 1")]
-        await reader.drop()
+        addresses = exchange.partitions[1].config.addresses, exchange.config.addresses
+        for name, address in ("MD1", addresses[0].fix_market_data), ("CLIENT1", addresses[1].fix):
+            reader = FixSubscriber(name, FIX50SP2)
+            await reader.log_on(address[0])
+            reader.send("35=x|320=X|559=4")
+            await reader.hears("35=y|893=Y|55=NVDA|58=partition 1")
+            assert not reader.problems
+            reader.close()
 
         await exchange.verb("market", "emergency-close", "--yes")
         await exchange.settle()
