@@ -11,7 +11,9 @@ from support.embedded import embedded_exchange
 from support.web_lab import OrderStream, WebLab, close_code
 
 from cluster.server.http_library import aiohttp
+from gateway.web.journal_queries import Page, Span
 from gateway.web.partitions.lookup import summed
+from gateway.web.partitions.pages import beside, merged, own_span
 from harness.local import wait_for
 from oms.events import AccountReported
 from protocols.event_positions import later, numbers_in, partition_of, reaches
@@ -111,6 +113,29 @@ def test_the_cash_is_right_whenever_each_part_is_read(home, other):
     assert {*whole[8:12], whole.buying_power, whole.withdrawable} == {10_000}
 
 
+@pytest.mark.parametrize("is_ascending", [False, True])
+def test_a_list_continues_at_a_row_also_within_one_microsecond(is_ascending):
+    times = {0: (5, 6, 8), 1: (5, 7, 8), 2: (5, 8, 9)}
+    rows = {n: [(us * 1_000 + 3 - n, n * 10**15 + us) for us in own] for n, own in times.items()}
+
+    def read(span):
+        pages = {}
+        after, before = (by_seq.get(seq) for seq in (span.after_seq, span.before_seq))
+        for number, own in rows.items():
+            at = beside(own_span(span, number), number, after, before)
+            found = [x for x in own if at.after_ns // 1_000 < x[0] // 1_000 < at.until_ns // 1_000]
+            found = [x for x in found if at.after_seq < x[1] < at.before_seq]
+            pages[number] = Page(found if is_ascending else found[::-1], False)
+        return merged(pages, span, lambda row: row).rows
+
+    by_seq = {row[1]: row for own in rows.values() for row in own}
+    whole = read(span := Span(is_ascending=is_ascending))
+    assert len(whole) == 9
+    for count, (_, seq) in enumerate(whole, 1):
+        bound = {"after_seq" if is_ascending else "before_seq": seq}
+        assert read(span._replace(**bound)) == whole[count:]
+
+
 async def test_orders_lists_and_balances_of_both_partitions(tmp_path):
     async with two_partitions(tmp_path) as lab:
         ann, before = lab.ann, await lab.get("/v1/portfolio")
@@ -192,6 +217,7 @@ async def test_orders_lists_and_balances_of_both_partitions(tmp_path):
         assert await lab.get("/v2/positions") == []
 
 
+@pytest.mark.long
 async def test_market_data_comes_from_the_feed_of_each_instrument(tmp_path):
     async with two_partitions(tmp_path, tls=True) as lab:
         socket = await lab.stream(None)
@@ -281,7 +307,7 @@ async def test_a_stream_and_a_trader_continue_after_a_killed_gateway(tmp_path):
 
 
 async def test_one_partition_trades_while_the_other_is_lost(tmp_path):
-    async with two_partitions(tmp_path, {"cluster.cut_off_after_s": "20"}) as lab:
+    async with two_partitions(tmp_path, {"cluster.cut_off_after_s": "10"}) as lab:
         ann = lab.ann
         await lab.trade("NVDA")
         far = (await lab.order("NVDA", "99.00")).body
@@ -320,11 +346,12 @@ async def test_one_partition_trades_while_the_other_is_lost(tmp_path):
         await lab.trade("NVDA")
         async with lab.http.get(f"http://{lab.exchange.config.addresses.web_http[0]}/readyz") as x:
             assert x.status == 200
-        await asyncio.sleep(20)
+        await asyncio.sleep(9)
         assert (await lab.order("NVDA")).body["code"] == 50310003
         await updates.close()
 
 
+@pytest.mark.long
 async def test_the_journal_of_a_partition_is_restored_with_it(tmp_path):
     async with two_partitions(tmp_path / "x") as lab:
         exchange, only = lab.exchange, ("--partition", "1", "--yes")

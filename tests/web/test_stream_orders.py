@@ -98,7 +98,7 @@ async def test_a_connection_that_has_ended_is_freed_without_the_collector(lab):
     finally:
         gc.set_debug(0)
         gc.garbage.clear()
-    assert not kinds & {"Request", "RequestHandler", "HttpConnection", "Socket", "_Subscriber"}
+    assert not kinds & {"Request", "RequestHandler", "HttpConnection", "Socket", "Subscriber"}
 
 
 async def test_an_answer_has_the_status_and_body_of_rest(lab):

@@ -581,6 +581,7 @@ class Stream:
             feed.remove(follower)
         for task in reader.resuming:
             task.cancel()
+        reader.followers, reader.resuming = [], []  # they refer to the reader
         self._counters.slow_readers += reader.is_dropped
         await reader.end()
 
