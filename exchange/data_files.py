@@ -89,6 +89,7 @@ class Format(Enum):
     """No process relies on its content, or it is opened together with another file."""
     OF_NODE = auto()
     FIX_PROGRESS = auto()
+    FIX_FURTHER_PROGRESS = auto()
     FIX_STORE = auto()
     OUCH_POSITIONS = auto()
     OUCH_SESSION = auto()
@@ -190,7 +191,7 @@ KINDS: Final = (
     Kind(
         "a common FIX gateway's position in each further partition",
         tuple(f"{folder}/progress-[1-7]" for folder in _FIX),
-        Format.UNCHECKED,
+        Format.FIX_FURTHER_PROGRESS,
         *_SESSIONS,
     ),
     Kind(

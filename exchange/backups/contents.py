@@ -15,7 +15,6 @@ from itertools import chain
 from pathlib import Path
 from typing import Final
 
-from cluster.gaps import base_of
 from cluster.snapshots.node_storage import EVENTS
 from cluster.snapshots.store import SnapshotError, SnapshotStore
 from cluster.storage.database import (
@@ -141,6 +140,12 @@ def _fix_progress(path: Path) -> int:
             raise OSError(str(error).replace(str(copy), str(path))) from error
 
 
+def _further_progress(path: Path) -> int:
+    """Its event is of another partition, and must not be compared with those of home."""
+    _fix_progress(path)
+    return 0
+
+
 def _exchange_id(path: Path) -> int:
     check_noted_exchange(path)
     return 0
@@ -162,6 +167,7 @@ def _personal(kind: type[Key] | type[Record], path: Path) -> int:
 
 _FILES: Final[dict[Format, Callable[[Path], int]]] = {
     Format.FIX_PROGRESS: _fix_progress,
+    Format.FIX_FURTHER_PROGRESS: _further_progress,
     Format.FIX_STORE: check_store,
     Format.OUCH_POSITIONS: check_positions,
     Format.OUCH_SESSION: check_session,
@@ -270,21 +276,19 @@ def _check_files(
             report.problems.append(Problem(str(root / name), 0, str(error)))
             bad.add(top)
     for top in sorted(positions.keys() - bad):
-        lasts = {base_of(each): each for each in sorted(positions[top]) if each}
-        last = " and ".join(map(str, lasts.values()))
+        last = max(positions[top])
         report.notes.append(f"{root / top}: intact{f', up to {units[top]} {last}' if last else ''}")
 
 
 def check_not_ahead(name: Path, form: Format, position: int, backup: Manifest) -> None:
     """Raise Unusable if a file knows more than the nodes of a backup."""
-    last: int | None
     if form is Format.CANDLES:
         unit, last = "feed message", backup.feed_message
         if name.name != file_name(backup.feed_session):  # of an earlier feed, with its own numbers
             return
     else:
-        unit, last = "event", backup.last_event_beside(position)
-    if last is not None and position > last and not backup.is_part:
+        unit, last = "event", backup.event_seq
+    if position > last and not backup.is_part:
         raise Unusable(f"has {unit} {position}, but the backup ends with {unit} {last}")
 
 

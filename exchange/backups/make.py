@@ -8,7 +8,7 @@ must equal the others'. The node takes a snapshot, and append-only files are cop
 The candles come last, and are cut back to the snapshot. They must not lag: market data can read
 missed trades only from the start of their day, which the nodes may have deleted.
 
-Further partitions are copied between the processes of home and its node. The common gateways are
+Further partitions are copied between the processes of home and its node. A common FIX gateway is
 then ahead of no partition, and home has all common data and deposits that the others know of.
 """
 
@@ -57,7 +57,7 @@ from exchange.backups.process_folders import cut_back_candles
 from exchange.config.file import FILE_NAME as CONFIG_NAME
 from exchange.config.file import Config
 from exchange.config.partitions import FOLDER_PREFIX
-from exchange.config.process_table import POST_TRADE, Process
+from exchange.config.process_table import POST_TRADE, WEB, Process
 from exchange.config.settings import client_tls, node_addresses
 from exchange.data_files import (
     KINDS,
@@ -228,7 +228,7 @@ def _naming(config: Config) -> Iterator[None]:
 def _fill(
     container: Container, plans: Sequence[_Plan], finished: Sequence[tuple[Path, Manifest]]
 ) -> Made:
-    first, others = _Copier(plans[0], container, has_earlier=bool(finished)), []
+    first, others = _Copier(plans[0], container), []
     with _naming(plans[0].config):
         first.add_processes()
     for folder, manifest in finished:
@@ -433,10 +433,9 @@ def _size(path: Path) -> int:
 
 
 class _Copier:
-    """Fills the backup of one partition. Its methods raise BackupError and the errors of files.
-    `has_earlier`: backups of further partitions were made before this one."""
+    """Fills the backup of one partition. Its methods raise BackupError and the errors of files."""
 
-    def __init__(self, plan: _Plan, container: Container, *, has_earlier: bool = False) -> None:
+    def __init__(self, plan: _Plan, container: Container) -> None:
         config, sources = plan.config, plan.sources
         self._plan, self._config = plan, config
         self._container = container
@@ -444,11 +443,7 @@ class _Copier:
         self._unknown = [
             str(path) for one in sources if not one.is_part for path in unknown_files(one.root)
         ]
-        parted = (one.root for one in sources if one.is_part and has_earlier)
-        self._in_parts = {path.name for root in parted for path in root.iterdir()}
-        """Their running processes may be ahead of those earlier backups."""
         folders, parts = ([s.root for s in sources if s.is_part is kind] for kind in (False, True))
-        folders = folders if self._in_parts.isdisjoint(POST_TRADE_FOLDERS) else []
         self._records = post_trade.copy_to_back_up(config, folders, parts)
         self._files: dict[str, Copied] = {}
         self._owners: dict[str, _Source] = {}
@@ -465,7 +460,6 @@ class _Copier:
         """The oldest event of the node, when the backup starts."""
         self._positions: dict[str, tuple[Format, int]] = {}
         self._postgres = max(source.store_postgres for source in sources)
-        self._others: list[Manifest] = []
         self.manifest_file = Copied(0, "")
         """Set by `finish`."""
 
@@ -502,7 +496,6 @@ class _Copier:
         self.note_partition(manifest, below.copy(folder / FILE_NAME, FILE_NAME))
 
     def note_partition(self, manifest: Manifest, file: Copied) -> None:
-        self._others.append(manifest)
         self._files[f"{FOLDER_PREFIX}{manifest.partition}/{FILE_NAME}"] = file
 
     def finish(self) -> Made:
@@ -515,7 +508,6 @@ class _Copier:
             store_postgres=self._postgres,
             partition=config.partition,
             partition_count=len(config.partitions),
-            other_event_seqs=tuple(sorted(e.event_seq for e in self._others if not e.is_part)),
         )
         if node_id:
             manifest = self._add_node(node_id, manifest)
@@ -565,6 +557,7 @@ class _Copier:
             return any(map(Path.is_dir, folders)) or not set(names).isdisjoint(manifest.processes)
 
         wanted = [each for each in config.processes() if is_top_name(each.name, _OF_PROCESSES)]
+        wanted += config.of_partition(0).processes(WEB) if config.partition else []
         elsewhere = [one.name for one in wanted if has_node and not (one.is_spare or is_here(one))]
         known = {Path(name).parts[0] for name in (*manifest.files, *manifest.left_out)}
         folders = post_trade.configured_folders(config) if has_node else {}
@@ -581,8 +574,6 @@ class _Copier:
             for source in self._sources:
                 for path in files_of(kind, source.root):
                     if (name := self._name_in_backup(source, path)) is None:
-                        continue
-                    if name.parts[0] in self._in_parts and not source.is_part:
                         continue
                     is_file_unused = post_trade.in_postgres(self._config) and not source.is_part
                     if kind.format is Format.STORE and is_file_unused:

@@ -23,7 +23,6 @@ from datetime import datetime, tzinfo
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.gaps import base_of
 from cluster.replica import Replica
 from cluster.snapshots.store import SnapshotHeader, SnapshotStore, restore
 from cluster.storage.copying import Copied, describe_file
@@ -38,7 +37,7 @@ NODE: Final = "node"
 GATEWAYS: Final = "gateway-*"
 FORMAT_VERSION: Final = 4
 _UNDIVIDED_VERSION: Final = 3
-_OF_PARTITIONS: Final = ("partition", "partition_count", "other_event_seqs")
+_OF_PARTITIONS: Final = ("partition", "partition_count")
 
 
 class BackupError(Exception):
@@ -78,24 +77,15 @@ class Manifest:
     partition: int = 0
     partition_count: int = 0
     """Of the exchange; 0 if it is not divided."""
-    other_event_seqs: tuple[int, ...] = ()
-    """The last event of each further partition in this backup. `files` has their manifests."""
 
     @property
     def partition_folders(self) -> list[str]:
-        """Names of the folders that have the backups of further partitions."""
+        """Names of the folders that have further partitions. `files` lists their manifests."""
         return sorted(name for name in self._folders if Path(name).match(PARTITIONS))
 
     @property
     def _folders(self) -> set[str]:
         return {Path(name).parts[0] for name in self.files if "/" in name}
-
-    def last_event_beside(self, event_seq: int) -> int | None:
-        """The last event of the partition that has this one; None if the backup lacks it."""
-        if not self.partition_count:
-            return self.event_seq
-        lasts = self.event_seq, *self.other_event_seqs
-        return next((last for last in lasts if base_of(last) == base_of(event_seq)), None)
 
     @property
     def first_event_seq(self) -> int:
@@ -212,7 +202,6 @@ def read_manifest(folder: Path) -> Manifest:
             f"restore it with the program that made it ({facts.get('program')}), or a newer one"
         )
     facts["members"] = tuple(facts["members"])
-    facts["other_event_seqs"] = tuple(facts.get("other_event_seqs", ()))
     facts["files"] = {name: Copied(*file) for name, file in facts["files"].items()}
     for name in map(Path, facts["files"]):
         if name.is_absolute() or ".." in name.parts:

@@ -7,12 +7,11 @@ from dataclasses import replace
 
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
-from exchange.data_files import STORE_FILE
 from exchange.exchange_ids import has_no_log, was_reset
 from exchange.records.archive_location import FEW_ATTEMPTS, open_archive
+from exchange.records.store_location import store_location
 from posttrade.consumer import Unavailable
 from posttrade.store.connect import connect
-from posttrade.store.database import Location
 
 
 def log_at_servers(config: Config, node_id: int) -> str:
@@ -36,7 +35,7 @@ def _owners(config: Config) -> dict[str, str]:
     One that is empty or cannot be read is left out."""
     found, store = {}, config.store
     if store.enabled and store.postgres:
-        location = Location(config.data_dir / STORE_FILE, store.postgres, store.password_file)
+        location = store_location(config)._replace(exchange_id="")
         with suppress(Unavailable), closing(connect(location, writes=False)) as database:
             database.begin()
             query = "SELECT exchange_id FROM store WHERE event_seq > 0"

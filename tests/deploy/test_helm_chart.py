@@ -25,6 +25,8 @@ from exchange.new_folder import write_exchange_folder
 pytestmark = pytest.mark.services
 
 UP = 'up{{job="exchange", exchange="{exchange}", kind="{kind}", process="{process}"}}'
+MONITOR = '--set-json=networkPolicy.monitoring=[{"podSelector": {}}]'
+COMPONENT = "app.kubernetes.io/component"
 MORE = """
 [[drop_copy_sessions]]
 comp_id = "RISK1"
@@ -91,7 +93,9 @@ def test_each_partition_gets_its_own_pods_budgets_and_policies(tmp_path: Path, s
     path = write_exchange_folder(tmp_path, 0, changes, with_pages=True, more=MORE, partitions=3)
     tied = 'sessions = ["CLIENT2", "RISK1"]\naddresses.feed_receivers = ["10.0.9.5:6000"]\n'
     given = path.read_text().replace("number = 2\n", f"number = 2\n{tied}")
-    done = render(tmp_path, given, "--set", f"spares={spares},certificates.source=existing")
+    values = f"spares={spares},certificates.source=existing,monitoring.podMonitor=true"
+    rules = f"--set-file=monitoring.rules={MONITORING / RULES}"
+    done = render(tmp_path, given, "--set", values, rules, MONITOR)
     assert done.returncode == 0, done.stderr
     path.write_bytes(base64.b64decode(re.search(r"exchange\.toml: (\S+)", done.stdout)[1]))
     objects = {(e["kind"], e["metadata"]["name"]): e for e in yaml.safe_load_all(done.stdout) if e}
@@ -121,6 +125,24 @@ def test_each_partition_gets_its_own_pods_budgets_and_policies(tmp_path: Path, s
     assert {"venue-p2-gateway-fix", "venue-p2-gateway-drop-copy"} < sets.keys()
     assert config.partition_of("ZVZZT") == 2
     assert 'transfer --from "$POD_NUMBER" --partition 1' in str(sets["venue-p1-node"])
+    assert ("venue-p2-gateway-fix-spare" in sets) == (spares == "true")
+
+    [endpoint] = objects["PodMonitor", "venue"]["spec"]["podMetricsEndpoints"]
+    expected = str(objects["PrometheusRule", "venue"])
+    for target in targets(watched(config), "venue"):
+        pod, wanted = target["targets"][0].partition(".")[0], target["labels"]
+        own = sets[pod.rpartition("-")[0]]["template"]["metadata"]["labels"]
+        labels = {
+            "__meta_kubernetes_pod_name": pod,
+            "__meta_kubernetes_pod_label_app_kubernetes_io_component": own[COMPONENT],
+        }
+        for rule in endpoint["relabelings"]:
+            source = ";".join(labels[name] for name in rule.get("sourceLabels", ()))
+            if found := re.fullmatch(rule.get("regex", "(.*)"), source):
+                template = re.sub(r"\$\{(\d)}", r"\\\1", rule.get("replacement", "${1}"))
+                labels[rule["targetLabel"]] = found.expand(template)
+        assert wanted.items() <= labels.items()
+        assert 'process="{process}", partition="{partition}"'.format_map(wanted) in expected
 
 
 def test_the_alerts_see_only_this_exchange_and_count_missing_pods(

@@ -8,12 +8,18 @@ import shutil
 import pytest
 
 from cluster import admin
+from cluster.server.http_library import aiohttp
 from exchange.config.file import load
 from exchange.config.process_table import NODE
 from exchange.config.settings import client_tls, node_addresses
 from exchange.new_folder import WITH_ARCHIVE, write_exchange_folder
+from exchange.records.store_location import store_location
 from oms.commands import CommandKind as Kind
+from posttrade.store.connect import read_store
+from replicated_exchange.clients.fix_client import new_order_single
 from tests.support.embedded import EmbeddedExchange, embedded_exchange, started, verb
+from tests.support.resetting_client import ResettingClient
+from tests.support.web_lab import WebLab
 
 pytestmark = pytest.mark.embedded
 
@@ -72,7 +78,7 @@ async def test_one_backup_brings_all_partitions_back(tmp_path):
         made = (await exchange.verb("backup", backup))["partitions"]
         assert [(each["unknown"], each["elsewhere"]) for each in made] == [([], [])] * 2
         assert {"gateway-web-1", "store"} < set(made[0]["processes"])
-        assert "store" in made[1]["processes"]
+        assert {"gateway-web-1", "store"} < set(made[1]["processes"])
         await move_both_ways(exchange)
         assert "partition-1/node-1" in await exchange.refusal("reset", "--yes")
     checked = verb("recovery", "verify", backup, exchange.config.data_dir, "--json")
@@ -114,6 +120,66 @@ async def test_after_the_restore_of_one_partition_the_parts_sum_to_the_deposits(
         assert sum(cash for cash, _ in parts(exchange)) == OPENING
 
 
+@pytest.mark.long
+async def test_the_common_gateways_run_on_while_a_partition_is_restored(tmp_path):
+    backup, only, web = tmp_path / "backup", ("--partition", 1, "--yes"), "gateway-web-1"
+    async with (
+        embedded_exchange(tmp_path / "x", partitions=2, with_pages=True) as exchange,
+        aiohttp.ClientSession() as http,
+    ):
+        lab, fix = WebLab(exchange, http), exchange.config.fix_address("CLIENT1")
+        ann = await lab.add_user("ann")
+        await exchange.catch_up()
+
+        async def order_by_both(member, name, symbol):
+            member.send("D", (21, 1), *new_order_single(name, symbol, 1, 10, "100"))
+            await member.until(lambda: any(each.get(11) == name for each in member.reports))
+            assert member.reports[-1].get(150) == "0"
+            body = {"symbol": symbol, "side": "BUY", "quantity": 10, "price": "100.00"}
+            reply = await lab.ask(ann, "POST", "/v1/orders", body | {"clientOrderId": name})
+            assert reply.status == 201, reply.body
+
+        member = await ResettingClient("CLIENT1").log_on(fix)
+        await order_by_both(member, "kept", "NVDA")
+        await exchange.verb("backup", backup)
+        await order_by_both(member, "lost", "NVDA")
+        await stop(exchange, 1)
+        await exchange.verb("reset", "--for-restore", *only)
+        await order_by_both(member, "meanwhile", "AAPL")
+        assert "start each web gateway again" in await exchange.output("restore", backup, *only)
+        for process in exchange.partitions[1].config.processes():
+            exchange.partitions[1].spawn(process.name)
+        assert "This process stops" in str(await exchange.failure_of(web))
+        await exchange.start_only(web)
+        await member.until(lambda: member.messages[-1].msg_type == "5")
+        await member.drop()
+        await exchange.settle()
+        member = await ResettingClient("CLIENT1").log_on(fix)
+        await order_by_both(member, "new", "NVDA")
+        await member.drop()
+        listed = (await lab.ask(ann, "GET", "/v1/orders")).body["orders"]
+        assert {each["clientOrderId"] for each in listed} == {"kept", "meanwhile", "new"}
+
+
+async def test_each_partition_has_its_own_store_from_postgres(tmp_path, postgres_server):
+    server, backup = postgres_server, tmp_path / "backup"
+    first, second = (server.url(server.new_database(), with_password=False) for _ in range(2))
+    values = {"store.postgres": first, "store.password_file": str(server.password_file)}
+    changes = {key: json.dumps(value) for key, value in values.items()}
+    async with embedded_exchange(
+        tmp_path / "x", changes, partitions=2, with_pages=True
+    ) as exchange:
+        await fund_both(exchange)
+        await exchange.verb("backup", backup)
+    file = exchange.config.source
+    file.write_text(file.read_text().replace(first, second))
+    await exchange.verb("reset", "--for-restore", "--yes")
+    await exchange.verb("restore", backup, "--yes")
+    for config, symbols in zip(load(file).all_partitions(), ([], [("NVDA",)]), strict=True):
+        with read_store(store_location(config)) as database:
+            assert list(database.rows("SELECT symbol FROM orders")) == symbols
+
+
 async def test_a_rescue_takes_only_the_log_of_its_own_partition(tmp_path):
     async with embedded_exchange(tmp_path, partitions=2) as exchange:
         await fund_both(exchange)
@@ -135,6 +201,7 @@ async def test_a_rescue_takes_only_the_log_of_its_own_partition(tmp_path):
         assert parts(exchange) == [(323_500, 300_000), (676_500, 3_000)]
 
 
+@pytest.mark.long
 async def test_one_partition_returns_to_a_point_in_time(tmp_path):
     backup, only = tmp_path / "backup", ("--partition", 1, "--yes")
     async with embedded_exchange(
@@ -153,6 +220,7 @@ async def test_one_partition_returns_to_a_point_in_time(tmp_path):
         assert parts(exchange) == [(323_500, 300_000), (676_500, 603_000)]
 
 
+@pytest.mark.long
 async def test_the_archive_of_a_restored_partition_waits_for_a_confirmation(tmp_path):
     backup, only = tmp_path / "backup", ("--partition", 1, "--yes")
     async with embedded_exchange(
@@ -173,13 +241,14 @@ async def test_the_archive_of_a_restored_partition_waits_for_a_confirmation(tmp_
         assert [*other["destinations"]] == ["archive"]
 
 
+@pytest.mark.long
 async def test_the_backups_of_other_machines_become_one_encrypted_file(tmp_path):
     pytest.importorskip("pyrage")
     key = "--key", tmp_path / "key"
     assert verb("config", "backup-key", key[1]).returncode == 0
     async with embedded_exchange(tmp_path / "x", partitions=2, with_pages=True) as exchange:
         await fund_both(exchange)
-        await exchange.verb("backup", tmp_path / "gateways", "--no-node", "--partition", 0)
+        await exchange.verb("backup", tmp_path / "gateways", "--no-node")
         await exchange.verb("backup", tmp_path / "one", "--partition", 1)
         await move_both_ways(exchange)
         await stop(exchange, 1)
@@ -203,20 +272,19 @@ async def test_the_backups_of_other_machines_become_one_encrypted_file(tmp_path)
         assert parts(again) == [(323_500, 300_000), (676_500, 3_000)]
 
 
+@pytest.mark.long
 async def test_a_backup_from_before_the_growth_restores_home(tmp_path):
     backup, only = tmp_path / "backup", ("--partition", 0, "--yes")
     async with embedded_exchange(tmp_path / "x") as exchange:
         await exchange.verb("accounts", "type", "ACC1", "cash")
         await exchange.verb("backup", backup)
+        await exchange.verb("partitions", "add", "--yes")
     stored = json.loads((backup / "manifest.json").read_text())["backup"]
     assert stored["format"] == 3
     assert "partition" not in stored
-    await exchange.verb("partitions", "add", "--symbols", "N-Z")
-    file = exchange.config.source
-    file.write_text(
-        file.read_text() + '[[instruments]]\nsymbol = "NEW"\nreference_price = 1000000\n'
-    )
-    async with started(EmbeddedExchange(load(file))) as grown:
+    async with started(EmbeddedExchange(load(exchange.config.source))) as grown:
+        await grown.verb("instruments", "add", "NEW", "--reference-price", "100.00")
+        await grown.verb("market", "open", "NEW")
         config = grown.partitions[1].config
         order = Kind.ENTER_ORDER, "CLIENT1", 1, "", "A", "NEW", 1, 2, 0, 30, 100 * UNIT
         await admin.submit(node_addresses(config), order)

@@ -13,7 +13,7 @@ The kinds that run, as JSON: each entry of processes.yaml with its values, and w
 {{- $file := include "exchange.given" . | fromToml -}}
 {{- $kinds := dict -}}
 {{- $tied := list -}}
-{{- range rest ($file.partitions | default (list dict)) }}{{ $tied = concat $tied (.sessions | default list) }}{{ end -}}
+{{- range $file.partitions }}{{ $tied = concat $tied (.sessions | default list) }}{{ end -}}
 {{- range $partition, $table := $file.partitions | default (list dict) -}}
 {{- $prefix := eq $partition 0 | ternary "" (printf "p%d-" $partition) -}}
 {{- range $key, $kind := $.Files.Get "processes.yaml" | fromYaml -}}
@@ -25,13 +25,13 @@ The kinds that run, as JSON: each entry of processes.yaml with its values, and w
     {{- $_ := set $values $name $own -}}
   {{- end -}}
   {{- $count := int (dig "replicas" 1 $values) -}}
-  {{- if and $kind.sessions (or $partition (eq $key "dropCopy")) -}}
-    {{- $serves := false -}}
-    {{- range get $file $kind.sessions | default list -}}
-      {{- $serves = or $serves (eq $partition 0 | ternary (not (has .comp_id $tied)) (has .comp_id ($table.sessions | default list))) -}}
-    {{- end -}}
-    {{- if not $serves }}{{ $count = 0 }}{{ end -}}
+  {{- $hasOwn := false -}}
+  {{- $hasCommon := and (eq $key "fix") (not $partition) (not (hasKey $file "fix_sessions")) -}}
+  {{- range get $file ($kind.sessions | default "") | default list -}}
+    {{- $hasOwn = or $hasOwn (has .comp_id ($table.sessions | default list)) -}}
+    {{- $hasCommon = or $hasCommon (not (or $partition (has .comp_id $tied))) -}}
   {{- end -}}
+  {{- if and $kind.sessions (or $partition (eq $key "dropCopy")) (not (or $hasOwn $hasCommon)) }}{{ $count = 0 }}{{ end -}}
   {{- if or (and $partition $kind.ofHome) (and (eq $key "relay") (not $file.partitions)) }}{{ $count = 0 }}{{ end -}}
   {{- if and $.Values.spares $kind.anyServes (eq $count 1) }}{{ $count = 2 }}{{ end -}}
   {{- $process := join "-" $kind.verb -}}
@@ -50,7 +50,8 @@ The kinds that run, as JSON: each entry of processes.yaml with its values, and w
     {{- end -}}
     {{- $pod := printf "%s-%d" $name $number -}}
     {{- $pods = append $pods (dict "number" $number "name" $pod "host" (print $pod "." $domain) "certificate" $certificate) -}}
-    {{- if and $.Values.spares (first $kind.ports).spare -}}
+    {{- /* The gateway of a session that reaches several partitions can have no spare. */ -}}
+    {{- if and $.Values.spares (first $kind.ports).spare (not (and $file.partitions $hasCommon)) -}}
       {{- $spare := printf "%s-spare-%d" $name $number -}}
       {{- $spares = append $spares (dict "number" $number "name" $spare "host" (print $spare "." $domain)) -}}
     {{- end -}}

@@ -1,18 +1,20 @@
-{{/* Targets get the labels that `exchange cluster monitoring` gives them: job, exchange, kind, process. */}}
+{{/* Targets get the labels that `exchange cluster monitoring` gives them: job, exchange, kind, process, partition. */}}
 {{- $values := .Values.monitoring }}
 {{- $exchange := $values.name | default .Release.Name }}
+{{- $isDivided := not (empty (include "exchange.given" . | fromToml).partitions) }}
 {{- $targets := list }}
 {{- $components := list }}
 {{- $unnumbered := list }}
-{{- range $key, $kind := omit (include "exchange.kinds" . | fromJson) "operations" }}
-  {{- $isNumbered := or (eq $key "node") (dig "clientId" "alwaysNumbered" false $kind) }}
+{{- range $kind := omit (include "exchange.kinds" . | fromJson) "operations" }}
+  {{- $partition := $isDivided | ternary (printf `, partition="%d"` (int $kind.partition)) "" }}
+  {{- $isNumbered := or (eq $kind.key "node") (dig "clientId" "alwaysNumbered" false $kind) }}
   {{- $components = append $components $kind.component }}
-  {{- if not $isNumbered }}{{ $unnumbered = append $unnumbered $kind.component }}{{ end }}
+  {{- if not $isNumbered }}{{ $unnumbered = append $unnumbered $kind.process | uniq }}{{ end }}
   {{- range $kind.pods }}
-    {{- $process := printf "%s-%d" $kind.component (int .number) }}
+    {{- $process := printf "%s-%d" $kind.process (int .number) }}
     {{- if not $isNumbered }}{{ $process = trimSuffix "-1" $process }}{{ end }}
     {{- range empty $kind.spares | ternary (list $process) (list $process (print $process "-spare")) }}
-      {{- $targets = append $targets (printf `job="exchange", exchange=%q, kind=%q, process=%q` $exchange $kind.component .) }}
+      {{- $targets = append $targets (printf `job="exchange", exchange=%q, kind=%q, process=%q%s` $exchange $kind.process . $partition) }}
     {{- end }}
   {{- end }}
 {{- end }}
@@ -24,8 +26,14 @@
   (dict "targetLabel" "exchange" "replacement" $exchange)
   (dict "targetLabel" "kind" "sourceLabels" (list "__meta_kubernetes_pod_label_app_kubernetes_io_component"))
   (dict "targetLabel" "instance" "sourceLabels" (list "__meta_kubernetes_pod_name"))
-  (dict "targetLabel" "process" "sourceLabels" (list "instance") "regex" (printf "%s-(.+)" .Release.Name))
+  (dict "targetLabel" "process" "sourceLabels" (list "instance") "regex" (printf "%s-%s(.+)" .Release.Name ($isDivided | ternary "(?:p[1-7]-)?" "")))
   (dict "targetLabel" "process" "sourceLabels" (list "process") "regex" (printf "(%s)-1" (join "|" $unnumbered))) }}
+{{- if $isDivided }}
+  {{- $relabelings = concat $relabelings (list
+    (dict "targetLabel" "partition" "replacement" "0")
+    (dict "targetLabel" "partition" "sourceLabels" (list "kind") "regex" "p([1-7])-.+")
+    (dict "targetLabel" "kind" "sourceLabels" (list "kind") "regex" "p[1-7]-(.+)")) }}
+{{- end }}
 {{- if .Values.spares }}
   {{- $relabelings = concat $relabelings (list
     (dict "targetLabel" "process" "sourceLabels" (list "process") "regex" "(.+-spare)-1")
