@@ -14,9 +14,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any, Final
+from urllib.parse import urlencode
 
 from exchange.console.gateways import Answer, AnswerLost, Gateways, NotSent
 from exchange.console.language import Mistake
+from exchange.output import warn
+from protocols.event_positions import partition_of
 
 _LOOKS: Final = 4
 _LOOK_EVERY_S: Final = 0.5
@@ -79,6 +82,8 @@ class Desk:
             raise Refused(str(error)) from None
         if answer.status != 200:
             raise Refused(answer.detail)
+        if lack := answer.body.get("incomplete"):  # a partition is away
+            warn(str(lack))
         return answer.body
 
     def send(self, line: str, method: str, path: str, body: Order | None = None) -> dict[str, Any]:
@@ -118,11 +123,21 @@ class Desk:
             if len(self.unknown) >= _UNKNOWN_MAX:
                 raise Mistake(f"not sent: {_UNKNOWN_MAX} outcomes are unknown; type `check`")
         try:
-            has_leader = self.read("/v1/trading-status")["hasLeader"]
+            has_leader = self._has_leader(request)
         except Refused as error:
             raise Refused(f"not sent: {error}") from None
         if not has_leader:
             raise Refused("not sent: the exchange has no leader at present. Try again")
+
+    def _has_leader(self, request: Request) -> bool:
+        """Of several partitions, that of the request's instrument or order counts."""
+        status = self.read("/v1/trading-status")
+        missing, order_id = status.get("missingPartitions"), request.path.rpartition("/")[2]
+        if missing and order_id.isdecimal():
+            return partition_of(int(order_id)) not in missing
+        if missing and (symbol := (request.body or {}).get("symbol")):
+            status = self.read(f"/v1/trading-status?{urlencode({'symbol': symbol})}")
+        return bool(status["hasLeader"])
 
     def _look_for(self, request: Request, why: str) -> dict[str, Any]:
         for attempt in range(_LOOKS):

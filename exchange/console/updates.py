@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from cluster.server.http_library import aiohttp
 from exchange.console.gateways import Gateways
+from protocols.event_positions import Position, later
 
 _RETRY_S: Final = 1.0
 _SILENCE_S: Final = 15.0
@@ -33,7 +34,7 @@ class Updates(threading.Thread):
         self.has_tried = threading.Event()
         """Set when the first subscription has succeeded or failed."""
         self._gateways, self._on_update, self._on_note = gateways, on_update, on_note
-        self._position: dict[str, int] = {}
+        self._position: dict[str, Position] = {}
         self._is_interrupted = False
 
     def run(self) -> None:
@@ -65,7 +66,7 @@ class Updates(threading.Thread):
     def _take(self, message: dict[str, Any]) -> None:
         kind = message.get("type")
         if kind in _POSITIONS and "sequence" in message:
-            self._position = {"after": max(message["sequence"], self._position.get("after", 0))}
+            self._position = {"after": later(message["sequence"], self._position.get("after", 0))}
         if kind == "ORDER_UPDATE":
             self._on_update(message)
         elif kind == "CALL_UPDATE":

@@ -11,7 +11,7 @@ from support.web_lab import web_lab
 from exchange.config.fair_access import access_rules, other_rules
 from exchange.config.file import load
 from exchange.config.keys import ConfigError
-from exchange.config.settings import _first_commands
+from exchange.config.settings import first_commands
 from harness.local import wait_for
 from oms.commands import CommandKind
 
@@ -26,7 +26,7 @@ def config_of(tmp_path, keys: str):
 
 def test_the_file_gives_a_new_exchange_its_rules(tmp_path):
     config = config_of(tmp_path, "batch_ms = 2")
-    assert (CommandKind.SET_ACCESS_RULES, (("AAPL", 0, 2),)) in _first_commands(config)
+    assert (CommandKind.SET_ACCESS_RULES, (("AAPL", 0, 2),)) in first_commands(config)
     assert not other_rules(config.instruments, access_rules(config.instruments))
     assert other_rules(config.instruments, [("MSFT", 3, 0)]) == [
         (("AAPL", 0, 2), ("AAPL", 0, 0)),

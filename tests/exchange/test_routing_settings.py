@@ -18,7 +18,7 @@ from exchange.config.exposure import findings
 from exchange.config.file import parse
 from exchange.config.keys import ConfigError
 from exchange.config.routing import routing_command
-from exchange.config.settings import _first_commands, first_grants
+from exchange.config.settings import first_commands, first_grants
 from exchange.config.warnings import exchange_warnings
 from exchange.service.replicated import ExchangeService as Service
 from exchange.service.user_access import UserAccess
@@ -78,7 +78,7 @@ def test_a_new_exchange_with_a_round_lot_has_its_venues_under_both_rules(rules, 
     config, replica = config_of(FILE.replace("true", "true\nround_lot = 100")), Replica(Service())
     replica.apply(1, 1, encode_batch(1, [], rules))
     upgrades = Upgrades(replica, None, None)
-    known = upgrades.known_among(replica.service.first_commands([*_first_commands(config)], 2), 1)
+    known = upgrades.known_among(replica.service.first_commands([*first_commands(config)], 2), 1)
     replica.apply(2, 1, encode_batch(2, [ClientFrame("", 0, 0, pack_commands(known))], rules))
     routing = replica.service.state.routing
     assert (list(routing.venues), routing.protects, routing.round_lots) == (["B"], True, round_lots)
