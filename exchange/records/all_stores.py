@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Generator, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
+from cluster.server.limited_log import LimitedLog
 from exchange.config.file import Config
 from exchange.config.process_table import Process
 from exchange.records.store_reader import StoreReader
 from posttrade.consumer import Unavailable
 
 _PATIENCE_S: Final = 10.0
+
+_of_members = LimitedLog(logging.getLogger(__name__))
 
 
 def seen_by(process: Process, config: Config) -> Config:
@@ -48,6 +52,10 @@ def merged_answer(
     partitions = [seen_by(process, each) for each in config.all_partitions()]
     readers = [StoreReader(each, patience_s=_PATIENCE_S) for each in partitions]
     asked = dict(values)
-    state, _ = readers[0].answer("moves_known_from", {"at_least": asked.pop("at_least", 0)})
-    yield state
-    yield from merged([partial(items, each) for each in partitions], question, **asked)
+    try:
+        state, _ = readers[0].answer("moves_known_from", {"at_least": asked.pop("at_least", 0)})
+        yield state
+        yield from merged([partial(items, each) for each in partitions], question, **asked)
+    except Unavailable as error:  # the member is not told the cause
+        _of_members.warning("a member's statement cannot be made: %s", error)
+        raise

@@ -6,15 +6,18 @@ import asyncio
 import ssl
 
 import pytest
-from support.embedded import embedded_exchange, verb
+from support.embedded import EmbeddedExchange, embedded_exchange, started, verb
 from support.notified_user import Story, webhooks
 from support.web_lab import WebLab
 from trading_parts import BASE, DAY, comparable, enter, play, trade
 
 from cluster.server.http_library import aiohttp
+from exchange.config.file import load
 from exchange.config.keys import toml_text
-from exchange.records.store_location import store_location
+from exchange.records.store_location import alerts_path, store_location
 from harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
+from oms.commands import CommandKind as Kind
+from oms.events.users import UserRole
 
 pytestmark = pytest.mark.embedded
 
@@ -48,31 +51,42 @@ async def test_balances_are_right_on_both_sides_of_a_midnight_with_cash_under_wa
         assert [day["is_final"] for day in days] == [True, False]
 
 
+def with_webhooks(url):
+    hosts = {"webhook_hosts": f'["{url}"]', "webhook_networks": '["127.0.0.1"]'}
+    return WITH_POST_TRADE | WITH_WEB | {f"notifications.{key}": hosts[key] for key in hosts}
+
+
 @pytest.mark.embedded(start="now")  # certificates
 async def test_home_notifies_of_every_log_and_reads_the_others_records(tmp_path, monkeypatch):
     async with webhooks() as (url, taken, _):
-        changes = WITH_POST_TRADE | WITH_WEB | {"surveillance.enabled": "true"}
-        changes["notifications.webhook_hosts"] = f'["{url}"]'
-        changes["notifications.webhook_networks"] = '["127.0.0.1"]'
+        changes = with_webhooks(url) | {"surveillance.enabled": "true"}
         async with embedded_exchange(tmp_path, changes, partitions=2, tls=True) as exchange:
-            # Each process is as on a machine of its own, which lacks the files of the others.
-            for module, name, nowhere in (
-                (
-                    "store_reader",
-                    "store_location",
-                    lambda c: store_location(c)._replace(path=tmp_path / "no"),
-                ),
-                ("alert_reader", "alerts_path", lambda c: tmp_path / "no"),
-            ):
-                monkeypatch.setattr(f"exchange.records.{module}.{name}", nowhere)
+            hide_files_of_partition_1(monkeypatch, tmp_path / "nowhere")
             trust = ssl.create_default_context(cafile=exchange.config.tls.authority)
             async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=trust)) as http:
                 lab, story = WebLab(exchange, http), Story(http, url, taken)
                 story.users["ann"] = await lab.add_user("ann", "ACC1")
                 story.users["bob"] = await lab.add_user("bob", "ACC2")
                 await members_story(exchange, story)
-                await lab.add_user("cleo", "", "compliance")
+                await lab.act((Kind.ADD_USER, "cleo", "", int(UserRole.COMPLIANCE), ("", "", b"")))
                 await officers_story(exchange, story)
+
+
+def hide_files_of_partition_1(monkeypatch, nowhere):
+    """Its readers must then ask its post-trade process, as from another machine."""
+
+    def store(config):
+        return (
+            store_location(config)._replace(path=nowhere)
+            if config.partition
+            else store_location(config)
+        )
+
+    def alerts(config):
+        return nowhere if config.partition else alerts_path(config)
+
+    monkeypatch.setattr("exchange.records.store_reader.store_location", store)
+    monkeypatch.setattr("exchange.records.alert_reader.alerts_path", alerts)
 
 
 async def members_story(exchange, story):
@@ -91,6 +105,7 @@ async def members_story(exchange, story):
     url = WebLab(exchange, story.http).url(f"/v1/statement/{period}?format=csv")
     async with story.http.get(url, headers=story.users["ann"].headers) as reply:
         text = await reply.text()
+        assert reply.status == 200, text
     assert [each in text for each in ("NVDA", "AAPL", "partition_move")] == [True, True, False]
 
 
@@ -123,6 +138,65 @@ async def officers_story(exchange, story):
         assert any("must be kept for now" in each for each in erasure["obstacles"]) is is_held
 
 
+@pytest.mark.long
+@pytest.mark.embedded(start="2027-03-01T23:59:56-05:00")
+async def test_the_records_follow_a_new_partition_through_its_restore(tmp_path):
+    async with webhooks() as (url, taken, _), aiohttp.ClientSession() as http:
+        changes = with_webhooks(url) | {"trading_day.time_zone": '"America/New_York"'}
+        story = Story(http, url, taken)
+        async with embedded_exchange(tmp_path / "x", changes) as exchange:
+            story.users["ann"] = await WebLab(exchange, http).add_user("ann", "ACC1")
+            await exchange.verb("accounts", "type", "ACC1", "cash")
+            await story.add_hook(exchange, "/ann")
+            await trade(exchange, 1, 2, 1, "AAPL", 100, 0)
+            await asyncio.sleep(5)
+            await exchange.verb("partitions", "add", "--symbols", "N-Z", "--yes")
+        file = exchange.config.source
+        file.write_text(
+            f'{file.read_text()}[[instruments]]\nsymbol = "NEW"\nreference_price = "100.00"\n'
+        )
+        grown = EmbeddedExchange(load(file))
+        names = [c.full_name(p.name) for c in grown.config.all_partitions() for p in c.processes()]
+        async with started(grown, *(name for name in names if name != "posttrade")):
+            await asyncio.sleep(1)
+            await enter(grown, 2, 2, 1, "NEW", 101_0000, "S", settles=False)
+            await enter(grown, 1, 1, 1, "NEW", 101_0000, "B", settles=False)
+            await grown.restart("posttrade")
+            await story.gets("/ann", 100, 101)
+            await restore_story(grown, story, tmp_path / "backup")
+
+
+async def restore_story(exchange, story, backup):
+    await exchange.kill("gateway-web-1")  # it would stop at the restore
+    await exchange.verb("backup", backup, "--partition", 1)
+    await enter(exchange, 1, 1, 6_000, "NEW", 100_0000, "Lost")
+    other, only = exchange.partitions[1], ("--partition", 1, "--yes")
+    for process in other.config.processes():
+        await other.kill(process.name)
+    await exchange.verb("reset", "--for-restore", *only)
+    await exchange.verb("restore", backup, *only)
+    for process in other.config.processes():
+        other.spawn(process.name)
+    await exchange.until_ready("partition-1/relay")
+    _, confirmed = (await exchange.verb("recovery", "confirm-restore", "--yes"))["partitions"]
+    assert [*confirmed["destinations"]] == ["notifications-partition-1"]
+    await wait_for(lambda: story.taken[-1][1]["type"] == "exchange.restored", "ann knows", 20)
+    assert all(each["above"] > BASE for each in story.taken[-1][1]["data"]["voidRanges"])
+    await exchange.settle()
+    cash = (await exchange.verb("clearing", "check"))["cash"]
+    assert (cash["under_way"], cash["in_accounts"]) == (0, cash["from_banks"])
+    for words, left in (
+        (("--day", DAY), 100),
+        (("--month", "2027-03"), 201),
+    ):
+        facts = await exchange.verb("accounts", "statement", "ACC1", *words)
+        closing = next(row for row in facts["rows"] if row["item"] == "closing")
+        assert closing["amount"] == 10**10 - left * 10_000
+    lines = (await exchange.verb("accounts", "statement", "ACC1"))["lines"]
+    assert [line["cash"] - 10**10 for line in lines] == [0, -100_0000, -201_0000]
+
+
+@pytest.mark.long
 async def test_each_partition_has_its_own_archive_and_proofs(tmp_path):
     changes = WITH_POST_TRADE | {"archive.folder": '"archive"', "audit.checkpoint_s": "60"}
     async with embedded_exchange(tmp_path, changes, partitions=2) as exchange:

@@ -6,10 +6,13 @@ from contextlib import closing
 import pytest
 from notification_lab import TIME_NS, Office, executed
 
+from cluster.reader import Position
 from oms.events import EventKind, ExchangeRestored
 from posttrade.notifications import other_site
+from posttrade.notifications.database import position_of
 from posttrade.notifications.officers import SINGLY_MAX, Raised, announce
 from posttrade.notifications.outbox import Outcome, Result
+from posttrade.notifications.watcher import Watcher
 
 
 @pytest.fixture
@@ -94,3 +97,18 @@ def test_the_other_site_does_not_notify_again(office, tmp_path):
             own.db.execute("UPDATE state SET doubts = 0")
         raise_alerts(there, 7, 9)
         assert [each["alertId"] for each in sent(there, office.of_cleo)] == ["layering-9"]
+
+
+def test_a_spare_continues_in_the_log_of_each_partition(office, tmp_path):
+    watcher = Watcher(office.database, office.settings, lambda: None, partition=1)
+    assert watcher.open() == Position(), "the file has a destination, so nothing may be missed"
+    watcher.write([office.batch()._replace(position=(reached := Position(1, 3, 10**15 + 9)))])
+    with office.database.transaction() as db:
+        other_site.prepare(db)
+        copy = other_site.Copy(other_site.changes_of(db).stamped(1))
+        assert position_of(db) is None
+    with closing((there := Office(tmp_path / "there")).database):
+        with there.of() as own:
+            other_site.prepare(own.db)
+            other_site.merge(own.db, own.outbox, copy, is_later=True)
+        assert Watcher(there.database, there.settings, lambda: None, partition=1).open() == reached
