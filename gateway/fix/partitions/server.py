@@ -65,7 +65,7 @@ class _Common(FixGateway):
     def _gauges(self) -> dict[str, Gauge]:
         text = "Partitions that a gateway for common sessions cannot reach"
         missing = Gauge(text, lambda: sum(link.is_down for link in self._each))
-        return super()._gauges() | {"partitions_missing": missing}
+        return super()._gauges() | {"missing_partitions": missing}
 
     async def _prepare(self, cluster: ClusterClient) -> None:
         await super()._prepare(cluster)
