@@ -38,7 +38,8 @@ LOCK_PATH: Final = Path(tempfile.gettempdir()) / "exchange-ports"
 """Chosen on import, because a test may name another temporary folder."""
 RESERVED_MAX: Final = 1_000
 """A process keeps only its latest reservations, so that a long run does not use up all ports."""
-TRIES: Final = 1_000
+_STEP: Final = 7_919
+"""A prime, so that its multiples visit every shift. Few fit the ports of several partitions."""
 
 _ONE_THREAD: Final = threading.Lock()
 _reserved: list[int] = []
@@ -96,13 +97,14 @@ def reserve(ports: Sequence[int]) -> bool:
 
 
 def _reserve_shifted(ports: Sequence[int]) -> int:
-    chooser = random.SystemRandom()
-    for _ in range(TRIES):
-        shift = chooser.randrange(LOWEST_SHIFT, HIGHEST_SHIFT)
+    count = HIGHEST_SHIFT - LOWEST_SHIFT
+    first = random.SystemRandom().randrange(count)
+    for place in range(count):
+        shift = LOWEST_SHIFT + (first + place * _STEP) % count
         with _ONE_THREAD:
             if reserve([port + shift for port in ports]):
                 return shift
-    raise NoFreePorts(f"found no free ports on 127.0.0.1 in {TRIES} tries; stop other exchanges")
+    raise NoFreePorts("found no free ports on 127.0.0.1; stop other exchanges")
 
 
 @functools.cache
