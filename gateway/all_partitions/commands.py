@@ -174,10 +174,14 @@ async def _route(partitions: Partitions, command: Command) -> tuple[dict[int, Co
         parts = {number: parts[number] for number in partitions.numbers if number in parts} or parts
     if only is not None and (others := parts.keys() - {only}):
         raise _Refused(f"this concerns partition {min(others)}: leave out --partition")
-    is_listing = kind == CommandKind.ADD_REFERENCE_DATA and bool(symbols)
-    if is_listing and {*symbols} - partitions.placed.keys() and partitions.away:
+    is_listing = kind == CommandKind.ADD_REFERENCE_DATA and {*symbols} - partitions.placed.keys()
+    if is_listing and partitions.away:
         error = partitions.away[min(partitions.away)]
         raise type(error)(f"a new instrument needs all partitions, as one may have it; {error}")
+    if is_listing and parts.keys() - {HOME}:  # only home knows the indices
+        _, indices = await partitions.ask(HOME, "indices")
+        if taken := {row[0] for row in indices} & {*symbols}:
+            raise _Refused(f"{min(taken)} is an index: give the instrument another symbol")
     return parts or {only or HOME: command}, is_followed(command)
 
 

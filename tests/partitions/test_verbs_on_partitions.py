@@ -156,6 +156,8 @@ async def test_instruments_and_trades_are_found_in_their_partitions(tmp_path):
         again = await exchange.refusal("instruments", "add", "SPIN", *price, "--partition", 1)
         assert "partition 0" in again
         assert "SPIN" not in state_of(exchange, 1).listings
+        await verb("market", "indices", "add", "TECH", "AAPL", "--by", "price")
+        assert "is an index" in await exchange.refusal("instruments", "add", "TECH", *price)
         await verb("instruments", "change", "SPIN", "--margin-bps", 6_000)
         rows = {row["symbol"]: row for row in await verb("instruments", "list")}
         assert (rows["ZZ"]["name"], rows["SPIN"]["margin_bps"], len(rows)) == ("Zed", 6_000, 10)
