@@ -222,7 +222,12 @@ class Config:
 
     def labelled(self, sentence: str) -> str:
         """A sentence about this partition, which names it if there are several."""
-        return f"partition {self.partition}: {sentence}" if self.partitions else sentence
+        name = f"partition {self.partition}"
+        return (
+            f"{name}: {sentence}"
+            if self.partitions and not sentence.startswith(f"{name} ")
+            else sentence
+        )
 
     def reloaded(self) -> Config:
         """The same partition as its file has it now. Raises ConfigError."""

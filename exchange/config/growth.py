@@ -64,7 +64,7 @@ def _ports(of_home: Addresses, number: int, shift: int) -> Ports:
     """Each process is on the machine of its counterpart at home, and a relay on that of a node."""
 
     def moved(key: str, value: Any) -> Any:
-        theirs = of_home.node_raft if key == "relay" else getattr(of_home, key)
+        theirs = getattr(of_home, "node_raft" if key == "relay" else key)
         if isinstance(value, Address):
             return Address(theirs.host, value.port + shift)
         pairs = zip(value, theirs, strict=False)

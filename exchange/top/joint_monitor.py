@@ -60,7 +60,7 @@ class JointMonitor:
     async def market(self, symbol: str | None, depth: int, trades: int) -> Facts:
         """`partition` is that of the book. The instruments of `missing_partitions` are unknown."""
         answers = await asyncio.gather(*(m.market(symbol, depth, trades) for m in self._monitors))
-        parts = [
+        parts: list[Facts] = [
             facts | {"partition": config.partition}
             for config, facts in zip(self._configs, answers, strict=True)
         ]

@@ -47,7 +47,7 @@ class Carrier:
         self.is_level = False
         """Whether the source has answered, and its last message has been taken."""
         self._level_s = system.monotonic()
-        self.problem = ""
+        self.problem = "no leader has answered yet"
 
     @property
     def behind_s(self) -> float:
@@ -80,7 +80,7 @@ class Carrier:
     def _note(self, problem: str) -> None:
         if problem != self.problem:
             log = logger.warning if problem else logger.info
-            log("partition %d: %s", self.source, problem or "its messages arrive again")
+            log("partition %d: %s", self.source, problem or "its messages arrive")
         self.problem = problem
 
     async def _follow(self, client: ClusterClient) -> None:

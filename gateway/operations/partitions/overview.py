@@ -69,7 +69,7 @@ def joined(parts: Sequence[Row], find: str, session: str) -> Row:
     def first(key: str) -> Any:
         return next((part[key] for part in parts if part[key] is not None), None)
 
-    def changed(key: str, **values: Any) -> Row | None:
+    def changed(key: str, **values: Any) -> Any:
         return first(key) and first(key) | values
 
     sessions, instruments = rows("sessions", "rows"), rows("market", "rows")

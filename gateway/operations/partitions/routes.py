@@ -64,10 +64,10 @@ def joint_routes(
     facts, actions = JointFacts(sources, tls, overview.connections), Actions(nodes, tls, overview)
     lookups, officers, own = [], [], list[list[Route]]()
     for number, source in enumerate(sources):
-        readers, (store, ledger, alerts) = source.readers, source.records
+        readers, (store, ledger, own_alerts) = source.readers, source.records
         there = Actions(nodes, tls, overview, only=number)
         lookups.append(lookup := Lookup(readers, store))
-        officers.append(officer := Compliance(lookup, readers, alerts, ledger))
+        officers.append(officer := Compliance(lookup, readers, own_alerts, ledger))
         busts, clearing = Busts(there, lookup, readers), Clearing(there, lookup, readers, ledger)
         cases = Cases(there, officer, facts, users, dates)
         own.append([*busts.routes(), *clearing.routes(), *officer.routes(), *cases.routes()])

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from itertools import islice
 from typing import Annotated, Any, Final, TypeVar
 
-from msgspec import Meta
+from msgspec import Meta, convert
 from msgspec.structs import asdict, replace
 
 from cluster.gaps import SHARD_NUMBERS
@@ -98,7 +98,7 @@ class Searches:
 
     async def _trades(self, call: Call) -> Row:
         def read(number: int, before: int, most: int) -> Awaitable[Row]:
-            own = TradesQuery(**asdict(call.query) | {"before": before})
+            own = convert(asdict(call.query) | {"before": before}, TradesQuery)
             return self._lookups[number].trades(call._replace(query=own), most)
 
         places = await self._places(call.query.symbol, call.query.match)
@@ -107,7 +107,7 @@ class Searches:
 
     async def _stored_orders(self, call: Call) -> Row:
         def read(number: int, before: int, most: int) -> Awaitable[Row]:
-            own = StoredOrdersQuery(**asdict(call.query) | {"before": before})
+            own = convert(asdict(call.query) | {"before": before}, StoredOrdersQuery)
             return self._officers[number].orders(call._replace(query=own), most)
 
         places = await self._places(call.query.symbol)
