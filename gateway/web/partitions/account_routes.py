@@ -71,6 +71,7 @@ class CommonStatementHandlers(StatementHandlers):
     def __init__(self, links: Links, lookup: CommonLookup, dates: Dates) -> None:
         super().__init__(lookup, links[HOME].post_trade, dates)
         self._of = {x: StatementHandlers(x.lookup, x.post_trade, dates) for x in links}
+        self._home = self._of[links[HOME]]
 
     async def read(self, account: str, span: Span) -> tuple[Reach | None, Page[list[Line]]]:
         async def read_part(link: Link) -> tuple[Reach | None, Page[list[Line]], int]:
@@ -109,7 +110,7 @@ class CommonStatementHandlers(StatementHandlers):
 
     async def closing_value(self, account: str, until_ns: int) -> int | None:
         """The post-trade process of home gives the value of the whole account."""
-        return await self._of[HOME].closing_value(account, until_ns)
+        return await self._home.closing_value(account, until_ns)
 
 
 def _cash_before(lines: list[Line]) -> int:
