@@ -84,7 +84,7 @@ def problem_with(words, *, is_exact=True):
     options = {
         name: each
         for each in command.get_params(click.Context(cli))
-        if isinstance(each, click.Option) and not each.hidden
+        if isinstance(each, click.Option) and (not each.hidden or each.name == "partition")
         for name in (*each.opts, *each.secondary_opts)
     }
     values = []
