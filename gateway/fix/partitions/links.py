@@ -28,7 +28,8 @@ _START_S: Final = 3.0
 _POLL_S: Final = 0.01
 _AGAIN_S: Final = 0.1
 _REFUSED_S: Final = 10.0
-"""A partition that has refused the gateway is asked again after this time."""
+"""The longest pause before a partition that has refused the gateway is asked again. The first ones
+are short, because a restored partition refuses it as being ahead until its numbers have jumped."""
 _AFTER_RESTORE: Final = (Refusal.OTHER_HISTORY, Refusal.OUTCOME_UNKNOWN)
 
 logger = logging.getLogger(__name__)
@@ -45,6 +46,7 @@ class Link:
         self.started_at = self.last_event_seq = progress.event_seq
         self.outage = OutageMonitor()
         self.was_reached = False
+        self.pause_s = _AGAIN_S
 
     @property
     def is_ready(self) -> bool:
@@ -215,7 +217,8 @@ class Links:
 
     def _on_state_of(self, link: Link, state: ConnectionState) -> None:
         logger.info("partition %d: %s", link.number, state)
-        link.was_reached |= state is ConnectionState.READY
+        if state is ConnectionState.READY:
+            link.was_reached, link.pause_s = True, _AGAIN_S
         is_ready = any(each.is_ready for each in self._links)
         overall = ConnectionState.READY if is_ready else ConnectionState.SEARCHING
         if state is ConnectionState.REFUSED:
@@ -238,7 +241,8 @@ class Links:
                 "%s. See docs/reference/partitions.md, FIX"
             )
             logger.error(text, link.number, old.refusal)
-            await asyncio.sleep(_REFUSED_S)
+            pause_s, link.pause_s = link.pause_s, min(4 * link.pause_s, _REFUSED_S)
+            await asyncio.sleep(pause_s)
         elif code is Refusal.OTHER_HISTORY:
             with suppress(ClientRefused):  # the client is refused too, and reports it
                 kept = (await link.client.reader().gaps()).at_or_before(link.last_event_seq)
