@@ -351,6 +351,10 @@ simulate-whole: $(VENV)/.runtime  ## all services under simulated faults: 100 se
 simulate-takeovers: $(VENV)/.runtime  ## the same with spares, and a site that promotes itself
 	$(BIN)/exchange dev simulate --whole --spares --sites --seed $(SEED) --seeds 100 $(ARGS)
 
+.PHONY: simulate-partitions
+simulate-partitions: $(VENV)/.runtime  ## two or three partitions that are cut off, lost and restored: 100 seeds (SEED=1)
+	$(BIN)/exchange dev simulate --whole --partitions --seed $(SEED) --seeds 100 $(ARGS)
+
 .PHONY: simulate-slips
 simulate-slips: $(VENV)/.runtime  ## operators who empty disks, or promote and restore wrongly: 100 seeds (SEED=1)
 	$(BIN)/exchange dev simulate --whole --slips --seed $(SEED) --seeds 100 $(ARGS)

@@ -38,6 +38,7 @@ def register(cli: click.Group) -> None:
     @click.option("--slips", is_flag=True, help="With --whole: operators make mistakes.")
     @click.option("--spares", is_flag=True, help="With --whole: spares take over.")
     @click.option("--sites", is_flag=True, help="With --whole: a second site promotes itself.")
+    @click.option("--partitions", is_flag=True, help="With --whole: two or three partitions.")
     @click.option(
         "--rounds", type=click.IntRange(1), help="With --whole: rounds of a seed.  [default: 2]"
     )
@@ -52,6 +53,7 @@ def register(cli: click.Group) -> None:
         slips: bool,
         spares: bool,
         sites: bool,
+        partitions: bool,
         rounds: int | None,
         as_json: bool,
     ) -> int:
@@ -70,6 +72,9 @@ def register(cli: click.Group) -> None:
         With --spares, each process that can have a spare has one, and is lost in every way. With
         --sites, the nodes stand at two sites, and the active one is lost.
 
+        With --whole --partitions, cash moves between partitions, which are cut off, lost and
+        restored. --mutations then puts mistakes into their rules.
+
         A seed repeats exactly. Exit 1 when a seed finds a violation (or, with --mutations, when a
         missing rule goes unnoticed).
         """
@@ -82,11 +87,17 @@ def register(cli: click.Group) -> None:
         if (spares or sites) and (slips or not whole):
             option = "--sites" if sites else "--spares"
             raise click.UsageError(f"{option} needs --whole, and cannot be combined with --slips")
+        if partitions and (slips or spares or sites or not whole):
+            raise click.UsageError(
+                "--partitions needs --whole, and cannot be combined with --slips, --spares or "
+                "--sites"
+            )
         if whole and seconds:
             raise click.UsageError("--whole has no time limit: limit it with --seeds instead")
         if whole:
+            kind = {"slips": slips, "spares": spares, "sites": sites, "partitions": partitions}
             return _simulate_whole(
-                range(seed, seed + seeds), rounds, jobs, mutations, slips, spares, sites, as_json
+                range(seed, seed + seeds), rounds, jobs, mutations, kind, as_json
             )
         from harness.simulation.campaign import run_campaign, run_mutations
 
@@ -106,19 +117,16 @@ def _simulate_whole(
     rounds: int | None,
     jobs: int,
     mutations: bool,
-    slips: bool,
-    spares: bool,
-    sites: bool,
+    kind: dict[str, bool],
     as_json: bool,
 ) -> int:
     from harness.whole.campaign import run_campaign, run_mutations
     from harness.whole.run import ROUNDS
 
     if mutations:
-        return _show_mutations(run_mutations(seeds, jobs, say, slips=slips), as_json)
-    facts = run_campaign(
-        seeds, rounds or ROUNDS, jobs, say, slips=slips, spares=spares, sites=sites
-    )
+        found = run_mutations(seeds, jobs, say, slips=kind["slips"], partitions=kind["partitions"])
+        return _show_mutations(found, as_json)
+    facts = run_campaign(seeds, rounds or ROUNDS, jobs, say, **kind)
     if as_json:
         print_json(facts)
     else:

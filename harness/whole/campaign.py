@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, TypeVar
 
+from harness.whole.partitions import run as with_partitions
 from harness.whole.run import ROUNDS, Outcome, run_seed
 from harness.whole.slips import run as with_slips
 
@@ -32,19 +33,21 @@ def run_campaign(
     slips: bool,
     spares: bool = False,
     sites: bool = False,
+    partitions: bool = False,
 ) -> dict[str, Any]:
     """Return what `exchange dev simulate --whole --json` prints. `say` gets a line for each
     seed."""
     counts: Counter[str] = Counter()
     runs, violations = [], []
     play = with_slips.run_seed if slips else partial(run_seed, spares=spares, sites=sites)
+    play = with_partitions.run_seed if partitions else play
     for outcome in _each(partial(play, rounds=rounds), seeds, jobs):
         counts.update(outcome.counts)
         runs.append({"seed": outcome.seed, "cpu_s": round(outcome.cpu_s, 1), **outcome.digests})
         if outcome.failure:
             violations.append({"seed": outcome.seed, "violation": outcome.failure})
             for line in describe(
-                outcome, rounds, slips=slips, spares=spares, sites=sites
+                outcome, rounds, slips=slips, spares=spares, sites=sites, partitions=partitions
             ).splitlines():
                 say(line)
         else:
@@ -58,14 +61,17 @@ def run_campaign(
     }
 
 
-def run_mutations(seeds: range, jobs: int, say: Say, *, slips: bool) -> list[dict[str, Any]]:
+def run_mutations(
+    seeds: range, jobs: int, say: Say, *, slips: bool, partitions: bool = False
+) -> list[dict[str, Any]]:
     """Return one row for each mistake, with the keys of harness.simulation.campaign."""
     from harness.whole import mutations  # noqa: PLC0415  it loads both simulations
+    from harness.whole.partitions import mutations as of_partitions  # noqa: PLC0415
     from harness.whole.slips import mutations as of_slips  # noqa: PLC0415
 
     rows = []
-    mistakes = of_slips.MISTAKES if slips else mutations.MISTAKES
-    find = of_slips.find if slips else mutations.find
+    chosen = of_partitions if partitions else of_slips if slips else mutations
+    mistakes, find = chosen.MISTAKES, chosen.find
     found = _each(partial(find, seeds=seeds), range(len(mistakes)), jobs)
     for mistake, (seed, tried, failure) in zip(mistakes, found, strict=True):
         noticed = f"NOT noticed in {tried} seeds" if seed is None else f"seed {seed}"
@@ -90,10 +96,12 @@ def describe(
     slips: bool = False,
     spares: bool = False,
     sites: bool = False,
+    partitions: bool = False,
 ) -> str:
     """The last actions of a seed that has failed, its failure, and the command that repeats it."""
     command = "exchange dev simulate --whole" + " --slips" * slips + " --spares" * spares
-    command += " --sites" * sites + f" --seed {outcome.seed} --seeds 1"
+    command += " --sites" * sites + " --partitions" * partitions
+    command += f" --seed {outcome.seed} --seeds 1"
     command += f" --rounds {rounds}" * (rounds != ROUNDS)
     log = [f"    {line}" for line in outcome.log]
     head = f"seed {outcome.seed} has failed after these actions:"

@@ -43,7 +43,8 @@ class Disks:
         host.on_sync = lambda descriptor, _: self._on_sync(host.name, os.fstat(descriptor))
 
     def _files(self, name: str) -> list[Path]:
-        folders = folders_of(self._config, find_process(self._config, name))
+        own = name.rpartition("/")[2]  # a host's name starts with its partition
+        folders = folders_of(self._config, find_process(self._config, own))
         return sorted(path for each in folders for path in each.rglob("*") if path.is_file())
 
     def _on_sync(self, name: str, file: os.stat_result) -> None:

@@ -129,7 +129,7 @@ async def _outcome(draw: Draw, folder: Path, rounds: int) -> Outcome:
     return Outcome(draw.seed, failure, [*world.log], dict(sorted(world.counts.items())), digests, 0)
 
 
-def described(error: BaseException, expected: type[Exception]) -> str:
+def described(error: BaseException, expected: type[Exception] | tuple[type[Exception], ...]) -> str:
     """The text of a failure, with a traceback unless it is of the expected kind."""
     if isinstance(error, BaseExceptionGroup):
         return described(error.exceptions[0], expected)

@@ -79,7 +79,7 @@ class WebTrader(Trader):
         reply = await self.request("POST", self.path, self.new_order(ticket), copies)
         if reply is not None and reply.status < 300:
             ticket.key = reply.body[self.id_field]
-            sequence = reply.headers["Exchange-Sequence"]
+            sequence = reply.headers["Exchange-Sequence"].rpartition(",")[2]
             self.world.acknowledged[self.account][ticket.name] = int(sequence)
 
     async def replace(self, ticket: Ticket, name: str, copies: int) -> None:

@@ -181,21 +181,22 @@ class World:
             await self.witness.restart(MARKET_DATA.name)
             stack.push_async_callback(self.nodes.close)
             await self.nodes.start()
-            for account, name in USERS.items():
-                key = new_key()
-                without_password = ("", key.key_id, key.digest)  # hashing one takes long
-                user = AddUser(
-                    CommandKind.ADD_USER, name, account, ROLES["trader"], without_password
-                )
-                await admin.submit_operator_command(
-                    node_addresses(self.config), user, operator="operator"
-                )
-                self.keys[account] = Key(key.key_id, key.secret)
-            await self.catch_up()
-            await asyncio.sleep(BETWEEN_S)
+            await self.add_users()
             self.began_at = self.truth.last_seq
             yield
         self.check_services()
+
+    async def add_users(self) -> None:
+        for account, name in USERS.items():
+            key = new_key()
+            without_password = ("", key.key_id, key.digest)  # hashing one takes long
+            user = AddUser(CommandKind.ADD_USER, name, account, ROLES["trader"], without_password)
+            await admin.submit_operator_command(
+                node_addresses(self.config), user, operator="operator"
+            )
+            self.keys[account] = Key(key.key_id, key.secret)
+        await self.catch_up()
+        await asyncio.sleep(BETWEEN_S)
 
     @property
     def pairs(self) -> list[str]:
@@ -231,23 +232,23 @@ class World:
         """The name of the node that leads."""
         return f"node-{(await self.exchange.leading_node()).node_id}"
 
+    def is_level(self) -> bool:
+        """Whether the truth has all events that the leader has."""
+        self.check_services()
+        leader, first = self.exchange.leader_now(), self.nodes.last_event_seq + 1
+        if leader is None or leader.events.next_event_seq <= first:
+            return leader is not None and leader.events.next_event_seq == first
+        # The client gets no credentials, and a login may be the last event.
+        return all(
+            event[0] == EventKind.USERS_REPORTED
+            for batch in leader.events.read_from(max(first, leader.events.first_event_seq))
+            for seq, event in enumerate(batch.events, batch.first_event_seq)
+            if seq >= first
+        )
+
     async def catch_up(self) -> None:
-        """Wait until the truth has all events that the leader has."""
-
-        def is_level() -> bool:
-            self.check_services()
-            leader, first = self.exchange.leader_now(), self.nodes.last_event_seq + 1
-            if leader is None or leader.events.next_event_seq <= first:
-                return leader is not None and leader.events.next_event_seq == first
-            # The client gets no credentials, and a login may be the last event.
-            return all(
-                event[0] == EventKind.USERS_REPORTED
-                for batch in leader.events.read_from(max(first, leader.events.first_event_seq))
-                for seq, event in enumerate(batch.events, batch.first_event_seq)
-                if seq >= first
-            )
-
-        await wait_for(is_level, "a client has all events of the leader", PATIENCE_S, 0.005)
+        """Wait until the truth is level with the leader."""
+        await wait_for(self.is_level, "a client has all events of the leader", PATIENCE_S, 0.005)
         for call in self.after_catch_up:
             call()
 
@@ -329,14 +330,20 @@ class World:
         finally:
             self._steps -= 1
 
-    async def jump_to(self, time_ns: int) -> None:
-        """Skip time, once the present fault is over and the traders have their answers."""
+    @asynccontextmanager
+    async def at_rest(self) -> AsyncIterator[None]:
+        """The block starts once the present fault is over and the traders have their answers."""
         async with self.disturbance:
             self._may_trade.clear()
             await wait_for(lambda: not self.is_trading, "the traders rest", PATIENCE_S)
+            yield
+            self._may_trade.set()
+
+    async def jump_to(self, time_ns: int) -> None:
+        """Skip time, while nothing else happens."""
+        async with self.at_rest():
             await self.exchange.jump_to(time_ns)
             await self.catch_up()
-            self._may_trade.set()
         self.note("  time has jumped")
 
 

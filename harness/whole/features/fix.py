@@ -77,10 +77,12 @@ def expected_fix_reports(truth: Truth, owner: str | None = None, since: int = 0)
     return rows
 
 
-def client_of(world: World, kind: ProcessKind, name: str, messages: list[FixMessage]) -> FixClient:
+def client_of(
+    world: World, kind: ProcessKind, name: str, messages: list[FixMessage], **options: Any
+) -> FixClient:
     """A client that adds to `messages`. It has the address of the spare too, if there is one."""
     first, *spare = (each.addresses[kind.ports[0]] for each in world.config.processes(kind))
-    options: dict[str, Any] = {"spare": spare[0], "heartbeat_s": 2} if spare else {}
+    options |= {"spare": spare[0], "heartbeat_s": 2} if spare else {}
     return FixClient(first, name, lambda one, _: messages.append(one), **options)
 
 

@@ -30,7 +30,7 @@ async def cut_off_the_leader(world: World, chance: Random) -> None:
     leader = world.exchange.running[await world.leader()].host
 
     def is_cut(*ends: Host | None) -> bool:
-        return leader in ends and all(each and each.name.startswith("node-") for each in ends)
+        return leader in ends and all(each and "node-" in each.name for each in ends)
 
     await world.network.cut(is_cut, chance.uniform(0.3, 2))
 

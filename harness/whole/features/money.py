@@ -45,7 +45,7 @@ class Books(Client):
         for time_ns, group in groupby(events[self._taken :], lambda each: each[1]):
             entry = list(group)
             closes = any(values[0] == EventKind.STATEMENT_ENDED for *_, values in entry)
-            claims = _at_the_close(leader, entry[-1][0]) if closes else ledger
+            claims = at_the_close(leader, entry[-1][0]) if closes else ledger
             defined = (each[2] for *_, each in entry if each[0] == EventKind.ACCOUNTS_DEFINED)
             for name, firm, account_type, *_ in (row for rows in defined for row in rows):
                 self._broker.admit(name, Member(firm, account_type, 0))
@@ -58,7 +58,7 @@ class Books(Client):
         return seen, [self._broker.held[name][MONEY] for name in ACCOUNTS]
 
 
-def _at_the_close(leader: Node, last_seq: int) -> Any:
+def at_the_close(leader: Node, last_seq: int) -> Any:
     """The leader's fees and prices as they were at this event. Trading goes on after midnight."""
     ledger, charged = leader.state.ledger, 0
     for batch in leader.events.read_from(last_seq):

@@ -19,10 +19,12 @@ class OuchTrader(Trader):
 
     kinds = ("day",) * 5 + ("ioc",)
     pause_s, burst = 0.8, 10
+    redial_s = 0.02
 
     async def start(self) -> None:
         self._messages: list[Any] = []
-        self.client = OuchClient(self.world.config.addresses.ouch, self.name, self._receive)
+        addresses = self.world.config.addresses.ouch
+        self.client = OuchClient(addresses, self.name, self._receive, pause_s=self.redial_s)
         await self.client.start(PATIENCE_S)
         self.world.before_night.append(self.has_joined_todays_session)
 

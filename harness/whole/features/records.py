@@ -14,7 +14,7 @@ from harness.whole.client import Rows
 from harness.whole.registry import after_rounds, tally, view
 from harness.whole.store_rows import rows_and_expected
 from harness.whole.truth import BUY
-from harness.whole.world import ACCOUNTS, World
+from harness.whole.world import World
 from oms import events as e
 from oms.events.table import decode
 from posttrade.store.connect import NoStore, read_store
@@ -67,7 +67,8 @@ async def the_ledger(world: World) -> Rows:
             moved[event.account, event.symbol] += sign * shares
     own = "kind < 20 AND kind <> 9"  # the books of accounts, without accrued penalties
     sums = f"SELECT account, asset, sum(amount) FROM clearing_balances WHERE {own} GROUP BY 1, 2"
-    seen = sorted(row for row in _query(world, sums) if row[2] and row[0] in ACCOUNTS)
+    accounts = world.config.by_name("accounts")
+    seen = sorted(row for row in _query(world, sums) if row[2] and row[0] in accounts)
     return seen, sorted((*key, amount) for key, amount in moved.items() if amount)
 
 

@@ -37,6 +37,7 @@ from oms import events as e
 
 _ACTIONS = {"POST": "enter", "PATCH": "replace", "DELETE": "cancel"}
 _ANSWER_S = 15
+_SIDES = {BUY: "BUY", 2: "SELL", 5: "SELL_SHORT"}
 V1_STATUSES = {
     e.OrdStatus.NEW: "OPEN",
     e.OrdStatus.PARTIALLY_FILLED: "PARTIALLY_FILLED",
@@ -106,6 +107,10 @@ class OrderStream(Client):
         self._account = account
         self._updates: list[Any] = []
 
+    def after(self) -> Any:
+        """The position at which it continues."""
+        return self._updates[-1]["sequence"] if self._updates else self.world.began_at
+
     async def step(self) -> None:
         url = self.world.url("/v1/stream", self.chance.randint(1, 2))
         headers = self.world.keys[self._account].headers
@@ -114,8 +119,7 @@ class OrderStream(Client):
                 self.world.http.ws_connect(url, headers=headers) as socket,
                 asyncio.timeout(self.chance.uniform(0.2, 4)),
             ):
-                after = self._updates[-1]["sequence"] if self._updates else self.world.began_at
-                await socket.send_json({"action": "subscribe", "orders": {"after": after}})
+                await socket.send_json({"action": "subscribe", "orders": {"after": self.after()}})
                 async for message in socket:
                     if message.type in TEXTS and message.json()["type"] == "ORDER_UPDATE":
                         self._updates.append(message.json())
@@ -258,7 +262,7 @@ def _v1_order(row: Any) -> Any:
 
 def _expected_v1_order(order: Order) -> Any:
     now = order.now
-    head = (str(now.order_id), order.name, now.symbol, "BUY" if now.side == BUY else "SELL")
+    head = (str(now.order_id), order.name, now.symbol, _SIDES[now.side])
     sums = (now.quantity, now.cum_qty, money(now.price), average(now))
     return *head, V1_STATUSES[now.ord_status], *sums
 

@@ -1,0 +1,1 @@
+"""Seeds of the whole with two or three partitions."""

@@ -1,0 +1,181 @@
+"""The broker's books of an exchange with partitions, and the cash that moves between them.
+
+Each partition has a broker for its statements, busts and credit. Payouts are judged on the whole
+account. All nodes share one clock here, so the times of the entries put each cause before its
+effect.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from itertools import groupby, permutations
+from types import SimpleNamespace
+from typing import Any, NamedTuple
+
+from harness.whole.broker import CASH, Broker, Member, Objection
+from harness.whole.client import Client, Rows
+from harness.whole.features.money import at_the_close
+from harness.whole.holdings import MONEY
+from harness.whole.partitions.world import ACCOUNTS, Partition, Partitioned, partition_of
+from oms.accounts.limits import AccountType
+from oms.events import BookingReason, EventKind
+from oms.events.table import decode
+
+MEMBERS = {
+    name: Member(str(one["firm"]), AccountType[str(one["type"]).upper()], 0)
+    for name, one in ACCOUNTS.items()
+}
+
+
+def moves_in(events: Sequence[tuple[int, int, Any]]) -> list[Any]:
+    bookings = (decode(each) for *_, each in events if each[0] == EventKind.ACCOUNT_BOOKED)
+    return [each for each in bookings if each.reason == BookingReason.PARTITION_MOVE]
+
+
+class Entry(NamedTuple):
+    """The arguments of `Broker.take`."""
+
+    first_seq: int
+    time_ns: int
+    events: list[Any]
+    claims: Any
+
+
+class PartBroker(Broker):
+    """It leaves the payouts to the broker of the whole accounts."""
+
+    def __init__(self, part: Partition) -> None:
+        super().__init__(MEMBERS)
+        self.sent: Counter[tuple[str, int]] = Counter()
+        self.received: Counter[tuple[str, int]] = Counter()
+        """By account and other partition."""
+        self.payers: list[str] = []
+        self._is_restored = False
+        for each in part.config.instruments:
+            self.note_listing(each.symbol, each.reference_price)
+
+    def on_ExchangeRestored(self, event: Any) -> None:
+        self._is_restored = True
+
+    def on_AccountBooked(self, event: Any) -> None:
+        if event.reason != BookingReason.PARTITION_MOVE:
+            super().on_AccountBooked(event)
+            return
+        account, amount = event.account, event.amount
+        (self.received if amount > 0 else self.sent)[account, event.reference] += abs(amount)
+        self._from_outside[MONEY] += amount
+        self.held[account][MONEY] += amount
+        self._grant(account, amount)
+        is_overdrawn = amount < 0 and self.held[account][MONEY] < 0
+        # A move that a restore has lost is booked again, whatever the part has.
+        if is_overdrawn and MEMBERS[account].account_type == CASH and not self._is_restored:
+            raise Objection("cash account overdrawn", f"a part has given too much: {event}")
+
+    def _check_payouts(self) -> None:
+        self.payers, self._payers = self._payers, []
+
+    def moved(self, account: str) -> int:
+        signed = ((1, self.received), (-1, self.sent))
+        return sum(
+            sign * total
+            for sign, totals in signed
+            for (name, _), total in totals.items()
+            if name == account
+        )
+
+
+class WholeBroker(Broker):
+    """An account has what its parts have, and its cash in transit."""
+
+    def __init__(self, parts: Sequence[PartBroker]) -> None:
+        super().__init__(MEMBERS)
+        self._parts = parts
+
+    def worth_of(self, account: str) -> Any:
+        return sum(each.worth_of(account) - each.moved(account) for each in self._parts)
+
+    def cash_of(self, account: str) -> Any:
+        """All that was paid in and out, and that trades, fees and dividends have added."""
+        return sum(each.held[account][MONEY] - each.moved(account) for each in self._parts)
+
+    def judge_payouts(self, accounts: list[str]) -> None:
+        for name in accounts:
+            left = (each._may_leave[name] - each.moved(name) for each in self._parts)
+            self._may_leave[name] = sum(left)
+        self._payers = accounts
+        self._check_payouts()
+
+
+class Books(Client):
+    """Gives the brokers each log entry, in the order of the times."""
+
+    world: Partitioned
+
+    def __init__(self, world: Partitioned) -> None:
+        super().__init__(world, "the broker")
+        self._brokers = [PartBroker(each) for each in world.parts]
+        self._whole = WholeBroker(self._brokers)
+        self._entries: list[list[Entry]] = [[] for _ in world.parts]
+        self._taken = [0] * len(world.parts)
+        self._ahead: Counter[tuple[str, int, int]] = Counter()
+        """By account, giver and taker: the total that had been sent before a restore."""
+
+    async def start(self) -> None:
+        self.world.after_catch_up.append(self._take)
+
+    def _new_entries(self, part: Partition) -> list[Entry]:
+        leader, found = part.exchange.leader_now(), []
+        assert leader is not None
+        closes = leader.state.ledger.securities.items()
+        now = SimpleNamespace(securities={key: SimpleNamespace(close=x.close) for key, x in closes})
+        for time_ns, group in groupby(part.events[self._taken[part.number] :], lambda x: x[1]):
+            entry = list(group)
+            ends_day = any(values[0] == EventKind.STATEMENT_ENDED for *_, values in entry)
+            claims = at_the_close(leader, entry[-1][0]) if ends_day else now
+            found.append(Entry(entry[0][0], time_ns, [values for *_, values in entry], claims))
+        self._taken[part.number] = len(part.events)
+        self._entries[part.number] += found
+        return found
+
+    def _take(self) -> None:
+        entries = [one for part in self.world.parts for one in self._new_entries(part)]
+        for entry in sorted(entries, key=lambda each: each.time_ns):
+            taker = partition_of(entry.first_seq)
+            broker = self._brokers[taker]
+            broker.take(*entry)
+            self._whole.judge_payouts(broker.payers)
+            for (account, giver), received in broker.received.items():
+                sent = self._brokers[giver].sent[account, taker]
+                if received > max(sent, self._ahead[account, giver, taker]):
+                    facts = f"partition {giver} has sent {sent}, and {taker} has got {received}"
+                    raise Objection("cash has arrived before it left", f"of {account}, {facts}")
+
+    def go_back(self, part: Partition, before: Sequence[tuple[int, int, Any]]) -> None:
+        """A partition has been restored. `before` are the events that it had."""
+        number, kept = part.number, part.truth.last_seq
+        sent: Counter[tuple[str, int, int]] = Counter()
+        for move in moves_in(before):
+            sent[move.account, number, move.reference] += max(-move.amount, 0)
+        self._ahead |= sent
+        self._entries[number] = [each for each in self._entries[number] if each.first_seq <= kept]
+        self._taken[number] = sum(len(each.events) for each in self._entries[number])
+        self._brokers[number] = broker = PartBroker(part)
+        for entry in self._entries[number]:
+            broker.take(*entry)
+
+    async def told(self) -> Rows:
+        """Each part has the cash that its broker has counted, no cash stays in transit, and the
+        parts sum to what the account has paid in and gained."""
+        seen: list[Any] = []
+        expected: list[Any] = []
+        for name in ACCOUNTS:
+            cash = [(await each.ask_nodes("account", name))["cash"] for each in self.world.parts]
+            seen.append((name, "its parts and their sum", cash, sum(cash)))
+            counted = [each.held[name][MONEY] for each in self._brokers]
+            expected.append((name, "its parts and their sum", counted, self._whole.cash_of(name)))
+            for giver, taker in permutations(range(len(cash)), 2):
+                way = name, f"from {giver} to {taker}"
+                seen.append((*way, self._brokers[taker].received[name, giver]))
+                expected.append((*way, self._brokers[giver].sent[name, taker]))
+        return seen, expected

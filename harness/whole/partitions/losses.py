@@ -1,0 +1,191 @@
+"""A partition loses all nodes, or all disks, while the others trade."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from collections.abc import Sequence
+from random import Random
+from typing import Final
+
+from cluster import admin
+from exchange.config.process_table import WEB
+from exchange.config.settings import node_addresses
+from harness.whole.broker import Objection
+from harness.whole.client import Client
+from harness.whole.partitions.books import Books
+from harness.whole.partitions.faults import nodes_of, relays_of
+from harness.whole.partitions.members import FundedMember, Member
+from harness.whole.partitions.operations import deposit, withdraw_while_trading
+from harness.whole.partitions.world import FUNDED, Partition, Partitioned, partition_of
+from harness.whole.world import BETWEEN_S
+from oms import events as e
+from oms.commands import CommandKind
+from oms.events.table import decode
+
+_ANSWER_S: Final = 1.0
+"""Less than any timeout after which a gateway gives a partition up."""
+_NOTICED_S: Final = 1.2
+"""After this time, the gateways take a partition for lost, and no longer wait for an election."""
+_LISTS: Final = ("/v1/portfolio", "/v1/orders", "/v1/portfolio/history", "/v2/account")
+_VERBS: Final = ("accounts show ACC4", "market status", "orders")
+
+
+class Broken(AssertionError):
+    """A promise about a partition that is away."""
+
+
+async def _funded_orders_are_answered(
+    world: Partitioned, away: Partition, member: FundedMember
+) -> None:
+    """Also behind an order of the same session for the partition that is away."""
+    member.send(away.symbols[0])
+    for part in (each for each in world.parts if each is not away):
+        answer = await member.answer(member.send(part.symbols[0]), _ANSWER_S)
+        event = answer and answer.get(17)
+        if not (event and event.isdigit() and partition_of(event) == part.number):
+            facts = f"partition {part.number} without partition {away.number}: {answer}"
+            raise Broken(f"a funded order has no report from {facts}")
+        world.counts["funded orders beside a lost partition"] += 1
+
+
+async def _the_web_names_it(world: Partitioned, away: Partition, path: str) -> None:
+    name = f"partition {away.number}"
+    reply = await world.ask(world.keys["ACC1"], "GET", path, gateway=1)
+    is_marked = name in reply.body.get("incomplete", "") or reply.body.get("stale")
+    if not (reply.status == 503 or is_marked):
+        raise Broken(f"an answer does not say that it lacks {name}: {path}: {reply}")
+    world.counts["answers that lacked a partition: web"] += 1
+
+
+async def _a_command_names_it(world: Partitioned, away: Partition, line: str) -> None:
+    name = f"partition {away.number}"
+    code, _, errors = await world.exchange.command(*shlex.split(line))
+    world.note(f"  $ exchange {line}: {errors.strip()}")
+    if not code or name not in errors:
+        raise Broken(f"an answer does not say that it lacks {name}: `{line}`: {code} {errors}")
+    world.counts["answers that lacked a partition: commands"] += 1
+
+
+async def _nothing_is_paid_out(world: Partitioned, why: str) -> None:
+    """Home has the cash, but another part might have debts."""
+    if not (await world.exchange.command("accounts", "withdraw", FUNDED, "1")).returncode:
+        raise Objection("free money", f"{FUNDED} was paid while {why}")
+    world.note("  a withdrawal is refused")
+
+
+async def lose_a_partition(world: Partitioned, chance: Random, member: FundedMember) -> None:
+    """All its nodes fail at once."""
+    await world.until(lambda: member.client.is_logged_on, "the funded member is logged on")
+    away = chance.choice(world.parts)
+    await away.kill(*nodes_of(away), power=chance)
+    await _funded_orders_are_answered(world, away, member)
+    await asyncio.sleep(_NOTICED_S)
+    async with asyncio.TaskGroup() as group:
+        for path in _LISTS:
+            group.create_task(_the_web_names_it(world, away, path))
+        if world.draw.pick("a long outage", True, False, False):  # a command waits for seconds
+            for line in _VERBS:
+                group.create_task(_a_command_names_it(world, away, line))
+        if away.number:
+            group.create_task(_nothing_is_paid_out(world, f"partition {away.number} was away"))
+    await _funded_orders_are_answered(world, away, member)
+    await away.restart(*nodes_of(away))
+    world.counts[f"lost partitions: {'another' if away.number else 'home'}"] += 1
+
+
+async def _type(part: Partition, line: str) -> None:
+    """A command for a partition that does not run."""
+    words = *shlex.split(line), "--partition", str(part.number)
+    part.note(f"  $ exchange {line}")
+    outcome = await part.whole.exchange.command(*words)
+    assert not outcome.returncode, f"`{line}`: {outcome}"
+
+
+async def restore_a_partition(
+    part: Partition, chance: Random, books: Books, clients: Sequence[Client]
+) -> None:
+    """Its backup lacks the last seconds of trades, moves and payments."""
+    world, backup = part.whole, part.whole.folder / "backup"
+    async with world.at_rest():
+        await world.until_relayed()
+        await part.operate(f"backup {backup}")
+        world.is_in_doubt = True
+        world.mornings += 1  # the names of lost orders are free again, as on a new day
+    await asyncio.sleep(2 * BETWEEN_S)
+    await chance.choice((withdraw_while_trading, _deposit_only))(world, chance)
+    await asyncio.sleep(2 * BETWEEN_S)
+    await world.catch_up()
+
+    names = [*part.exchange.running]
+    await part.kill(*names)
+    await part.nodes.close()
+    await _type(part, "reset --for-restore --yes")
+    await asyncio.sleep(BETWEEN_S)
+    await _type(part, f"restore {backup} --yes")
+    part.write_back()
+    await part.restart(*nodes_of(part))
+    leader = await part.exchange.leading_node()
+    before, gap = part.events, [*leader.core.replica.gaps][-1]
+    part.lost.append(gap)
+    part.follow([each for each in before if each[0] <= gap.kept])
+    books.go_back(part, before)
+    await part.nodes.start()
+    world.counts["events that restores have lost"] += len(before) - len(part.events)
+    lost = (decode(values) for *_, values in before[len(part.events) :])
+    world.doubtful.update(each.cl_ord_id for each in lost if isinstance(each, e.CancelRejected))
+
+    relays = relays_of(part)
+    for name in names:
+        if name not in (*relays, *nodes_of(part)):
+            part.exchange.spawn(name, part.config)
+    await _takes_no_orders(part)
+    await part.restart(*relays)
+    for name in names:
+        await part.exchange.until_ready(name)
+    if part.number:
+        await _restart_the_web_gateways(world)
+    await asyncio.sleep(2 * BETWEEN_S)
+    async with world.at_rest():
+        await world.catch_up()
+        for each in clients:
+            if isinstance(each, Member):
+                await each.rejoin(part)
+        await world.until_relayed()
+        world.is_in_doubt = False
+        world.mornings += 1
+    world.counts[f"restores: {'another partition' if part.number else 'home'}"] += 1
+
+
+async def _restart_the_web_gateways(world: Partitioned) -> None:
+    """Their journals of the restored partition have been replaced, so they stop by themselves."""
+    names = [each.name for each in world.config.processes(WEB)]
+    for name in names:
+        await world.until(world.exchange.running[name].ended.done, f"{name} has stopped")
+    await world.restart(*names)
+
+
+async def _deposit_only(world: Partitioned, chance: Random) -> None:
+    await deposit(world, "ACC4", 30_000)
+
+
+async def _takes_no_orders(part: Partition) -> None:
+    """Its relays are not running yet, so it may still have cash that it has given away."""
+    order = (
+        CommandKind.ENTER_ORDER,
+        "CLIENT1",
+        1,
+        "ACC1",
+        "early",
+        part.symbols[0],
+        1,
+        2,
+        3,
+        1,
+        90_0000,
+    )
+    events = await admin.submit(node_addresses(part.config), order, owners=("CLIENT1",))
+    reasons = [getattr(decode(each), "reason", None) for each in events]
+    if reasons != [e.RejectReason.EXCHANGE_WAS_AWAY]:
+        facts = f"partition {part.number} has not compared its cash, and answers {events}"
+        raise Objection("free money", facts)

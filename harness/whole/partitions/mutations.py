@@ -1,0 +1,73 @@
+"""Mistakes that are put into the rules of partitions on purpose: a seed must find each."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from harness.simulation.mutations import Mutation, always, edited
+from harness.whole.mutations import search
+from harness.whole.partitions.run import run_seed
+from oms.operators import payout_survey
+from oms.partitions import cash, messages
+from oms.state.exchange_state import ExchangeState
+
+
+def _in_its_code(function: Any, old: str, new: str) -> tuple[Any, str, Callable[[Any], Any]]:
+    """For a function that a table refers to."""
+    return function, "__code__", lambda _: edited(old, new)(function).__code__
+
+
+MISTAKES: Final = (
+    Mutation(
+        "cash: a repeated page",
+        "a taker books a repeated page twice",
+        *_in_its_code(
+            messages.take_messages,
+            "if version > peer.taken:",
+            "if version > peer.taken or (topic == Topic.CASH and peer.links.pop(name, None)):",
+        ),
+        noticed_by="cash has arrived before it left",
+    ),
+    Mutation(
+        "payouts: the survey",
+        "home pays without asking the other partitions",
+        payout_survey,
+        "_payouts",
+        always([]),
+        noticed_by="free money",
+    ),
+    Mutation(
+        "payouts: what other parts lack",
+        "unsettled proceeds are withdrawn after a move",
+        payout_survey,
+        "_refusal",
+        edited("if others < 0 and", "if False and"),
+        also=((cash, "_cover_shortfalls", edited("if is_open else ():", "if False else ():")),),
+        noticed_by="free money",
+    ),
+    Mutation(
+        "restores: the comparison",
+        "a restored partition takes orders with cash that it has given away",
+        ExchangeState,
+        "start_comparing",
+        always(None),
+        noticed_by="has not compared its cash",
+    ),
+    Mutation(
+        "restores: the higher total wins",
+        "a move that a restore has lost counts twice",
+        cash,
+        "book_again",
+        always([]),
+        noticed_by="the broker",
+    ),
+)
+FOUND_AT: Final[dict[str, int]] = {each.rule: 1 for each in MISTAKES}
+"""The seed that is tried first. A change of the product may move it."""
+
+
+def find(number: int, seeds: range) -> tuple[int | None, int, str]:
+    """As `find` of harness.whole.mutations."""
+    mistake = MISTAKES[number]
+    return search(mistake, (FOUND_AT[mistake.rule], *seeds), run_seed)

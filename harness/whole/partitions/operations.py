@@ -1,0 +1,157 @@
+"""What operators do in a seed with partitions."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from random import Random
+from typing import Final, TypeAlias
+
+from harness.whole.broker import UNIT, Objection
+from harness.whole.days import night
+from harness.whole.features.busts import bust
+from harness.whole.partitions.world import RETAIL, SYMBOLS, Partitioned
+from harness.whole.world import BETWEEN_S, Refused
+from oms.commands import CommandKind, KeepCash
+from oms.events import OrderAccepted
+from oms.price import format_exactly
+from oms.state.order_state import LIQUIDATION_PREFIX
+
+Action: TypeAlias = Callable[[Partitioned, Random], Awaitable[None]]
+
+_CENT: Final = UNIT // 100
+
+
+def _reference(world: Partitioned) -> str:
+    """With it, a command can be typed twice."""
+    world.counts["payments"] += 1
+    return f"--reference payment-{world.counts['payments']}"
+
+
+async def deposit(world: Partitioned, account: str, amount: int) -> None:
+    await world.operate(f"accounts deposit {account} {amount} {_reference(world)}")
+
+
+async def pays_out(world: Partitioned, account: str, units: int) -> bool:
+    amount = format_exactly(units).replace(",", "")
+    try:
+        await world.operate(f"accounts withdraw {account} {amount} {_reference(world)}")
+    except Refused:
+        world.counts["payouts: refused"] += 1
+        return False
+    return True
+
+
+async def _withdrawable(world: Partitioned, account: str) -> int:
+    return max(int((await world.ask_nodes("account", account))["withdrawable"]), 0)
+
+
+async def withdraw_while_trading(world: Partitioned, chance: Random) -> None:
+    """The accounts take out all that they can, while orders ask for the same cash."""
+    for account in chance.sample(RETAIL, 2):
+        await deposit(world, account, chance.randint(5, 20) * 1_000)
+        if most := await _withdrawable(world, account) // _CENT * _CENT:
+            await pays_out(world, account, chance.choice((most, most // UNIT // 2 * UNIT + UNIT)))
+        await deposit(world, account, 20_000)
+
+
+async def search_for_free_money(world: Partitioned, chance: Random) -> None:
+    """An account draws its spare cash into one part, and asks for more than all parts could pay
+    before. The sum counts what each part lacks for margin and for unsettled proceeds."""
+    account, part = chance.choice(RETAIL), chance.choice((world.parts[0], *world.parts))
+    async with world.at_rest():
+        await deposit(world, account, 10_000)
+        await world.exchange.settle()
+        before = await _withdrawable(world, account)
+        for amount in (1_000_000 * UNIT, 0):
+            await part.submit(KeepCash(CommandKind.KEEP_CASH, account, amount))
+            await world.until_relayed()
+        if (after := await _withdrawable(world, account)) > before:
+            facts = f"{account} could withdraw {before}, and after a move {after}"
+            raise Objection("free money", facts)
+        most = after // _CENT * _CENT
+        if await pays_out(world, account, most + _CENT):
+            raise Objection("free money", f"{account} has withdrawn more than its {after}")
+        if most and await pays_out(world, account, most):
+            world.counts["payouts: to the last cent"] += 1
+        await deposit(world, account, 20_000)
+
+
+async def transfer_cash(world: Partitioned, chance: Random) -> None:
+    giver, taker = chance.sample(("ACC4", "ACC5"), 2)
+    await deposit(world, giver, 5_000)
+    amount = await _withdrawable(world, giver) // UNIT + 1
+    for each in (amount, amount // 2 + 1):
+        with suppress(Refused):
+            await world.operate(
+                f"accounts transfer {giver} {taker} --cash {each} --yes {_reference(world)}"
+            )
+
+
+async def stop_an_account(world: Partitioned, chance: Random) -> None:
+    """Once the command has succeeded, no partition accepts an order of its traders."""
+    account = chance.choice(RETAIL)
+
+    def accepted() -> set[int]:
+        records = world.truth.records_of(OrderAccepted, account=account)
+        return {
+            each.seq for each in records if not each.event.cl_ord_id.startswith(LIQUIDATION_PREFIX)
+        }
+
+    await world.operate(f"risk kill-switch --account {account} --status halted")
+    before = accepted()
+    await asyncio.sleep(3 * BETWEEN_S)
+    assert accepted() == before, f"{account} is halted, and has the orders {accepted() - before}"
+    await world.operate(f"risk kill-switch --account {account} --status active")
+
+
+async def halt_the_market(world: Partitioned, chance: Random) -> None:
+    for verb in ("halt", "resume"):
+        await world.operate(f"market {verb}")
+        await asyncio.sleep(BETWEEN_S)
+
+
+async def change_common_data(world: Partitioned, chance: Random) -> None:
+    await world.operate(f"risk set {chance.choice(RETAIL)} --max-long {chance.randint(9, 20)}00")
+    await world.operate(f"risk set FIRM3 --firm --max-orders {chance.randint(9, 20)}000")
+
+
+async def cause_margin_calls(world: Partitioned, chance: Random) -> None:
+    """The largest position of a margin account loses 60 % until the next trades."""
+    account = chance.choice(("ACC1", "ACC5"))
+    positions = (await world.ask_nodes("positions", account, 0))["positions"]
+    if (worst := max(positions, key=lambda each: abs(each["value"]), default=None)) is None:
+        return
+    symbol, mark = worst["symbol"], worst["mark"] // UNIT
+    await world.operate(f"market halt {symbol}")
+    for price in (mark * (4 if worst["quantity"] > 0 else 16) // 10, mark):
+        await world.operate(f"risk set-mark {symbol} {price} --force")
+        await asyncio.sleep(4 * BETWEEN_S)
+    await world.operate(f"market resume {symbol}")
+
+
+async def bust_trades(world: Partitioned, chance: Random) -> None:
+    part = chance.choice(world.parts)
+    await bust(part, chance, 2)
+
+
+async def pass_a_night(world: Partitioned, chance: Random) -> None:
+    """In two of three nights, an instrument has a dividend or a split."""
+    symbol = chance.choice(SYMBOLS)
+    async with night(world):
+        if line := chance.choice(("", "instruments dividend {} 0.40", "market split {} 2 1")):
+            await world.operate(f"{line.format(symbol)} --force")
+            world.counts["corporate actions"] += 1
+            part = world.part_of(symbol)
+            for one in (await part.ask_nodes("market"))["instruments"]:
+                if one["symbol"] == symbol and one["last_price"]:
+                    part.truth.prices[symbol] = one["last_price"]
+
+
+IN_EACH_SEED: Final[tuple[Action, ...]] = (pass_a_night, search_for_free_money)
+DIVIDED: Final[tuple[Action, ...]] = (
+    *(withdraw_while_trading, transfer_cash, stop_an_account, halt_the_market),
+    *(change_common_data, cause_margin_calls, bust_trades),
+)
+"""Among the seeds of a group."""
