@@ -24,7 +24,7 @@ pytestmark = pytest.mark.embedded
 
 @pytest.mark.embedded(start="2027-03-01T23:59:52-05:00")
 async def test_balances_are_right_on_both_sides_of_a_midnight_with_cash_under_way(tmp_path):
-    changes = WITH_POST_TRADE | {"trading_day.time_zone": '"America/New_York"'}
+    changes = WITH_POST_TRADE | WITH_WEB | {"trading_day.time_zone": '"America/New_York"'}
     async with embedded_exchange(tmp_path, changes, partitions=2) as exchange:
         await exchange.verb("accounts", "type", "ACC1", "cash")
         await trade(exchange, 2, 3, 1, "NVDA", 100, 0)
@@ -49,6 +49,12 @@ async def test_balances_are_right_on_both_sides_of_a_midnight_with_cash_under_wa
         cash = [[row["amount"] for row in day["rows"] if row["section"] == "cash"] for day in days]
         assert cash == [[0, 10**10], [10**10, 10**10 - 2000_0000]]
         assert [day["is_final"] for day in days] == [True, False]
+        async with aiohttp.ClientSession() as http:
+            lab = WebLab(exchange, http)
+            reply = await lab.ask(
+                await lab.add_user("ann", "ACC1"), "GET", f"/v1/statement?to={DAY}"
+            )
+        assert reply.body["totalValue"] == "1000000.00"
 
 
 def with_webhooks(url):

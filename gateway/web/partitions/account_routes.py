@@ -71,7 +71,6 @@ class CommonStatementHandlers(StatementHandlers):
     def __init__(self, links: Links, lookup: CommonLookup, dates: Dates) -> None:
         super().__init__(lookup, links[HOME].post_trade, dates)
         self._of = {x: StatementHandlers(x.lookup, x.post_trade, dates) for x in links}
-        self._home = self._of[links[HOME]]
 
     async def read(self, account: str, span: Span) -> tuple[Reach | None, Page[list[Line]]]:
         async def read_part(link: Link) -> tuple[Reach | None, Page[list[Line]], int]:
@@ -107,10 +106,6 @@ class CommonStatementHandlers(StatementHandlers):
         if all(each.is_whole for each in reaches):
             since_ns = reaches[HOME].since_ns
         return reaches[HOME]._replace(since_ns=since_ns, cash=total), page
-
-    async def closing_value(self, account: str, until_ns: int) -> int | None:
-        """The post-trade process of home gives the value of the whole account."""
-        return await self._home.closing_value(account, until_ns)
 
 
 def _cash_before(lines: list[Line]) -> int:
