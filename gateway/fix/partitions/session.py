@@ -122,8 +122,6 @@ class CommonSession(ClientSession):
         allowance = fix.allowance(received_ns)
         if allowance is None or fix.next_in <= self.store.highest_answered:
             return 0, []
-        if not hasattr(native.core, "fix_routed_commands"):  # an earlier build: Python routes
-            return 0, []
         frames.start, count, cancels, routed = native.core.fix_routed_commands(
             self._templates, self._rules, frames.data, frames.start, frames.stop, placement, rooms,
             allowance,
