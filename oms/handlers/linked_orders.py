@@ -202,7 +202,7 @@ def _refusal_of_orders(
         if not order.link.is_held:
             refusal = refusal_of_funds(state, first.position, order, price, listing)
             if refusal is not None:
-                note_lack_of_entry(state, refusal, first.position, order, price, listing)
+                refusal = note_lack_of_entry(state, refusal, first.position, order, price, listing)
     return refusal, orders[-1]
 
 

@@ -91,13 +91,22 @@ def _note_answer(
         is_answer = source in want.silent and cash.answered >= want.number
         if purpose != Purpose.PAYOUT:
             want.silent = _without(want.silent, source) if is_answer else want.silent
-            if not (want.silent and want.amount):
+            if want.amount and not want.silent and _asks_again(state, purpose, want):
+                want.rounds += 1
+                state.partitions.want(Purpose(purpose), account.name, 0, state.last_time_ns)
+            elif not (want.silent and want.amount):
                 yield from end_request(state, purpose, account.name)
         elif is_answer and cash.standing is not None:
             want.silent = _without(want.silent, source)
             want.standings += ((source, cash.standing),)
             if not want.silent:
                 yield from _cover_shortfalls(state, account, want)
+
+
+def _asks_again(state: ExchangeState, purpose: int, want: Want) -> bool:
+    """Cash that was on its way between two other parts is in neither of their first answers."""
+    is_final = purpose in (Purpose.ORDER, Purpose.CALL)
+    return is_final and not want.rounds and len(state.partitions.peers) > 1
 
 
 def _without(numbers: tuple[int, ...], number: int) -> tuple[int, ...]:

@@ -94,8 +94,8 @@ class Want:
     amount: int
     deadline_ns: int
     silent: tuple[int, ...]  # the partitions that have yet to answer
-    payout: int = 0  # these three: only for Purpose.PAYOUT
-    rounds: int = 0
+    payout: int = 0  # like `standings`, only for Purpose.PAYOUT
+    rounds: int = 0  # how often it has been repeated
     standings: tuple[tuple[int, Standing], ...] = ()
 
 

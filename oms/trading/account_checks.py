@@ -126,7 +126,7 @@ def refusal_of_entry_by_account(
         order.position = position
         order.held_price = price
     elif state.partitions.attempt:
-        note_lack_of_entry(state, refusal, position, order, price, listing)
+        return note_lack_of_entry(state, refusal, position, order, price, listing)
     return refusal
 
 
@@ -137,11 +137,11 @@ def note_lack_of_entry(
     order: Order,
     price: int,
     listing: Listing,
-) -> None:
-    """Raise CashLacking if a new order with this refusal may wait for another partition's cash."""
+) -> Refusal:
+    """`note_refusal` for a new order."""
     quantity = order.quantity
     loss = loss_of_order(position, order, quantity, price, listing)
-    note_refusal(state, refusal, position, order.side, quantity, quantity * price, loss)
+    return note_refusal(state, refusal, position, order.side, quantity, quantity * price, loss)
 
 
 def refusal_of_funds(
@@ -188,7 +188,7 @@ def refusal_of_replace_by_account(
         change = changed.side, more, more_value, loss
         refusal = refusal or refusal_of_margin(position, *change, rules)
     if refusal is not None and state.partitions.attempt:
-        note_refusal(state, refusal, position, changed.side, more, more_value, loss)
+        return note_refusal(state, refusal, position, changed.side, more, more_value, loss)
     return refusal or refusal_of_mark(order, changed.side, more)
 
 

@@ -23,12 +23,17 @@ _CURED_BY_CASH: Final = (
 
 def note_refusal(
     state: ExchangeState, refusal: Refusal, position: Position, side: int, *change: int
-) -> None:
-    """Raise CashLacking if an order that gets this refusal may wait for cash. `change` has the
-    shares, the value and the loss that it would add."""
-    if state.partitions.attempt and refusal[0] in _CURED_BY_CASH:
-        amount = max(_lack_of_order(state, position, side == BUY, *change), 1)
-        state.partitions.note_lack(position.account.name, amount, state.last_time_ns)
+) -> Refusal:
+    """Raise CashLacking if an order that gets this refusal may wait for cash. Otherwise return the
+    refusal, which says that its figures are those of a part. `change` has the shares, the value and
+    the loss that the order would add."""
+    (reason, found, limit), partitions = refusal, state.partitions
+    if not partitions.attempt or reason not in _CURED_BY_CASH:
+        return refusal
+    amount = max(_lack_of_order(state, position, side == BUY, *change), 1)
+    partitions.note_lack(position.account.name, amount, state.last_time_ns)
+    part = f"in partition {partitions.number}; the others can spare no more, or have not answered"
+    return reason, found, f"{limit} {part}" if reason == RejectReason.BUYING_POWER else limit
 
 
 def _lack_of_order(

@@ -124,6 +124,27 @@ def test_of_two_parts_that_lack_cash_at_once_one_gets_it():
     assert [exchange.part(n, "ANN").held_buys // UNIT for n in (0, 1)] == [7_000, 0]
 
 
+def test_an_order_gets_the_cash_that_was_on_its_way_to_a_third_part():
+    exchange = Partitioned({"ANN": ("cash", 10_000)}, 3)
+    exchange.order("ANN", "TSLA", BUY, 1, 100, relays=False)
+    exchange.order("ANN", "NVDA", BUY, 70, 100, relays=False)
+    for source, target in ((2, 0), (1, 2), (2, 1), (1, 0), (0, 1)):
+        exchange.carry(source, target)
+    exchange.carry(0, 2)
+    exchange.relay()
+    assert [exchange.part(n, "ANN").held_buys for n in (1, 2)] == [7_000 * UNIT, 100 * UNIT]
+
+
+def test_a_rejection_does_not_give_a_part_as_the_whole_account():
+    exchange = Partitioned({"ANN": ("cash", 10_000)})
+    exchange.trade("ANN", "NVDA", BUY, 1, 100)
+    exchange.down = {1}
+    exchange.order("ANN", "AAPL", BUY, 90, 100)
+    exchange.advance(0.3)
+    (rejected,) = (each for each in exchange.logs[0] if type(each).__name__ == "OrderRejected")
+    assert rejected.limit.startswith("5,000.00 in partition 0")
+
+
 def test_kept_cash_is_fetched_and_only_margin_and_payouts_take_it():
     exchange = Partitioned({"ANN": ("cash", 10_000)})
     assert exchange.operate(1, Kind.KEEP_CASH, "ANN", 6_000 * UNIT) == ""
