@@ -16,7 +16,8 @@ _OF_ALL: Final = ("event", "seconds", "not_ready", "pids", "durability")
 
 
 class JointSupervisor:
-    """The partitions start together, are ready together and stop together."""
+    """The partitions start together, are ready together and stop together. One may leave
+    earlier, and `on_stopped` gets the number of each that has stopped."""
 
     def __init__(
         self,
@@ -25,7 +26,9 @@ class JointSupervisor:
         has_traders: bool,
         restarts: bool,
         emit: Callable[[Event], None],
+        on_stopped: Callable[[int], None],
     ) -> None:
+        self._on_stopped = on_stopped
         self._emit = emit
         self._together = Together(len(partitions))
         self._supervisors = [
@@ -69,6 +72,7 @@ class JointSupervisor:
         elif event["event"] == "stopped":
             self._stopped |= event
             self._running -= 1
+            self._on_stopped(config.partition)
             if not self._running:
                 self._emit(self._stopped)
         else:

@@ -10,6 +10,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from cluster.admin import Unreachable, ask_follower
 from cluster.build import run_module
@@ -60,18 +61,36 @@ class Together:
     """The state that the supervisors of several partitions share."""
 
     def __init__(self, count: int) -> None:
-        self.stop = asyncio.Event()
-        self.next_step = asyncio.Barrier(count)
+        self._count = count
         self._open: set[int] = set()
+        self._stops: list[asyncio.Event] = []
+        self._steps = [(set[int](), asyncio.Event()) for _ in range(2)]
+
+    def new_stop(self) -> asyncio.Event:
+        self._stops.append(asyncio.Event())
+        return self._stops[-1]
+
+    def stop(self) -> None:
+        for each in self._stops:
+            each.set()
+
+    async def pass_step(self, step: int, partition: int, *, waits: bool) -> None:
+        """Note that a partition has done a step of its stop, and wait until all have."""
+        passed, all_have = self._steps[step]
+        passed.add(partition)
+        if len(passed) == self._count:
+            all_have.set()
+        if waits:
+            await all_have.wait()
 
     def all_open_with(self, partition: int) -> bool:
         """Note that a partition takes orders. Returns whether all of them do."""
         self._open.add(partition)
-        return len(self._open) == self.next_step.parties
+        return len(self._open) == self._count
 
 
-def take_signals(stop: asyncio.Event, supervisors: Sequence[Supervisor]) -> None:
-    """Let signals set `stop`, or have the children reopen their logs."""
+def take_signals(stop: Callable[[], None], supervisors: Sequence[Supervisor]) -> None:
+    """Let signals call `stop`, or have the children reopen their logs."""
 
     def reopen_logs() -> None:
         for each in supervisors:
@@ -79,10 +98,10 @@ def take_signals(stop: asyncio.Event, supervisors: Sequence[Supervisor]) -> None
 
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT):
-        loop.add_signal_handler(number, stop.set)
+        loop.add_signal_handler(number, stop)
     # On a terminal, SIGHUP means that it was closed; elsewhere, that logs were rotated.
     if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
-        loop.add_signal_handler(signal.SIGHUP, stop.set if os.isatty(0) else reopen_logs)
+        loop.add_signal_handler(signal.SIGHUP, stop if os.isatty(0) else reopen_logs)
     loop.add_signal_handler(signal.SIGUSR1, reopen_logs)
 
 
@@ -114,13 +133,15 @@ class Supervisor:
         self._node_program = ""
         """The program onto which a node was last rolled. New processes get it, too."""
         self._together = together or Together(1)
-        self._stop = self._together.stop
+        self._stop = self._together.new_stop()
+        self._is_leaving = False
+        """Whether it stops while the other partitions run on."""
         self._ended_early: tuple[str, int] | None = None
         self._is_folder_gone: Callable[[], bool] = lambda: False
 
     async def run(self, is_folder_gone: Callable[[], bool] = lambda: False) -> int:
         """Run until SIGTERM or SIGINT, or until the data folder is gone; returns the exit code."""
-        take_signals(self._stop, [self])
+        take_signals(self._stop.set, [self])
         return await self.supervise(is_folder_gone)
 
     async def supervise(self, is_folder_gone: Callable[[], bool]) -> int:
@@ -133,8 +154,9 @@ class Supervisor:
                 await self._start(process.name, line, environment_of(self._config.tuning, process))
             async with contextlib.AsyncExitStack() as stack:
                 try:
+                    requests = self._roll, self._apply_gateways, self._leave
                     await stack.enter_async_context(
-                        control.serving(self._config.data_dir, self._roll, self._apply_gateways)
+                        control.serving(self._config.data_dir, *requests)
                     )
                 except OSError as error:  # some file systems have no sockets
                     print(
@@ -206,6 +228,13 @@ class Supervisor:
             pid = self._children[name].pid
             self._emit({"event": "rolled", "process": name, "pid": pid})
             return pid
+
+    def _leave(self) -> None:
+        """Stop only this partition. Raises Refused."""
+        if not self._was_ready:
+            raise Refused("`exchange up` is still starting")
+        self._is_leaving = True
+        self._stop.set()
 
     async def _end_for_good(self, name: str) -> None:
         """End a child so that its watcher neither reports nor restarts it."""
@@ -489,14 +518,17 @@ class Supervisor:
 
     async def _stop_all(self) -> None:
         """Stop the nodes last, so that clients are logged out while the cluster still answers."""
-        self._stop.set()
+        self._stop.set() if self._is_leaving else self._together.stop()
+        pass_step = partial(
+            self._together.pass_step, partition=self._config.partition, waits=not self._is_leaving
+        )
         await self._rolling.acquire()  # a restart that is under way ends first, and none follows
         if TRADERS in self._children:
             await self._end(TRADERS)  # they cancel their orders
-        await self._together.next_step.wait()  # the traders use all partitions
+        await pass_step(0)  # the traders use all partitions
         nodes = set(filter(is_node_name, self._children))
         await asyncio.gather(*(self._end(name) for name in self._children if name not in nodes))
-        await self._together.next_step.wait()  # so do the common gateways
+        await pass_step(1)  # so do the common gateways
         await asyncio.gather(*(self._end(name) for name in self._children if name in nodes))
         await asyncio.gather(*self._watchers.values(), return_exceptions=True)
 

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+
 import click
 
+from cluster import system
 from cluster.server.tls import is_node_name
 from exchange import lifecycle
 from exchange.commands import options
@@ -11,6 +14,10 @@ from exchange.commands.options import Failed, cli, config_verb
 from exchange.config.file import Config
 from exchange.output import config_words, joined, program, report
 from exchange.processes import embedding_pid
+from exchange.roll.control import SupervisorLink
+from gateway.control import Refused
+
+_POLL_S = 0.05
 
 
 @config_verb(cli, "down", "exchange down my-exchange")
@@ -58,7 +65,10 @@ def down(config: Config, timeout_s: int) -> None:
             logs = f"{program()} logs{config_words(config)}"
             raise Failed(f"still running {timeout_s} s after SIGTERM: {names}; see `{logs}`")
 
-    stop(supervisors)
+    if shared := _shared_supervisor(partitions, supervisors):
+        _leave(config, shared, timeout_s)
+    else:
+        stop(supervisors)
     stop(running(with_nodes=False))
     stop(running())
     is_whole = len(partitions) >= len(config.partitions)
@@ -71,20 +81,34 @@ def down(config: Config, timeout_s: int) -> None:
 
 def _supervisors(partitions: list[Config]) -> dict[str, int]:
     """The pid of each `exchange up` that runs these partitions. Raises ExitWith if one of them
-    cannot be stopped from here, or if it also runs another partition."""
-    chosen = {each.partition for each in partitions}
-    everywhere = partitions[0].all_partitions()
-    pids = {each.partition: lifecycle.supervisor_pid(each) for each in everywhere}
+    cannot be stopped from here."""
     names: dict[int, str] = {}
     for each in partitions:
-        if (pid := pids[each.partition]) == 0:
+        if (pid := lifecycle.supervisor_pid(each)) == 0:
             problem = "this exchange runs in a container"
             raise Failed(f"{problem}; stop that, as with `docker compose down`")
         if pid is not None:
             names.setdefault(pid, each.full_name("up"))
-    if others := [number for number, pid in pids.items() if pid in names and number not in chosen]:
-        raise Failed(
-            f"the same `exchange up` also runs partition {joined(others)}: stop all without "
-            "--partition. To stop partitions one by one, start each with `exchange up --partition`"
-        )
     return {name: pid for pid, name in names.items()}
+
+
+def _shared_supervisor(partitions: list[Config], supervisors: dict[str, int]) -> int | None:
+    """The one of these pids that also runs another partition."""
+    chosen = {each.partition for each in partitions}
+    others = (each for each in partitions[0].all_partitions() if each.partition not in chosen)
+    return next(
+        (pid for pid in map(lifecycle.lock_owner, others) if pid in supervisors.values()), None
+    )
+
+
+def _leave(config: Config, pid: int, timeout_s: int) -> None:
+    """Let an `exchange up` stop one of its partitions, and wait until it has. Raises ExitWith."""
+    try:
+        with closing(SupervisorLink(config.data_dir, timeout_s)) as link:
+            link.stop_partition()
+    except (OSError, Refused) as error:
+        problem = f"partition {config.partition} cannot be stopped alone ({error})"
+        raise Failed(f"{problem}: try again, or stop all without --partition") from error
+    deadline_s = system.monotonic() + timeout_s
+    while lifecycle.lock_owner(config) == pid and system.monotonic() < deadline_s:
+        system.sleep(_POLL_S)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -132,9 +133,9 @@ def up(
     for sentence in unwise if supervised is None else ():  # a program finds them in the logs
         say(f"warning: {sentence}")
     emit = announcements.as_log_line if in_background else announcements.as_json
-    make = (
-        partial(JointSupervisor, partitions) if config.partitions else partial(Supervisor, config)
-    )
+    held: dict[int, tuple[contextlib.ExitStack, Callable[[], bool]]] = {}
+    joint = partial(JointSupervisor, partitions, on_stopped=lambda n: held.pop(n)[0].close())
+    make = joint if config.partitions else partial(Supervisor, config)
     supervisor = make(
         has_traders=traders,
         restarts=restart,
@@ -142,8 +143,10 @@ def up(
     )
     try:
         with contextlib.ExitStack() as locks:
-            tests = [locks.enter_context(lifecycle.only_supervisor(each)) for each in partitions]
-            return system.run(supervisor.run(lambda: any(is_gone() for is_gone in tests)))
+            for each in partitions:
+                lock = locks.enter_context(contextlib.ExitStack())
+                held[each.partition] = lock, lock.enter_context(lifecycle.only_supervisor(each))
+            return system.run(supervisor.run(lambda: any(gone() for _, gone in held.values())))
     except lifecycle.AlreadyUp:
         raise _already_running(config, ["another `exchange up`"]) from None
 

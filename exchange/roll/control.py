@@ -2,8 +2,9 @@
 
 Each side sends one line of JSON at a time. The server greets with {}, and answers
 {"process": NAME, "program": PATH or ""} with {"pid": PID}, and {"web_gateways": true} with the
-names that it has "added" and "removed". Any answer may be {"problem": TEXT} instead. It serves one
-connection, so two rolls cannot stop two nodes at once.
+names that it has "added" and "removed". {"stop": true} stops the partition of this folder, and gets
+{}. Any answer may be {"problem": TEXT} instead. It serves one connection, so two rolls cannot stop
+two nodes at once.
 """
 
 from __future__ import annotations
@@ -34,11 +35,16 @@ def _line(**values: Any) -> bytes:
 
 
 @contextlib.asynccontextmanager
-async def serving(data_dir: Path, restart: Restart, apply: ApplyGateways) -> AsyncIterator[None]:
+async def serving(
+    data_dir: Path, restart: Restart, apply: ApplyGateways, stop: Callable[[], None]
+) -> AsyncIterator[None]:
     """Take requests of the same user. Raises OSError if the socket cannot be created."""
     one_roll = asyncio.Lock()
 
     async def answer(request: Any) -> bytes:
+        if "stop" in request:
+            stop()
+            return _line()
         if "web_gateways" in request:
             added, removed = await apply()
             return _line(added=added, removed=removed)
@@ -105,6 +111,12 @@ class SupervisorLink:
         self._lines.flush()
         answer = self._answer()
         return answer["added"], answer["removed"]
+
+    def stop_partition(self) -> None:
+        """Let the partition of this folder begin to stop. The others run on."""
+        self._lines.write(_line(stop=True))
+        self._lines.flush()
+        self._answer()
 
     def close(self) -> None:
         """End the roll."""

@@ -178,8 +178,9 @@ async def _load(case: Case, path: Path, number: int, cores: list[int], pipe: Con
             send = partial(driver.bursts, BURST, BURST_EVERY_NS, begun_ns - _WARM_UP_NS, ended_ns)
         else:
             send = partial(driver.closed, WINDOW, lambda: time.perf_counter_ns() >= ended_ns)
+        leader_at = partial(_leader_at, exchange, leader)
         problems, first, last = await asyncio.gather(
-            setup.drive(send), *(_leader_at(exchange, leader, at) for at in (begun_ns, ended_ns))
+            setup.drive(send), leader_at(begun_ns), leader_at(ended_ns)
         )
         cpu_s, entries, commands = (after - at for at, after in zip(first, last, strict=True))
         relayed = await posted_messages(exchange.config) - posted

@@ -236,7 +236,7 @@ async def test_exchange_up_serves_one_roll_at_a_time(tmp_path):
         link.close()
 
     (tmp_path / "run").mkdir()
-    async with control.serving(tmp_path, restart, None):
+    async with control.serving(tmp_path, restart, None, None):
         assert (tmp_path / "run" / "up.sock").stat().st_mode & 0o777 == 0o600
         await asyncio.to_thread(ask)
     assert not list((tmp_path / "run").iterdir())

@@ -7,6 +7,7 @@ import json
 
 import pytest
 
+from cluster.build import run_module
 from exchange.http_client import get_text
 from gateway.relay.problems import relay_problems
 from harness.local import local_exchange, new_local_exchange
@@ -110,3 +111,23 @@ async def test_up_runs_the_processes_of_all_partitions(tmp_path):
         await exchange.restart("partition-1/relay")
     assert [each["process"] for each in exchange.exited] == ["partition-1/relay"]
     assert not any(map(exchange.pid, exchange.ready["pids"]))
+
+
+@pytest.mark.long
+async def test_one_partition_of_a_common_up_stops_and_starts_while_the_other_runs(tmp_path):
+    async def run(*words):
+        line = *run_module("exchange"), *words, "--partition", "1", "--config", str(config.source)
+        return await (await asyncio.create_subprocess_exec(*line)).wait()
+
+    async with local_exchange(tmp_path, partitions=2) as exchange:
+        config, pids = exchange.config, exchange.ready["pids"]
+        of_home = {name: pid for name, pid in pids.items() if "/" not in name}
+        try:
+            assert await run("down") == 0
+            assert {name: pid for name in pids if (pid := exchange.pid(name))} == of_home
+            assert await run("up", "--detach") == 0
+            assert all(map(exchange.pid, pids))
+        finally:
+            assert await run("down") == 0
+        assert await exchange.stop() == 0
+    assert exchange.exited == []
