@@ -408,7 +408,7 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
             "`exchange down`"
         )
     facts: dict[int, dict[str, Any]] = {e.partition: {"moved": [], "to": None} for e in chosen}
-    work, what, lines = [], [], []
+    work, what, lines = [], [], list[str]()
     for each in chosen:
         paths = to_be_reset(each.data_dir, for_restore=for_restore)
         archive = None if for_restore else own_archive(each)

@@ -149,9 +149,10 @@ def client_tls(config: Config, process: str = OPERATOR) -> ssl.SSLContext | None
 def any_client_tls(config: Config) -> ssl.SSLContext | None:
     """The same for the questions that a node answers to every certificate: whether it runs, and in
     which exchange. A machine without the operator's key uses that of one of its processes."""
-    for process in (OPERATOR, *(each.name for each in config.processes())):
-        if (files := tls_settings(config, process)) and os.path.exists(files.private_key):
-            return client_tls(config, process)
+    for own in config.all_partitions():
+        for process in (OPERATOR, *(each.name for each in own.processes())):
+            if (files := tls_settings(own, process)) and os.path.exists(files.private_key):
+                return client_tls(own, process)
     return client_tls(config)
 
 

@@ -13,6 +13,7 @@ from cryptography import x509
 from exchange.certificates import issue, make_authority
 from exchange.commands.options import ExitWith, cli
 from exchange.config.file import load
+from exchange.config.settings import any_client_tls
 from exchange.new_folder import write_exchange_folder
 from exchange.operators import check_name
 from exchange.roll.hosts import Commanded
@@ -90,6 +91,15 @@ def test_the_certificates_of_a_further_partition_are_those_of_processes(tmp_path
     assert x509.oid.ExtendedKeyUsageOID.SERVER_AUTH in purposes
     with pytest.raises(ValueError, match="is the name of partition-1/relay"):
         check_name(load(write_exchange_folder(tmp_path, partitions=2)), "p1-relay")
+
+
+@pytest.mark.parametrize("name", ["client-web-1", "client-p1-relay"])
+def test_a_machine_with_the_key_of_one_process_can_ask_all_partitions(tmp_path, name):
+    config = load(write_exchange_folder(tmp_path, tls=True, with_pages=True, partitions=2))
+    for path in config.tls.certificates.glob("*.key"):
+        if path.stem != name:
+            path.unlink()
+    assert all(map(any_client_tls, config.all_partitions()))
 
 
 @pytest.mark.long
