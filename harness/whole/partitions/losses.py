@@ -16,8 +16,8 @@ from harness.whole.client import Client
 from harness.whole.partitions.books import Books
 from harness.whole.partitions.faults import nodes_of, relays_of
 from harness.whole.partitions.members import FundedMember, Member
-from harness.whole.partitions.operations import deposit, withdraw_while_trading
-from harness.whole.partitions.world import FUNDED, Partition, Partitioned, partition_of
+from harness.whole.partitions.operations import deposit, draw_cash, withdraw_while_trading
+from harness.whole.partitions.world import FUNDED, RETAIL, Partition, Partitioned, partition_of
 from harness.whole.world import BETWEEN_S
 from oms import events as e
 from oms.commands import CommandKind
@@ -114,6 +114,9 @@ async def restore_a_partition(
         world.mornings += 1  # the names of lost orders are free again, as on a new day
     await asyncio.sleep(2 * BETWEEN_S)
     await chance.choice((withdraw_while_trading, _deposit_only))(world, chance)
+    other = chance.choice([each for each in world.parts if each is not part])
+    for taker in chance.sample((part, other), 2):
+        await draw_cash(taker, chance.choice(RETAIL))
     await asyncio.sleep(2 * BETWEEN_S)
     await world.catch_up()
 

@@ -63,7 +63,13 @@ MISTAKES: Final = (
         noticed_by="the broker",
     ),
 )
-FOUND_AT: Final[dict[str, int]] = {each.rule: 1 for each in MISTAKES}
+FOUND_AT: Final[dict[str, int]] = {
+    "cash: a repeated page": 1,
+    "payouts: the survey": 1,
+    "payouts: what other parts lack": 3,
+    "restores: the comparison": 3,
+    "restores: the higher total wins": 3,
+}
 """The seed that is tried first. A change of the product may move it."""
 
 

@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 from harness.whole.broker import UNIT, Objection
 from harness.whole.days import night
 from harness.whole.features.busts import bust
-from harness.whole.partitions.world import RETAIL, SYMBOLS, Partitioned
+from harness.whole.partitions.world import RETAIL, SYMBOLS, Partition, Partitioned
 from harness.whole.world import BETWEEN_S, Refused
 from oms.commands import CommandKind, KeepCash
 from oms.events import OrderAccepted
@@ -21,6 +21,7 @@ from oms.state.order_state import LIQUIDATION_PREFIX
 Action: TypeAlias = Callable[[Partitioned, Random], Awaitable[None]]
 
 _CENT: Final = UNIT // 100
+_MOVE_S: Final = 0.1
 
 
 def _reference(world: Partitioned) -> str:
@@ -56,26 +57,34 @@ async def withdraw_while_trading(world: Partitioned, chance: Random) -> None:
         await deposit(world, account, 20_000)
 
 
+async def draw_cash(part: Partition, account: str) -> None:
+    """All spare cash of the account moves to this part."""
+    for amount in (1_000_000 * UNIT, 0):
+        await part.submit(KeepCash(CommandKind.KEEP_CASH, account, amount))
+        await asyncio.sleep(_MOVE_S)
+
+
 async def search_for_free_money(world: Partitioned, chance: Random) -> None:
-    """An account draws its spare cash into one part, and asks for more than all parts could pay
-    before. The sum counts what each part lacks for margin and for unsettled proceeds."""
-    account, part = chance.choice(RETAIL), chance.choice((world.parts[0], *world.parts))
+    """Each account draws its spare cash into one part, and asks for more than all parts could pay
+    before. That sum counts what each part lacks for margin and for unsettled proceeds."""
     async with world.at_rest():
-        await deposit(world, account, 10_000)
         await world.exchange.settle()
-        before = await _withdrawable(world, account)
-        for amount in (1_000_000 * UNIT, 0):
-            await part.submit(KeepCash(CommandKind.KEEP_CASH, account, amount))
+        for account in RETAIL:
+            before = await _withdrawable(world, account)
+            await draw_cash(chance.choice((world.parts[0], *world.parts)), account)
             await world.until_relayed()
-        if (after := await _withdrawable(world, account)) > before:
-            facts = f"{account} could withdraw {before}, and after a move {after}"
-            raise Objection("free money", facts)
-        most = after // _CENT * _CENT
-        if await pays_out(world, account, most + _CENT):
-            raise Objection("free money", f"{account} has withdrawn more than its {after}")
-        if most and await pays_out(world, account, most):
-            world.counts["payouts: to the last cent"] += 1
-        await deposit(world, account, 20_000)
+            if (after := await _withdrawable(world, account)) > before:
+                facts = f"{account} could withdraw {before}, and after a move {after}"
+                raise Objection("free money", facts)
+            parts = [await each.ask_nodes("account", account) for each in world.parts]
+            if parts[0]["withdrawable"] > after:
+                world.counts["payouts: beside a part that lacks cash"] += 1
+            most = after // _CENT * _CENT
+            if await pays_out(world, account, most + _CENT):
+                raise Objection("free money", f"{account} has withdrawn more than its {after}")
+            if most and await pays_out(world, account, most):
+                world.counts["payouts: to the last cent"] += 1
+                await deposit(world, account, most // UNIT + 1)
 
 
 async def transfer_cash(world: Partitioned, chance: Random) -> None:
