@@ -118,8 +118,8 @@ class Books(Client):
         self._whole = WholeBroker(self._brokers)
         self._entries: list[list[Entry]] = [[] for _ in world.parts]
         self._taken = [0] * len(world.parts)
-        self._ahead: Counter[tuple[str, int, int]] = Counter()
-        """By account, giver and taker: the total that had been sent before a restore."""
+        self._ahead: dict[int, dict[tuple[str, int], int]] = {}
+        """The totals that a restored partition had sent. They count until it accepts an order."""
 
     async def start(self) -> None:
         self.world.after_catch_up.append(self._take)
@@ -141,23 +141,28 @@ class Books(Client):
     def _take(self) -> None:
         entries = [one for part in self.world.parts for one in self._new_entries(part)]
         for entry in sorted(entries, key=lambda each: each.time_ns):
-            taker = partition_of(entry.first_seq)
-            broker = self._brokers[taker]
-            broker.take(*entry)
-            self._whole.judge_payouts(broker.payers)
+            number = partition_of(entry.first_seq)
+            self._brokers[number].take(*entry)
+            self._whole.judge_payouts(self._brokers[number].payers)
+            if any(values[0] == EventKind.ORDER_ACCEPTED for values in entry.events):
+                self._ahead.pop(number, None)
+            self._check_moves()
+
+    def _check_moves(self) -> None:
+        for taker, broker in enumerate(self._brokers):
             for (account, giver), received in broker.received.items():
                 sent = self._brokers[giver].sent[account, taker]
-                if received > max(sent, self._ahead[account, giver, taker]):
+                if received > max(sent, self._ahead.get(giver, {}).get((account, taker), 0)):
                     facts = f"partition {giver} has sent {sent}, and {taker} has got {received}"
                     raise Objection("cash has arrived before it left", f"of {account}, {facts}")
 
     def go_back(self, part: Partition, before: Sequence[tuple[int, int, Any]]) -> None:
         """A partition has been restored. `before` are the events that it had."""
         number, kept = part.number, part.truth.last_seq
-        sent: Counter[tuple[str, int, int]] = Counter()
+        sent: Counter[tuple[str, int]] = Counter()
         for move in moves_in(before):
-            sent[move.account, number, move.reference] += max(-move.amount, 0)
-        self._ahead |= sent
+            sent[move.account, move.reference] += max(-move.amount, 0)
+        self._ahead[number] = sent
         self._entries[number] = [each for each in self._entries[number] if each.first_seq <= kept]
         self._taken[number] = sum(len(each.events) for each in self._entries[number])
         self._brokers[number] = broker = PartBroker(part)

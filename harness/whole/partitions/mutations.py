@@ -60,7 +60,7 @@ MISTAKES: Final = (
         cash,
         "book_again",
         always([]),
-        noticed_by="the broker",
+        noticed_by="cash has arrived before it left",
     ),
 )
 FOUND_AT: Final[dict[str, int]] = {
