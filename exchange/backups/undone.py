@@ -20,7 +20,9 @@ _NUMBERS: Final = (
     "No number is used again: those of events, orders, trades and feed messages jump ahead, and "
     "clients that resume in the lost part are refused."
 )
-_OF_PARTITION: Final = {"local_changes": "halts, corporate actions and busts in its instruments"}
+_OF_PARTITION: Final = {
+    "local_changes": "halts, kill switches, corporate actions and busts in its instruments"
+}
 """A further partition gets the common data and the stops from the others again."""
 _FINDINGS: Final = (
     "If a KYC provider is connected, have it send its results since then again BEFORE any payout: "

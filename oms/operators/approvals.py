@@ -77,7 +77,7 @@ def _carry_out(state: ExchangeState, change: Change, author: Proposal) -> list[E
     if change.command[0] == CommandKind.APPROVE_CHANGE:
         return events
     if state.partitions.peers:
-        events += pass_on(state, whole, events)
+        events += pass_on(state, whole, events, author.time_ns)
     return events + _drop_overtaken(state, change, revoked)
 
 

@@ -14,7 +14,7 @@ from oms.events import Event, EventKind, TradingState
 from oms.handlers.accounts import RefusedError
 from oms.operators.confirmations import CONFIRMING
 from oms.state.exchange_state import ExchangeState
-from oms.state.partitions import MARKET, Topic, stop_name
+from oms.state.partitions import GIVEN, MARKET, Topic, stop_name
 from oms.state.waking import if_awake
 from oms.trading.moving_cash import book_unbooked
 
@@ -214,15 +214,20 @@ def check_reach(state: ExchangeState, command: Command) -> None:
         )
 
 
-def pass_on(state: ExchangeState, command: Command, events: list[Event]) -> list[Event]:
+def pass_on(
+    state: ExchangeState, command: Command, events: list[Event], given_ns: int = 0
+) -> list[Event]:
     """Post what the other partitions must learn of a command that has had these events. Return
-    further events. The leader of each partition gives the commands that name no operator."""
+    further events. The leader of each partition gives the commands that name no operator.
+    `given_ns` is the time of the command, which is earlier if it has waited for an approval."""
     partitions, reach, now_ns = state.partitions, reach_of(command), state.last_time_ns
     if command[0] in _STATUSES and reach == Reach.STOP:
         by_firm = command[0] != CommandKind.SET_STATUS
         partitions.note_stop(stop_name(command[1], command[2], by_firm), command[4], now_ns)
     elif reach == Reach.STOP and state.operator:
         partitions.note_stop(MARKET, market_level(command), now_ns)
+        if partitions.is_home:
+            partitions.stops[MARKET][GIVEN] = given_ns or now_ns, RESUMED
     elif command[0] == CommandKind.SET_TRADING_STATE and market_level(command) >= HALT_LEVEL:
         partitions.halted_ns.update(dict.fromkeys(symbols_in(command), now_ns))
     elif command[0] in _ACTIONS and state.operator:

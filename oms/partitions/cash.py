@@ -44,7 +44,11 @@ class Cash(NamedTuple):
 def _read(state: ExchangeState, target: int, name: str) -> Cash:
     link, account = state.partitions.peers[target].links.get(name, Link()), part_of(state, name)
     wants = ((purpose, each.get(name)) for purpose, each in state.partitions.wants.items())
-    requests = tuple((purpose, want.number, max(want.amount, 0)) for purpose, want in wants if want)
+    requests = tuple(
+        (purpose, want.number, 0 if target in want.probed else max(want.amount, 0))
+        for purpose, want in wants
+        if want
+    )
     standing = standing_of(state, account) if link.pays_out else None
     is_called = account is not None and account.is_called
     return Cash(
@@ -64,8 +68,9 @@ def _take(state: ExchangeState, source: int, name: str, cash: Cash) -> Iterator[
         peer.unbooked[name] = totals
     else:
         yield from book_again(state, account, source, totals[1])
+        under_way = max(link.sent - totals[1], 0)
         for purpose, _, amount in requests:  # before the arrival, which an order may wait for
-            yield from give(state, account, source, purpose, amount)
+            yield from give(state, account, source, purpose, amount - under_way)
     if requests:
         pays_out = any(each[0] == Purpose.PAYOUT for each in cash.requests)
         answered = max(each[1] for each in requests)
@@ -89,9 +94,13 @@ def _note_answer(
         if (want := wants.get(account.name)) is None:
             continue
         is_answer = source in want.silent and cash.answered >= want.number
+        if is_answer:
+            state.partitions.mute.pop(source, None)
         if purpose != Purpose.PAYOUT:
             want.silent = _without(want.silent, source) if is_answer else want.silent
-            if want.amount and not want.silent and _asks_again(state, purpose, want):
+            if want.amount and is_answer and source in want.probed:
+                state.partitions.want(Purpose(purpose), account.name, 0, state.last_time_ns)
+            elif want.amount and not want.silent and _asks_again(state, purpose, want):
                 want.rounds += 1
                 state.partitions.want(Purpose(purpose), account.name, 0, state.last_time_ns)
             elif not (want.silent and want.amount):

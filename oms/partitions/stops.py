@@ -20,7 +20,7 @@ from oms.operators.reach import HALT_LEVEL, LEVELS, party_of
 from oms.operators.turns import follow
 from oms.partitions.topics import Messages, Number
 from oms.state.exchange_state import ExchangeState
-from oms.state.partitions import MARKET, Topic
+from oms.state.partitions import GIVEN, MARKET, Topic
 from oms.trading.kill_switch import put_status
 
 _STATES: Final = {level: TradingState(state) for state, level in LEVELS.items()}
@@ -53,7 +53,7 @@ def _take_stops(state: ExchangeState, source: int, name: str, theirs: _Stops) ->
     if name != MARKET:
         yield from _follow_status(state, name, level, may_lift=home_ns > 0)
     elif home_ns or (is_new and level >= HALT_LEVEL):
-        yield from _follow_market(state, level, home_ns)
+        yield from _follow_market(state, level, home_ns, stops.get(GIVEN, (home_ns,))[0])
     partitions.stops[name] = stops
     partitions.post(Topic.STOP, name)  # to its source too, which a restore may take back
 
@@ -78,7 +78,7 @@ def _is_of_an_earlier_day(state: ExchangeState, time_ns: int) -> bool:
     return time_ns < state.partitions.founded_ns or (is_old and state.trading_day.is_scheduled)
 
 
-def _follow_market(state: ExchangeState, level: int, home_ns: int) -> list[Event]:
+def _follow_market(state: ExchangeState, level: int, home_ns: int, given_ns: int) -> list[Event]:
     wanted, listings = _STATES.get(level), state.listings.values()
     if level >= HALT_LEVEL:
         is_known = all(each.is_held and each.held and each.held[0] == wanted for each in listings)
@@ -89,7 +89,7 @@ def _follow_market(state: ExchangeState, level: int, home_ns: int) -> list[Event
             return []
         wanted = None
     halted_ns = state.partitions.halted_ns
-    others = [e for e in listings if not (e.is_held and halted_ns.get(e.symbol, 0) > home_ns)]
+    others = [e for e in listings if not (e.is_held and halted_ns.get(e.symbol, 0) > given_ns)]
     if len(others) == len(listings):
         return follow(state, state_change("", wanted))
     # Operators have halted the rest later. An opening of all instruments leaves them halted.

@@ -11,11 +11,13 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from sortedcontainers import SortedDict
 
 from oms.accounts.limits import Status, stored
-from oms.commands import HOME, as_tuples
+from oms.commands import HOME, PARTITIONS_MAX, as_tuples
 from oms.state.big_dict import BigDict
 
 MARKET: Final = "market"
 """Among the names of stops: the trading state of all instruments."""
+GIVEN: Final = PARTITIONS_MAX
+"""In place of a partition in the stops of MARKET: when an operator gave home's latest command."""
 _SECOND_NS: Final = 10**9
 _CASH_LINE: Final = "cash "
 
@@ -97,6 +99,7 @@ class Want:
     payout: int = 0  # like `standings`, only for Purpose.PAYOUT
     rounds: int = 0  # how often it has been repeated
     standings: tuple[tuple[int, Standing], ...] = ()
+    probed: tuple[int, ...] = ()  # the mute partitions, which are asked for an answer but no cash
 
 
 class Link(NamedTuple):
@@ -150,7 +153,16 @@ _HEAD: Final = (
     *("number", "founded_ns", "since_ns", "version", "announced", "asked_ns", "duty_ns", "cursor"),
 )
 _TABLES: Final = (
-    *("comparing", "elsewhere", "keeps", "retries", "refused_until_ns", "actions", "halted_ns"),
+    *(
+        "mute",
+        "comparing",
+        "elsewhere",
+        "keeps",
+        "retries",
+        "refused_until_ns",
+        "actions",
+        "halted_ns",
+    ),
 )
 
 
@@ -169,6 +181,9 @@ class Partitions:
         self.peers: dict[int, Peer] = {}
         self.comparing: dict[int, None] = {}
         """The partitions whose totals it must read before it takes orders or pays out."""
+        self.mute: dict[int, None] = {}
+        """The partitions that have missed a deadline, and have not answered since. Their cash may
+        be unable to arrive, so they are not asked to send more."""
         self.elsewhere: dict[str, int] = {}  # the partitions of the instruments of others
         self.keeps: dict[str, int] = {}  # by account: see KeepCash
         self.wants: dict[int, dict[str, Want]] = {int(each): {} for each in Purpose}
@@ -272,6 +287,7 @@ class Partitions:
         want = wants.setdefault(account, Want(0, 0, now_ns + WAIT_NS[purpose], ()))
         self.asked_ns = want.number = max(now_ns, self.asked_ns + 1)
         want.amount, want.silent = min(want.amount + amount, 2**62), tuple(self.peers)
+        want.probed = () if purpose == Purpose.PAYOUT else tuple(self.mute)
         self.post(Topic.CASH, account)
         return want
 

@@ -102,6 +102,8 @@ def give(
     state: ExchangeState, account: AccountState, asker: int, purpose: int, amount: int
 ) -> list[Event]:
     """A part gives at least half of what it can spare, so that few orders have to wait."""
+    if amount <= 0:
+        return []
     spare = _spare(state, account, asker, purpose)
     given = min(spare, amount if purpose == Purpose.PAYOUT else max(amount, spare // 2))
     return _move(state, account, asker, -given)
@@ -154,6 +156,7 @@ def end_requests(state: ExchangeState, until_ns: int) -> list[Event]:
     for purpose, wants in state.partitions.wants.items():
         for name, want in list(islice(wants.items(), _TOGETHER)):
             if want.deadline_ns <= until_ns:
+                state.partitions.mute.update(dict.fromkeys(want.silent))
                 events += end_request(state, purpose, name)
     return events
 

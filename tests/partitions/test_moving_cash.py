@@ -10,6 +10,7 @@ from oms.events import RejectReason
 from tests.support.partitioned import BUY, SELL, UNIT, Partitioned, names
 
 FILLED = ["OrderAccepted", "OrderExecuted"]
+TWO_SESSIONS = [{"comp_id": name, "account": "ANN"} for name in ("ANN", "SECOND")]
 
 
 def withdraw(exchange, account, amount):
@@ -133,6 +134,28 @@ def test_an_order_gets_the_cash_that_was_on_its_way_to_a_third_part():
     exchange.carry(0, 2)
     exchange.relay()
     assert [exchange.part(n, "ANN").held_buys for n in (1, 2)] == [7_000 * UNIT, 100 * UNIT]
+
+
+def test_a_partition_whose_relay_is_down_drains_no_other_part():
+    exchange = Partitioned({"ANN": ("cash", 10_000), "BOB": ("cash", 10_000)})
+    for account, quantity in (("ANN", 30), ("ANN", 30), ("ANN", 99), ("BOB", 30)):
+        exchange.order(account, "NVDA", BUY, quantity, 100, relays=False)
+        exchange.carry(1, 0)
+        exchange.advance(0.3, relays=False)
+        exchange.advance(1.1, relays=False)
+    assert (exchange.cash("ANN"), exchange.cash("BOB")) == ([5_000, 0], [10_000, 0])
+    exchange.relay()
+    assert names(exchange.order("BOB", "NVDA", BUY, 30, 100)) == ["OrderAccepted"]
+    assert not exchange.state(1).partitions.mute
+
+
+def test_cash_that_is_under_way_counts_for_the_next_request():
+    exchange = Partitioned({"ANN": ("cash", 10_000)}, fix_sessions=TWO_SESSIONS)
+    for session in ("ANN", "SECOND"):
+        exchange.order(session, "NVDA", BUY, 10, 100, relays=False)
+        exchange.carry(1, 0)
+    exchange.relay()
+    assert (exchange.cash("ANN"), exchange.part(1, "ANN").held_buys) == ([5_000] * 2, 2_000 * UNIT)
 
 
 def test_a_rejection_does_not_give_a_part_as_the_whole_account():

@@ -118,6 +118,17 @@ def test_a_late_opening_leaves_an_instrument_halted_that_was_halted_after_it():
     assert trading_states(exchange) == [TRADING, HALTED, TRADING]
 
 
+def test_the_approval_of_an_older_opening_leaves_a_newer_halt():
+    exchange = new_exchange()
+    exchange.operate(0, Kind.SET_TRADING_STATE, "", HALTED, "")
+    exchange.operate(0, Kind.SET_APPROVALS, 2)
+    assert exchange.operate(0, Kind.RESUME_TRADING, "", "") == ""
+    assert exchange.operate(1, Kind.SET_TRADING_STATE, "NVDA", HALTED, "") == ""
+    assert trading_states(exchange) == [HALTED] * 3
+    assert exchange.operate(0, Kind.APPROVE_CHANGE, 1, True, operator="bob") == ""
+    assert trading_states(exchange) == [TRADING, HALTED, TRADING]
+
+
 def test_the_end_of_a_day_expires_the_orders_of_each_partition_once():
     exchange = new_exchange(2)
     takes_orders(exchange)

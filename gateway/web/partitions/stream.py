@@ -45,7 +45,12 @@ class CommonStream(Stream):
         """The calls that have started since the gateway has, by account."""
 
     def _decoded(self, text: str) -> Subscription:
-        return _decode(text)
+        try:
+            return _decode(text)
+        except msgspec.ValidationError as error:
+            if "$.orders.after" not in str(error):
+                raise
+            raise ValueError('after must be a position, such as "120,1000000000000045"') from None
 
     async def _start_updates(self, reader: Subscriber, after: Position | None) -> None:
         """One number cannot say which updates of the other partitions a reader has."""
