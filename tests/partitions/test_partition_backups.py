@@ -24,6 +24,7 @@ from tests.support.web_lab import WebLab
 pytestmark = pytest.mark.embedded
 
 UNIT = 10_000
+WEB = "gateway-web-1"
 OPENING = 1_000_000
 ARCHIVED = {key: json.dumps(value) for key, value in WITH_ARCHIVE.items()}
 
@@ -58,7 +59,9 @@ async def move_both_ways(exchange):
     assert parts(exchange) == [(323_500, 300_000), (676_500, 603_000)]
 
 
-async def stop(exchange, partition):
+async def stop(exchange, partition, *, with_web=True):
+    if with_web and exchange.runs(WEB):
+        await exchange.terminate(WEB)
     own = exchange.partitions[partition]
     for name, service in sorted(own.running.items(), key=lambda e: e[1].process.kind is NODE):
         if service.runs:
@@ -67,7 +70,8 @@ async def stop(exchange, partition):
 
 async def start(exchange, partition):
     config = exchange.partitions[partition].config
-    await exchange.start_only(*(config.full_name(each.name) for each in config.processes()))
+    names = [config.full_name(each.name) for each in config.processes()]
+    await exchange.start_only(*names, *[WEB] * bool(partition and exchange.config.addresses.web))
     await exchange.settle()
 
 
@@ -118,11 +122,12 @@ async def test_after_the_restore_of_one_partition_the_parts_sum_to_the_deposits(
         held = [(0, 603_000), (300_000, 3_000)][lost]
         assert parts(exchange) == [(323_500, held[0]), (676_500, held[1])]
         assert sum(cash for cash, _ in parts(exchange)) == OPENING
+        await exchange.verb("partitions", "check")
 
 
 @pytest.mark.long
 async def test_the_common_gateways_run_on_while_a_partition_is_restored(tmp_path):
-    backup, only, web = tmp_path / "backup", ("--partition", 1, "--yes"), "gateway-web-1"
+    backup, only = tmp_path / "backup", ("--partition", 1, "--yes")
     async with (
         embedded_exchange(tmp_path / "x", partitions=2, with_pages=True) as exchange,
         aiohttp.ClientSession() as http,
@@ -143,14 +148,14 @@ async def test_the_common_gateways_run_on_while_a_partition_is_restored(tmp_path
         await order_by_both(member, "kept", "NVDA")
         await exchange.verb("backup", backup)
         await order_by_both(member, "lost", "NVDA")
-        await stop(exchange, 1)
+        await stop(exchange, 1, with_web=False)
         await exchange.verb("reset", "--for-restore", *only)
         await order_by_both(member, "meanwhile", "AAPL")
         assert "start each web gateway again" in await exchange.output("restore", backup, *only)
         for process in exchange.partitions[1].config.processes():
             exchange.partitions[1].spawn(process.name)
-        assert "This process stops" in str(await exchange.failure_of(web))
-        await exchange.start_only(web)
+        assert "This process stops" in str(await exchange.failure_of(WEB))
+        await exchange.start_only(WEB)
         await member.until(lambda: member.messages[-1].msg_type == "5")
         await member.drop()
         await exchange.settle()
@@ -249,15 +254,21 @@ async def test_the_backups_of_other_machines_become_one_encrypted_file(tmp_path)
     async with embedded_exchange(tmp_path / "x", partitions=2, with_pages=True) as exchange:
         await fund_both(exchange)
         await exchange.verb("backup", tmp_path / "gateways", "--no-node")
-        await exchange.verb("backup", tmp_path / "one", "--partition", 1)
+        for name in ("gateway-ouch-1", "marketdata", "posttrade"):
+            await exchange.terminate(f"partition-1/{name}")
+        await exchange.terminate(WEB)
+        for path in exchange.config.data_dir.glob("partition-1/*"):  # as if on another machine
+            if path.is_dir() and (tmp_path / "gateways" / "partition-1" / path.name).exists():
+                shutil.rmtree(path)
+        part = "--include", tmp_path / "gateways"
+        made = await exchange.verb("backup", tmp_path / "one", "--partition", 1, *part)
+        assert {WEB, "store"} < set(made["partitions"][0]["processes"])
         await move_both_ways(exchange)
         await stop(exchange, 1)
         words = "backup", tmp_path / "all", "--encrypt", *key
         assert "partition 1: " in await exchange.refusal(*words, code=3)
         assert not [*tmp_path.glob("all*")]
-        await exchange.verb(
-            *words, "--include", tmp_path / "one", "--include", tmp_path / "gateways"
-        )
+        await exchange.verb(*words, "--include", tmp_path / "one")
     assert verb("recovery", "verify", tmp_path / "all", *key).returncode == 0
 
     await exchange.verb("reset", "--for-restore", "--yes")

@@ -126,8 +126,8 @@ async def test_an_upgrade_of_two_partitions_under_load_loses_and_doubles_nothing
         assert len((await verb("roll", "--all", "--program", program))["restarted"]) == 13
         assert (await verb("upgrade", "--finish", "--yes"))["finished"]
         for number in (0, 1):
-            statuses = (await exchange.partition(number).wait_until_level()).values()
-            assert {each["active_rules"] for each in statuses} == {next_release.NEXT_RULES}
+            facts = await verb("upgrade", "--partition", number)
+            assert facts["active_rules"] == next_release.NEXT_RULES
         await drill.more_reports(100)
         for trader in drill.traders:
             await trader.stop_trading()
