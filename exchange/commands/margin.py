@@ -190,7 +190,8 @@ def calls(config: Config) -> None:
         | {"liquidation from": _time(each["deadline_ns"])}
         for each in facts["calls"]
     ]
-    report(facts, Table("calls", rows) if rows else "no account has a margin call")
+    title = "calls, with the figures of the parts that have one" if config.partitions else "calls"
+    report(facts, Table(title, rows) if rows else "no account has a margin call")
 
 
 def _time(time_ns: int) -> str:

@@ -22,6 +22,7 @@ from oms.trading.cancels import cancel_for_everybody, expire_in_parts
 from oms.trading.indices import follow_delisting
 from oms.trading.kill_switch import unfreeze, unfreeze_is_due
 from oms.trading.liquidation import liquidate, liquidation_is_due
+from oms.trading.margin_rounds import round_is_due, round_stages
 from oms.trading.mark_quotes import quote_stages, quotes_are_due
 from oms.trading.market_changes import day_end, put
 from oms.trading.moving_cash import repeat_requests, requests_are_due
@@ -75,7 +76,7 @@ def clock_tick(state: ExchangeState, command: Command) -> list[Event]:
         events += expire_in_parts(state, state.last_time_ns)
     if has(JobKind.TICK):
         return events
-    watch = (SUMMARY, *WATCH) if state.partitions.peers else WATCH
+    watch = (SUMMARY, *round_stages(state), *WATCH) if state.partitions.peers else WATCH
     return events + submit(state, JobKind.TICK, (*watch, *quote_stages(state), *_AFTER_QUOTES))
 
 
@@ -145,7 +146,7 @@ def clock_is_due(state: ExchangeState, now_ns: int) -> bool:
         return True
     if state.expiries.is_due(now_ns) or (
         state.partitions.peers
-        and (requests_are_due(state, now_ns) or summary_is_due(state, now_ns))
+        and any(due(state, now_ns) for due in (requests_are_due, summary_is_due, round_is_due))
     ):
         return True
     duties = watch_is_due, revaluation_is_due, unfreeze_is_due, liquidation_is_due, quotes_are_due

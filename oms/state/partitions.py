@@ -151,6 +151,7 @@ def stop_name(scope: int, name: str, by_firm: bool) -> str:
 
 _HEAD: Final = (
     *("number", "founded_ns", "since_ns", "version", "announced", "asked_ns", "duty_ns", "cursor"),
+    *("round_ns", "round_cursor"),
 )
 _TABLES: Final = (
     *(
@@ -178,6 +179,7 @@ class Partitions:
         self.version = self.announced = 0  # of the last message, and of the last MessagesDue
         self.asked_ns = 0  # the number of the latest request for cash
         self.duty_ns = self.cursor = 0  # when and where the periodic requests continue
+        self.round_ns = self.round_cursor = 0  # the same for oms/trading/margin_rounds.py
         self.peers: dict[int, Peer] = {}
         self.comparing: dict[int, None] = {}
         """The partitions whose totals it must read before it takes orders or pays out."""

@@ -117,6 +117,7 @@ class StageKind(IntEnum):
     WATCH_QUOTES = 75
     SUMMARIZE = 76
     STATE_TOTALS = 77
+    ASK_FOR_MARGIN = 78
     # The end of a day
     CLOSE_ALL = 80
     AWAIT_CLOSE = 81

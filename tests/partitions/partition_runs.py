@@ -125,6 +125,7 @@ class Run:
         held, price = position.quantity if position else 0, self.prices[symbol]
         side = SELL if held > 0 and chance.random() < 0.5 else BUY
         quantity = chance.randint(1, held) if side == SELL else chance.choice((1, 5, 20, 60))
+        quantity *= 2 if side == BUY and ACCOUNTS[account][0] == "margin" else 1
         exchange.order("MM", symbol, BUY + SELL - side, quantity, price, relays=False)
         exchange.orders += 1
         fields = f"O{exchange.orders}", symbol, side, LIMIT, IMMEDIATE, quantity, price * UNIT

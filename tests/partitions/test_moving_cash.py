@@ -220,6 +220,34 @@ def test_a_healthy_account_fetches_cash_and_is_not_called():
     assert "AccountCalled" not in names(exchange.logs[1])
 
 
+@pytest.mark.parametrize(
+    ("change", "shares"),
+    [
+        ((1, Kind.SET_MARK, "NVDA", 80 * UNIT, True), 81),
+        ((1, Kind.SET_MARGIN_RATES, (("NVDA", 9_000, None),)), 21),
+        ((0, Kind.SET_ACCOUNT_MARGIN, "ANN", 8_000, None, None, None), 26),
+    ],
+)
+@pytest.mark.parametrize("count", [1, 2])
+def test_no_part_lends_against_margin_that_an_operator_has_made_another_need(count, change, shares):
+    exchange = margin_parts(count)
+    assert exchange.operate(min(change[0], count - 1), *change[1:]) == ""
+    for _ in range(2):
+        exchange.advance(1.1)
+    assert names(exchange.order("ANN", "AAPL", BUY, shares, 100)) == ["OrderRejected"]
+
+
+def test_a_deposit_first_covers_the_margin_that_another_part_lacks():
+    exchange = Partitioned({"ANN": ("margin", 10_000)})
+    exchange.trade("ANN", "NVDA", BUY, 200, 100)
+    move_price(exchange, "NVDA", 85)
+    for amount in (0, 2_000):
+        assert not amount or exchange.operate(0, Kind.ADJUST_CASH, "ANN", amount * UNIT) == ""
+        exchange.advance(1.1)
+        exchange.advance(1.1)
+    assert exchange.cash("ANN")[0] == 500
+
+
 def test_spare_cash_excludes_the_credit_that_a_sector_limit_needs():
     exchange = Partitioned({"ANN": ("cash", 10_000)})
     for number, symbol in enumerate(("AAPL", "NVDA")):
