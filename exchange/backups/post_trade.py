@@ -17,7 +17,7 @@ from exchange.backups.manifest import BackupError, Manifest
 from exchange.config.file import Config
 from exchange.config.process_table import POST_TRADE
 from exchange.data_files import POST_TRADE_FOLDERS, SPARE_RECORDS, STORE_FILE, Format
-from exchange.records.store_location import store_location
+from exchange.exchange_ids import configured_exchange
 from exchange.serving_records import has_records, of_serving
 from posttrade import store_copy
 from posttrade.consumer import Unavailable
@@ -57,9 +57,11 @@ def configured_folders(config: Config) -> dict[str, str]:
 
 def in_postgres(config: Config) -> Location | None:
     """The store, if the exchange has one in PostgreSQL."""
-    if not config.store.postgres or STORE not in configured_folders(config):
+    path, store = config.data_dir / STORE_FILE, config.store
+    if not store.postgres or STORE not in configured_folders(config):
         return None
-    return store_location(config)
+    own = configured_exchange(config), None, config.partition, len(config.partitions)
+    return Location(path, store.postgres, store.password_file, *own)
 
 
 def has_run_in(data: Path) -> bool:

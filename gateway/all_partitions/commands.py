@@ -138,7 +138,9 @@ async def give(
     if has_followers and sources and (waits or kinds):
         changes_market = EventKind.TRADING_ACTION in kinds
         work_s = options.get("timeout_s", admin.TIMEOUT_S) if changes_market else 0.0
-        given.missing |= await await_followers(partitions, sources, work_s)
+        late = await await_followers(partitions, sources, work_s)
+        has_it = given.answers.keys() if reach == Reach.STOP else ()  # also without its relay
+        given.missing |= {number: why for number, why in late.items() if number not in has_it}
         for number in sorted(starts.keys() - given.missing.keys()):
             with suppress(*AWAY, ClientRefused):  # the command has succeeded all the same
                 effects = await _events_since(partitions, number, starts[number], kinds)

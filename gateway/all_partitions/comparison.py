@@ -121,7 +121,11 @@ def _problem(topic: Topic, at_home: Any, own: Any) -> str:
         return "home lacks it: if a restore of home has lost it, add it again"
     pairs = zip(_FIELDS[topic], at_home, own, strict=True)
     fields = [name.replace("_", " ") for name, theirs, ours in pairs if theirs != ours]
-    return f"home has other values of {', '.join(fields)}: set them again" if fields else ""
+    return (
+        f"home has other values of {', '.join(fields)}: set them again if that lasts"
+        if fields
+        else ""
+    )
 
 
 async def _totals(partitions: Partitions) -> _Totals:

@@ -140,12 +140,12 @@ async def _run(case: Case, seconds: float) -> list[Facts]:
             members = "".join(each.members() for each in markets)
             exchange = await stack.enter_async_context(divided_exchange(tied, members))
             configs += exchange.config.all_partitions()
+        for config in (each for each in configs if each.partition):
+            accounts = case.market(config.partition).account_names
+            for amount in (MARGIN_CASH * UNIT, 0):  # no other part wants it back
+                await keep_cash(config, dict.fromkeys(accounts, amount))
         clients = []
         for config, core in zip(configs, _cores(case, len(configs)), strict=True):
-            if config.partition:
-                accounts = case.market(config.partition).account_names
-                for amount in (MARGIN_CASH * UNIT, 0):  # no other part wants it back
-                    await keep_cash(config, dict.fromkeys(accounts, amount))
             pin(pids_of(config), core)
             load = child(_load, case, config.source, config.partition, core, timeout_s=120)
             clients.append(await asyncio.to_thread(stack.enter_context, load))

@@ -47,7 +47,7 @@ class Run:
             self.read_page: 30,
             self.deliver: 35,
             self.wait: 10,
-            self.move_price: 4,
+            self.move_price: 6,
             self.deposit: 2,
             self.withdraw: 4,
             self.lose_or_regain: 2,
@@ -136,7 +136,7 @@ class Run:
     def move_price(self):
         number = self.pick()
         symbol = SYMBOLS[self.count][number]
-        self.prices[symbol] = max(30, min(170, self.prices[symbol] + self.chance.randint(-25, 25)))
+        self.prices[symbol] = max(30, min(170, self.prices[symbol] + self.chance.randint(-35, 30)))
         withdraw_quotes(self.exchange, number)
         self.everywhere(number, Kind.SET_MARK, symbol, self.prices[symbol] * UNIT, True)
 

@@ -137,6 +137,7 @@ async def test_a_common_command_names_the_partition_that_lacks_it(tmp_path):
         await exchange.kill("partition-1/relay")
         problem = await exchange.refusal("accounts", "add", "NEW2", "--firm", "FIRM1")
         assert "has not reached partition 1: its relay does not deliver" in problem
+        await exchange.verb("risk", "kill-switch", "--account", "NEW1")  # it needs no relay
         await kill_nodes(exchange, 1)
         paid = await exchange.command("accounts", "deposit", "NEW1", "5")
         assert paid.returncode == 0
@@ -278,7 +279,7 @@ async def test_the_check_finds_each_kind_of_difference(tmp_path):
         links["ACC1"] = links["ACC1"]._replace(received=links["ACC1"].received + 1_0000)
         other.listings["AAPL"] = other.listings["NVDA"]
         assert await differences(exchange) == [
-            (1, "rules", "home has other values of payment limit: set them again"),
+            (1, "rules", "home has other values of payment limit: set them again if that lasts"),
             (0, "cash of ACC1", "it has not booked 1.00 that partition 1 has received"),
             (1, "instrument AAPL", "partition 0 lists it too, and only there may it trade"),
         ]

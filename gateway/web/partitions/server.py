@@ -18,6 +18,7 @@ from cluster.codec import Refusal
 from cluster.folders import make_folder
 from cluster.server.admission.password_checks import CheckThreads
 from cluster.server.failures import report_failure
+from cluster.storage.segment import JournalError
 from gateway.currency import Currency
 from gateway.http.endpoint import Route
 from gateway.http.errors import ApiError, Code
@@ -110,14 +111,14 @@ class CommonWebGateway(WebGateway):
             self._on_refusal(number, entry.cluster.refusal_code, entry.cluster.refusal)
         elif state is ConnectionState.READY and entry.is_journal_replaced():
             problem = f"{entry.journal.path} was replaced, as by a restore of partition {number}"
-            self._fail(RuntimeError(f"{problem}. This process stops: start it again"))
+            self._fail(JournalError(f"{problem}: start it again"))
 
     def _on_refusal(self, number: int, code: Refusal | None, text: str) -> None:
         """A new start cures most refusals. One that lasts must not keep the gateway from serving
         the other partitions."""
         problem = f"partition {number} refuses gateway {self.settings.gateway_id}: {text}"
         if self._site.links[number].entry.is_open:
-            self._fail(RuntimeError(f"{problem}. This process stops: start it again"))
+            self._fail(JournalError(f"{problem}. After a restore there, just start it again"))
             return
         remedy = "Remove the cause, and start this gateway again"
         if code is Refusal.OTHER_HISTORY:
