@@ -208,6 +208,9 @@ def make_backup(
             )
             return _fill(stack.enter_context(form), plans, list(finished.values()))
     except (OSError, DayFileError, JournalError, sqlite3.Error) as error:
+        denied = error.filename if isinstance(error, PermissionError) else None
+        if denied and Path(denied).is_relative_to(config.data_dir):
+            raise  # the command line says whose folder it is
         raise BackupError(f"{target} was not created: {error}") from error
 
 

@@ -248,6 +248,8 @@ MAY_ASK: Final = {
     "common": {"operator", "page"},
     "moved": {"operator", "page"},
     "part": {"operator", "page"},
+    "account_rows": {"operator", "page"},
+    "recorders": WITH_A_ROLE | {"node"},
     "limit_shares": {"operator", "page"},
     "live_instruments": WITH_A_ROLE | {"node"},
     "hours": WITH_A_ROLE | {"node"},

@@ -23,7 +23,7 @@ def folder(tmp_path):
 
 
 def test_each_command_has_the_one_option_under_both_names(folder, monkeypatch):
-    monkeypatch.setattr(options, "load", lambda path: path)
+    monkeypatch.setattr(options, "_chosen", lambda path: path)
     found = [each for each in all_parameters() if "--config" in each[2].opts]
     assert len(found) > 150
     for name, command, parameter in found:
