@@ -51,6 +51,7 @@ _FUNDS: Final = tuple[tuple[Annotated[str, _LONGEST], int, int], ...]
 _NAME: TypeAlias = Annotated[str, _LONGEST]
 _EARLIER: Final = tuple[tuple[_NAME, int, int, int, _NAME, _NAME], ...]
 _ORDER_ID: Final = ("order_id", Annotated[str, _LONGEST], "")
+_MESSAGE: Final[Any] = Annotated[bytes, msgspec.Meta(max_length=1 << 22)]
 _MEMO: Final = ("memo", Annotated[bytes, _LONGEST], b"")
 _REFERENCE: Final = ("reference", _NAME, "")
 QUOTES_TOGETHER: Final = 200
@@ -115,7 +116,7 @@ _BOUNDED_FIELDS: Final[dict[tuple[int, str], Any]] = {
     (CommandKind.REPORT_VENUE, "quotes"): Annotated[
         tuple[tuple[_NAME, int, int, int, int], ...], msgspec.Meta(max_length=QUOTES_TOGETHER)
     ],
-    (CommandKind.TAKE_MESSAGES, "messages"): tuple[tuple[int, int, _NAME, bytes], ...],
+    (CommandKind.TAKE_MESSAGES, "messages"): tuple[tuple[int, int, _NAME, _MESSAGE], ...],
     (CommandKind.CHANGE_ORDER, "terms"): Annotated[tuple[int | None, ...], _MOST_TERMS],
     (CommandKind.ENTER_LINKED_ORDERS, "legs"): Annotated[_LEGS, msgspec.Meta(max_length=3)],
     (CommandKind.ENTER_NOTIONAL_ORDER, "terms"): _TERMS | None,

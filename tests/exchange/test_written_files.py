@@ -31,8 +31,9 @@ ELSEWHERE = {
     "earlier sent FIX messages",
     "indexes of earlier FIX messages",
     "the password of the simulated traders",
+    "a common FIX gateway's position in each further partition",
 }
-"""These need a large FIX store, or the simulated traders."""
+"""These need a large FIX store, the simulated traders, or partitions."""
 
 
 async def use_everything(exchange):

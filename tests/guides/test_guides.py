@@ -54,9 +54,10 @@ def test_pages_and_security(reader):
 
 
 @pytest.mark.long
-def test_spares(reader):
+@pytest.mark.parametrize("name", ["operate/spares.md", "operate/partitions.md"])
+def test_spares_and_partitions(reader, name):
     try:
-        reader.follow(GUIDES / "operate/spares.md")
+        reader.follow(GUIDES / name)
     finally:
         down = ["exchange", "down", reader.folder / "my-exchange"]
         subprocess.run(down, env=reader.environment, check=False)

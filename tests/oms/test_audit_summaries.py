@@ -73,6 +73,7 @@ TABLES = {
 UNNAMED = {
     Kind.SET_LIMITS: "numbers",
     Kind.PROTECT_QUOTES: "numbers",
+    Kind.SET_LIMIT_SHARES: "numbers",
     Kind.ADD_USER_KEY: "a secret",
     Kind.SET_PASSWORD: "a secret",
     Kind.SET_SIGNUP_RULES: "numbers",

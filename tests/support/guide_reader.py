@@ -23,7 +23,10 @@ GUIDES = ROOT / "docs"
 SHOWN_CHECKOUT = "/home/you/exchange"
 """Pages show this path in place of the reader's folder."""
 _END = re.compile(r"\x1e(\d+) (.*)\n")
-_PROGRESS = re.compile(r"^waiting for (?:node-|gateway-|posttrade|a leader).*\n", re.MULTILINE)
+_PROGRESS = re.compile(
+    r"^(?:waiting for (?:node-|gateway-|posttrade|a leader)|partition \d: (?:waiting for|relay:)).*\n",
+    re.MULTILINE,
+)
 _LATE = re.compile(r'^\{"event": "process_ready".*\n', re.MULTILINE)
 
 
