@@ -134,8 +134,8 @@ async def restore_a_partition(
     part.follow([each for each in before if each[0] <= gap.kept])
     books.go_back(part, before)
     await part.nodes.start()
-    world.counts["events that restores have lost"] += len(before) - len(part.events)
-    lost = (decode(values) for *_, values in before[len(part.events) :])
+    lost = [decode(values) for seq, _, values in before if seq > gap.kept]
+    world.counts["events that restores have lost"] += len(lost)
     world.doubtful.update(each.cl_ord_id for each in lost if isinstance(each, e.CancelRejected))
 
     relays = relays_of(part)
