@@ -16,10 +16,11 @@ from support.embedded import embedded_exchange
 from support.markdown import ROOT
 
 from cluster import metrics, process_metrics
-from exchange.config.process_table import FIX, NODE, OPERATIONS, PROCESSES, RELAY
+from exchange.config.process_table import FIX, NODE, OPERATIONS, PROCESSES, RELAY, WEB
 from exchange.http_client import get_json, get_text
 from exchange.monitoring.rules import ALERTS, SUPERSEDED
 from exchange.wiring.running import build_labels
+from harness.local import WITH_WEB
 from posttrade.server import FIGURES, new_family
 
 PAGE = ROOT / "docs/reference/metrics.md"
@@ -167,8 +168,8 @@ async def test_the_page_has_the_metrics_of_a_process_of_every_kind(tmp_path, req
                 pages.append(await get_text(process.http, "/metrics"))
                 kinds.add(process.kind)
         parts = (await get_json(east.config.addresses.posttrade, "/status"))["parts"].values()
-    async with embedded_exchange(tmp_path / "partitions", partitions=2) as exchange:
-        for process in exchange.config.processes(NODE, RELAY, FIX):
+    async with embedded_exchange(tmp_path / "partitions", WITH_WEB, partitions=2) as exchange:
+        for process in exchange.config.processes(NODE, RELAY, FIX, WEB):
             pages.append(await get_text(process.http, "/metrics"))
             kinds.add(process.kind)
     assert kinds == set(PROCESSES)

@@ -48,6 +48,11 @@ async def _withdrawable(world: Partitioned, account: str) -> int:
     return max(int((await world.ask_nodes("account", account))["withdrawable"]), 0)
 
 
+async def _shares_value(world: Partitioned, account: str) -> list[int]:
+    parts = [await each.ask_nodes("account", account) for each in world.parts]
+    return [each["equity"] - each["cash"] for each in parts]
+
+
 async def withdraw_while_trading(world: Partitioned, chance: Random) -> None:
     """The accounts take out all that they can, while orders ask for the same cash."""
     for account in chance.sample(RETAIL, 2):
@@ -70,10 +75,14 @@ async def search_for_free_money(world: Partitioned, chance: Random) -> None:
     async with world.at_rest():
         await world.exchange.settle()
         for account in RETAIL:
+            shares_value = await _shares_value(world, account)
             before = await _withdrawable(world, account)
             await draw_cash(chance.choice((world.parts[0], *world.parts)), account)
             await world.until_relayed()
-            if (after := await _withdrawable(world, account)) > before:
+            after = await _withdrawable(world, account)
+            if shares_value != await _shares_value(world, account):
+                world.counts["moves: not compared, because a mark has followed the quotes"] += 1
+            elif after > before:
                 facts = f"{account} could withdraw {before}, and after a move {after}"
                 raise Objection("free money", facts)
             parts = [await each.ask_nodes("account", account) for each in world.parts]
