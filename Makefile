@@ -219,7 +219,7 @@ test-guides: $(VENV)/.guides  ## the commands of the guides, also the installati
 
 .PHONY: test-routing
 test-routing: $(VENV)/.test  ## three exchanges and QuickFIX/J route orders while processes are killed
-	$(PYTEST) -s tests/interop/test_routing_among_venues.py $(ARGS)
+	$(PYTEST) -s tests/interop/test_routing_among_venues.py tests/partitions $(ARGS)
 
 test-money: $(VENV)/.test  ## the search for free money: 100 seeds of 5,000 commands (SEED=1)
 	PYTHONPATH=. $(BIN)/python tests/money/free_money.py $(or $(ARGS),$(SEED) 100)
@@ -249,7 +249,7 @@ services:  ## install PostgreSQL, Kafka, MinIO, Mailpit, Prometheus, Jaeger and 
 
 test-services: services $(VENV)/.services  ## the tests against these servers
 	$(PYTEST) -n 2 --dist loadgroup $(SLOWEST) -m "services$(AND_MARKS)" $(IN_SHARE) tests/deploy tests/exchange/test_alerts_fire.py tests/exchange/test_spans_in_jaeger.py tests/posttrade tests/marketdata/test_history_days.py tests/web/test_login_in_a_browser.py \
-	  tests/test_lowest_sqlite.py tests/exchange/test_doctor_versions.py tests/web/test_behind_nginx.py tests/guides/test_guides.py tests/sites/test_site_drill.py tests/interop/test_routing_among_venues.py $(ARGS)
+	  tests/test_lowest_sqlite.py tests/exchange/test_doctor_versions.py tests/web/test_behind_nginx.py tests/guides/test_guides.py tests/sites/test_site_drill.py tests/interop/test_routing_among_venues.py tests/partitions $(ARGS)
 
 .PHONY: test-sqlite
 test-sqlite: services $(VENV)/.test  ## the tests of all packages that have SQL, with the lowest SQLite
