@@ -165,6 +165,8 @@ async def pass_a_night(world: Partitioned, chance: Random) -> None:
             for one in (await part.ask_nodes("market"))["instruments"]:
                 if one["symbol"] == symbol and one["last_price"]:
                     part.truth.prices[symbol] = one["last_price"]
+                elif one["symbol"] == symbol and "split" in line:  # it has never traded
+                    part.truth.prices[symbol] = part.truth.prices.get(symbol, 100 * UNIT) // 2
 
 
 IN_EACH_SEED: Final[tuple[Action, ...]] = (pass_a_night, search_for_free_money)
