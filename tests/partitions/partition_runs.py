@@ -48,6 +48,7 @@ class Run:
             self.deliver: 35,
             self.wait: 10,
             self.move_price: 6,
+            self.crash: 0.3,
             self.deposit: 2,
             self.withdraw: 4,
             self.lose_or_regain: 2,
@@ -138,6 +139,19 @@ class Run:
         symbol = SYMBOLS[self.count][number]
         self.prices[symbol] = max(30, min(170, self.prices[symbol] + self.chance.randint(-35, 30)))
         withdraw_quotes(self.exchange, number)
+        self.everywhere(number, Kind.SET_MARK, symbol, self.prices[symbol] * UNIT, True)
+
+    def crash(self):
+        """BOB borrows all that he can, and the price falls to a third."""
+        exchange, number = self.exchange, self.pick()
+        symbol = SYMBOLS[self.count][number]
+        self.wait(1.1)
+        price = self.prices[symbol]
+        for _ in range(6):
+            exchange.trade("BOB", symbol, BUY, 4_000 // price, price)
+            self.repeat_trades()
+        withdraw_quotes(exchange, number)
+        self.prices[symbol] = max(30, price // 3)
         self.everywhere(number, Kind.SET_MARK, symbol, self.prices[symbol] * UNIT, True)
 
     def deposit(self):

@@ -387,8 +387,10 @@ async def test_the_restore_of_one_partition_repeats_no_order_and_loses_no_other(
         gateway = exchange.running[GATEWAY].service
         await restore(exchange, lost, tmp_path / "backup")
         if lost:  # a client that has lost nothing only gets News
-            await until(lambda: "Partition 1 is available again" in idle.news)
             await until(lambda: any("was restored" in each for each in idle.news))
+            await asyncio.sleep(2)  # an outage is only announced if it lasts a second
+            outages = [each for each in idle.news if "available" in each]
+            assert outages[-1:] in ([], ["Partition 1 is available again"])
             await idle.rest(("I", there))
             assert (idle.client.disconnects, exchange.running[GATEWAY].service) == (0, gateway)
         await idle.client.stop()

@@ -154,7 +154,7 @@ async def test_the_common_gateways_run_on_while_a_partition_is_restored(tmp_path
         assert "start each web gateway again" in await exchange.output("restore", backup, *only)
         for process in exchange.partitions[1].config.processes():
             exchange.partitions[1].spawn(process.name)
-        assert "This process stops" in str(await exchange.failure_of(WEB))
+        assert "start it again" in str(await exchange.failure_of(WEB))
         await exchange.start_only(WEB)
         await member.until(lambda: member.messages[-1].msg_type == "5")
         await member.drop()

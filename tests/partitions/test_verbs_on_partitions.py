@@ -328,8 +328,7 @@ async def test_a_settlement_reports_the_runs_of_all_ledgers(tmp_path):
 async def test_a_reinstatement_says_so_if_home_cannot_know_a_stop(tmp_path):
     async with embedded_exchange(tmp_path, partitions=3) as exchange:
         await exchange.kill("relay")
-        stop = await exchange.refusal("risk", "kill-switch", "--account", "ACC1")
-        assert "has not reached partition 0: its relay" in stop
+        await exchange.verb("risk", "kill-switch", "--account", "ACC1")  # each takes it directly
         lifted = await exchange.refusal("risk", "reinstate", "--account", "ACC1")
         assert "partition 2: home has not read its stops" in lifted
         assert "Give it again" in lifted
