@@ -33,6 +33,11 @@ def base_of(number: int) -> int:
     return number - number % SHARD_NUMBERS
 
 
+def shard_among(count: int, number: int) -> int:
+    """Return the shard that has this number, or 0 if none of so many has it."""
+    return found if 0 <= (found := number // SHARD_NUMBERS) < count else 0
+
+
 def distance(position: int, last: int) -> int:
     """Return how far a position is behind event `last`. Position 0 is the start of each shard."""
     return last - (position or base_of(last))

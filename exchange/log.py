@@ -14,6 +14,7 @@ import logging
 import os
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
@@ -213,6 +214,17 @@ def set_up(path: Path, level: str, *, to_stderr: bool, as_json: bool = False) ->
         handlers.append(BackgroundHandler(Stderr(), formatter))
     logging.basicConfig(level=level.upper(), handlers=handlers, force=True)
     faulthandler.enable()
+
+
+def rewrite_messages(rewrite: Callable[[str], str]) -> None:
+    """Change each message before it is written."""
+
+    def change(record: logging.LogRecord) -> bool:
+        record.msg, record.args = rewrite(record.getMessage()), ()
+        return True
+
+    for handler in logging.getLogger().handlers:
+        handler.addFilter(change)
 
 
 def reopen() -> None:

@@ -16,7 +16,7 @@ from cluster.replica import ACTIONS_MAX, Action
 from cluster.server.plain_text import no_formula
 from exchange.commands.archive import archive_key_option, opened
 from exchange.commands.dates import local_calendar, time_option
-from exchange.commands.nodes import ask, concerned
+from exchange.commands.nodes import ask, concerned, of_those_there
 from exchange.commands.options import Failed, cli, config_verb, reraised
 from exchange.config.file import Config
 from exchange.output import Table, report, shown_zone, tell, time_text, wants_json
@@ -66,9 +66,8 @@ def list_actions(config: Config, last: int | None, wants_all: bool, **options: A
     to_ns = time_option("--to", options["end"], calendar) if options["end"] else _ALL
     count = last or (_ALL if wants_all or from_ns else _LAST)
     places = [config] if options["archive"] else concerned(config)
-    found = [
-        (one, each) for each in places for one in _actions(each, count, from_ns, to_ns, options)
-    ]
+    lists = of_those_there(places, lambda each: _actions(each, count, from_ns, to_ns, options))
+    found = [(one, each) for each, actions in lists for one in actions]
     if places[1:]:
         found = sorted(found, key=lambda pair: pair[0].time_ns)[-count:]
     rows = [

@@ -17,7 +17,7 @@ from exchange.commands.in_turn import check_one_partition, facts_of_each, home_l
 from exchange.commands.options import PATH, Failed, check_nodes, cli, confirm, reraised
 from exchange.commands.recovery import Source, Wish, recovery_options, source_of, wish_of
 from exchange.config.file import Config
-from exchange.config.process_table import NODE, WEB
+from exchange.config.process_table import NODE
 from exchange.output import first_lines, joined, report, say, wants_json, warn
 
 if TYPE_CHECKING:
@@ -232,8 +232,6 @@ def restore_backup(
             done = {each.config.partition: each.carry_out() for each in restores}
     facts = facts_of_each(config, {number: facts for number, (facts, _) in done.items()})
     lines = [line for _, own_lines in done.values() for line in own_lines]
-    if config.partition and config.of_partition(0).processes(WEB):
-        lines.append("When this partition runs, start each web gateway again")
     report(facts, *lines)
 
 

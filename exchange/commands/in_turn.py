@@ -13,6 +13,7 @@ from exchange.commands.nodes import concerned
 from exchange.commands.options import EXIT_PROBLEM, ExitWith, named_partition
 from exchange.config.file import Config
 from exchange.output import COLLECTED, report, say, tell, wants_json
+from exchange.partition_remedies import with_partition
 
 
 def home_last(config: Config) -> list[Config]:
@@ -65,7 +66,7 @@ def in_turn(config: Config, verb: Callable[[Config], int | None]) -> tuple[list[
         try:
             code = max(code, verb(each) or 0)
         except (ExitWith, NoQuorum, Unreachable) as error:
-            problem = str(error).removeprefix(each.labelled(""))
+            problem = with_partition(each.partition, str(error).removeprefix(each.labelled("")))
             say(f"exchange: {each.labelled(problem)}")
             row, code = row | {"error": problem}, EXIT_PROBLEM
         finally:

@@ -115,6 +115,21 @@ def ask(config: Config, question: str, *values: Any) -> Any:
     return on_nodes(config, admin.ask_leader, question, *values)
 
 
+def of_those_there(places: Sequence[Config], read: Callable[[Config], T]) -> list[tuple[Config, T]]:
+    """Read these partitions in turn. The verb ends with a sentence about those that are away. It
+    fails if all are."""
+    found, errors = [], dict[int, Exception]()
+    for each in places:
+        try:
+            found.append((each, read(each)))
+        except AWAY as error:
+            errors[each.partition] = error
+    if not found:
+        raise errors[min(errors)]
+    current_scope().lacking |= {number: str(error) for number, error in errors.items()}
+    return found
+
+
 def ask_all(
     config: Config, question: str, *values: Any, key: str = "", count: str = "total"
 ) -> Any:

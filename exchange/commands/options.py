@@ -249,9 +249,12 @@ def _name_partition(config: Config) -> None:
 
 
 def check_symbol(symbol: str, known: Sequence[str]) -> None:
-    """Raise UsageError for an unknown symbol, with suggestions."""
+    """Raise UsageError for an unknown symbol, with suggestions. Raises Unreachable if a partition
+    that has not answered may have it."""
     if symbol in known:
         return
+    if lacking := partition_scope.current_scope().lacking:
+        raise Unreachable(f"{symbol} may be an instrument of {lacking.pop(min(lacking))}")
     if len(known) <= LONGEST_LIST:
         raise click.UsageError(f"{symbol!r} is not one of {joined(known)}")
     by_folded = {each.upper(): each for each in known}

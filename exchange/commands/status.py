@@ -24,6 +24,7 @@ from exchange.http_client import aliases_in, leader_of, node_statuses, without_a
 from exchange.lifecycle import chosen_partitions
 from exchange.output import Table, joined, report
 from exchange.pair_status import pair_lines, pair_statuses
+from exchange.partition_remedies import with_partition
 from exchange.records.posttrade_status import (
     hold_warnings,
     only_copy,
@@ -69,8 +70,7 @@ def _report_partitions(config: Config) -> int:
         relays = system.run(relay_statuses(each))
         if code != EXIT_OK:
             lines.insert(0, f"WARNING: {_AWAY[each.partition == HOME]}")
-        if each.partition and any("`exchange " in line for line in lines):
-            lines.append(f"These commands need --partition {each.partition}.")
+        lines = [with_partition(each.partition, line) for line in lines]
         if code == EXIT_OK:
             problems = [f"WARNING: {problem}" for problem in relay_problems(relays)]
             lines += problems or [f"{joined(relays)}: up to date"]

@@ -41,6 +41,7 @@ from exchange.config.sites import check_here
 from exchange.config.warnings import exchange_warnings
 from exchange.loading import loading
 from exchange.node_queries import configuration
+from exchange.partition_remedies import with_partition
 from exchange.wiring.services import Factory
 from oms.state.replicated_configuration import named_accounts, outline
 from oms.version import RULES_VERSION
@@ -140,6 +141,9 @@ def _run_until_stopped(
     with processes.writing_to(log_path):
         as_json = config.log_format == "json"
         log.set_up(log_path, config.log_level, to_stderr=supervised_by is None, as_json=as_json)
+    completed = partial(with_partition, config.partition)
+    if config.partitions:
+        log.rewrite_messages(completed)
     processes.check_no_unfinished_restore(config)
 
     with processes.pid_file(config, name), working_in(config.data_dir):
@@ -156,7 +160,7 @@ def _run_until_stopped(
             code, sentence = log_ending(name, error, log_path)
             # Without a supervisor the log is on stderr, too, but it does not name its file.
             if supervised_by is not None or str(log_path) in sentence:
-                log.say(sentence)
+                log.say(completed(sentence) if config.partitions else sentence)
             if code != EXIT_OK:
                 return code
         finally:

@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar
 
 from cluster import admin
 from cluster.errors import NO_NODE_ANSWERS, NoQuorum, Unreachable
-from cluster.gaps import SHARD_NUMBERS
+from cluster.gaps import SHARD_NUMBERS, shard_among
 from oms.commands import HOME
 
 T = TypeVar("T")
@@ -44,7 +44,7 @@ class Partitions:
 
     def of_number(self, number: int) -> int:
         """The partition of an order, a trade or a fill. Home refuses a number of none."""
-        return found if (found := number // SHARD_NUMBERS) in self.nodes else HOME
+        return shard_among(len(self.nodes), number)
 
     async def at(
         self, number: int, call: Callable[..., Awaitable[T]], *values: Any, **more: Any

@@ -380,7 +380,10 @@ def _page(
 
 def _first_place(read: Callable[[Span], list[_Listed[Item]]], time_us: int) -> int:
     """The place from which on all rows are of this microsecond or a later one."""
-    end = 1 + max((row.place for row in read(Span(limit=1))), default=0)
+    newest = read(Span(limit=1))
+    end = 1 + max((row.place for row in newest), default=0)
+    if all(row.time_ns // 1_000 < time_us for row in newest):
+        return end
 
     def time_from(place: int) -> int:
         return min(row.time_ns for row in read(Span(0, LAST, place - 1, LAST, True, 1))) // 1_000

@@ -81,7 +81,7 @@ class Lookup:
         """The last event that the lists include."""
         return self._journal.last_seq
 
-    def until_now(self, span: Span) -> Span:
+    async def until_now(self, account: str, span: Span) -> Span:
         """Bound a span, so that several lists end at one event."""
         return span._replace(before_seq=self._journal.last_seq + 1)
 

@@ -10,11 +10,12 @@ import logging
 import tempfile
 import time
 import traceback
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
+from random import Random
 from typing import Any, Final, NamedTuple
 
 from exchange.config.file import Config
@@ -183,26 +184,11 @@ async def _play_round(world: World, traders: Sequence[Client]) -> None:
     faults = world.draw.share(f"faults {pair}", _faults_of(world.draw))[half::2]
     with world.network.rough():
         async with running(traders), asyncio.TaskGroup() as group:
-            group.create_task(_one_by_one(world, operations, contextlib.nullcontext()))
-            group.create_task(_one_by_one(world, faults, world.disturbance))
+            group.create_task(one_by_one(world, operations, contextlib.nullcontext()))
+            group.create_task(one_by_one(world, faults, world.disturbance))
         if world.draw.has_sites and world.round == 1:
             async with running(traders):
-                await _one_by_one(
-                    world, world.draw.share("sites", [*site_fault]), world.disturbance
-                )
-
-
-async def _one_by_one(
-    world: World, actions: Sequence[Action], turn: AbstractAsyncContextManager[Any]
-) -> None:
-    for action in actions:
-        chance = world.draw.chance(f"{action.__name__} {world.round}")
-        await asyncio.sleep(_TRADING_S * chance.uniform(0.5, 2.5))
-        async with turn:
-            world.note(_label(action))
-            await action(world, chance)
-        world.counts[_label(action)] += 1
-    await asyncio.sleep(_TRADING_S)
+                await one_by_one(world, world.draw.share("sites", [*site_fault]), world.disturbance)
 
 
 def _faults_of(draw: Draw) -> list[Action]:
@@ -211,6 +197,24 @@ def _faults_of(draw: Draw) -> list[Action]:
 
 def _label(action: Action) -> str:
     return f"{'operation' if action in operation else 'fault'}: {action.__name__.replace('_', ' ')}"
+
+
+async def one_by_one(
+    world: World,
+    actions: Sequence[Callable[[Any, Random], Awaitable[None]]],
+    turn: AbstractAsyncContextManager[Any],
+    label: Callable[[Any], str] = _label,
+    trading_s: float = _TRADING_S,
+) -> None:
+    """Carry out these actions, with some trading before and after each."""
+    for action in actions:
+        chance = world.draw.chance(f"{action.__name__} {world.round}")
+        await asyncio.sleep(trading_s * chance.uniform(0.5, 2.5))
+        async with turn:
+            world.note(label(action))
+            await action(world, chance)
+        world.counts[label(action)] += 1
+    await asyncio.sleep(trading_s)
 
 
 def digest(rows: Iterable[Any]) -> str:

@@ -38,7 +38,7 @@ from oms.trading.account_checks import available_to_buy
 from oms.trading.account_descriptions import describe_account, report_accounts, report_positions
 from oms.trading.bookings import book, book_reversibly
 from oms.trading.holds import is_held_again
-from oms.trading.kill_switch import put_status
+from oms.trading.kill_switch import put_ordered_status
 from oms.trading.loss_watch import follow_loss_limit
 from oms.trading.margin_calls import credit_facts
 from oms.trading.margin_checks import need_of
@@ -271,7 +271,7 @@ def set_status(state: ExchangeState, command: Command) -> list[Event]:
             f"round {competition.round} has ended, so {name} stays halted: change its status after "
             "`exchange competition reset`"
         )
-    return put_status(state, party, int(status))
+    return put_ordered_status(state, party, int(status))
 
 
 def checked_party(state: ExchangeState, scope: int, name: str, symbol: str, status: int) -> Party:

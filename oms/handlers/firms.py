@@ -30,7 +30,12 @@ from oms.state.fair_access import LOCK_S
 from oms.state.firm_actions import REASON_LENGTH_MAX, FirmAction
 from oms.trading.commitments import lock_halt
 from oms.trading.consequences import breach_in
-from oms.trading.kill_switch import put_status, sessions_of, status_for_members, watch_limits
+from oms.trading.kill_switch import (
+    put_ordered_status,
+    sessions_of,
+    status_for_members,
+    watch_limits,
+)
 
 _ANSWERED: Final = int(EventKind.FIRM_REQUEST_ANSWERED)
 _FIRM: Final = int(Setter.FIRM)
@@ -127,7 +132,7 @@ def use_kill_switch(state: ExchangeState, command: Command) -> list[Event]:
         _check_status(state, party, status)
         halts = status == Status.HALTED
         locks = lock_halt(state, firm, party, sessions_of(state, party)) if halts else []
-        events = put_status(state, party, int(status), by_firm=True) + locks
+        events = put_ordered_status(state, party, int(status), by_firm=True) + locks
         done = f"{party.describe()} is {Status(status).name.lower()}"
         if locks:
             done += f" for at least {LOCK_S} s, because orders of the firm wait under fair access"
@@ -203,4 +208,4 @@ def set_status_as_firm(state: ExchangeState, command: Command) -> list[Event]:
     if scope == Scope.EVERYBODY:
         raise RefusedError("a firm sets the status of itself, of an account or of a session")
     party = checked_party(state, scope, name, symbol, status)
-    return put_status(state, party, int(status), by_firm=True)
+    return put_ordered_status(state, party, int(status), by_firm=True)

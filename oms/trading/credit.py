@@ -156,6 +156,8 @@ def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) 
         f"{account.name} has {text(free)} that no open order and no position needs: "
         f"{text(amount)} cannot be withdrawn"
     )
+    if state.partitions.peers and state.clearing.switches.settled_cash:
+        problem += ". Proceeds in other partitions count when they have settled"
     if rules.pays_out_at_cost and _is_held_by_cost(account, amount):
         return f"{problem}. A position counts at its cost until it is closed"
     has_gain = account.equity > min(_cautious_equity(account), account.equity_before)

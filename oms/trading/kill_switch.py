@@ -68,6 +68,17 @@ def put_status(
     return events + continue_cancels(state)
 
 
+def put_ordered_status(
+    state: ExchangeState, party: Party, status: int, *, by_firm: bool = False
+) -> list[Event]:
+    """The same for a command. Its sender gives a stop to all partitions, and a relay may have
+    brought it first, so the sessions do not hear of it again."""
+    is_stop = state.partitions.peers and status and not party.symbol
+    is_known = is_stop and state.statuses.of(party, by_firm=by_firm) == status
+    events = put_status(state, party, status, by_firm=by_firm)
+    return [e for e in events if e[0] != _STATUS_SET or not e[1]] if is_known else events
+
+
 def announce_status(
     state: ExchangeState,
     party: Party,

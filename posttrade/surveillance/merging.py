@@ -11,7 +11,7 @@ from operator import itemgetter
 from typing import Any, TypeAlias
 from zoneinfo import ZoneInfo
 
-from cluster.gaps import SHARD_NUMBERS
+from cluster.gaps import shard_among
 from oms.commands import Command, CommandKind
 from oms.operators.surveillance import CLOSE
 from posttrade.surveillance import case_files
@@ -25,7 +25,7 @@ def partition_of_alert(alert_id: str, count: int) -> int:
     """Home for an id that names none of so many partitions."""
     number = alert_id.rpartition("-")[2]
     is_number = number.isascii() and number.isdigit() and len(number) < 19
-    return found if is_number and (found := int(number) // SHARD_NUMBERS) < count else 0
+    return shard_among(count, int(number)) if is_number else 0
 
 
 def partitions_of_command(command: Command, count: int) -> Sequence[int]:

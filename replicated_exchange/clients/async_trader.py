@@ -309,7 +309,14 @@ class AsyncTrader:
 
     async def position(self, symbol: str) -> int:
         """The shares held; below 0 for shares sold short."""
-        if found := (await self.positions()).get(checked_text("symbol", symbol)):
+        path = f"/v2/positions/{quote(checked_text('symbol', symbol), safe='')}"
+        if isinstance(self._gateways.sequence, str):  # the portfolio needs all partitions
+            try:
+                return int((await self._gateways.ask("GET", path))["qty"])
+            except Rejected as refusal:
+                if refusal.code != NOT_FOUND:
+                    raise
+        elif found := (await self.positions()).get(symbol):
             return found.quantity
         await self._listed([symbol])
         return 0

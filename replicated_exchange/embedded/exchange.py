@@ -7,6 +7,7 @@ import atexit
 import contextlib
 import difflib
 import inspect
+import json
 import os
 import shlex
 import shutil
@@ -228,7 +229,12 @@ class Exchange:
                 raise ValueError(
                     f"there is no account {account!r}: the accounts are {listed(known)}"
                 )
-            added = self.run("users add", user, f"--account={account}")
+            try:
+                added = self.run("users add", user, f"--account={account}")
+            except CommandFailed as error:
+                if "missing_partitions" not in error.stdout:
+                    raise
+                added = json.loads(error.stdout)  # home has the user, and the others will follow
             values = (added[name] for name in Credentials._fields[1:])
             self._credentials[account] = Credentials(user, *values)
         return self._credentials[account]

@@ -65,6 +65,8 @@ NEEDS_OBSERVERS = re.compile(
 """tests/cluster/test_topology.py and the tests in tests/sites check these names."""
 NEEDS_VENUES = re.compile(r"exchange_node_\w*(children|venue)\w*")
 """tests/exchange/test_routing_settings.py checks these names."""
+NEEDS_PARTITIONS = {"exchange_relay_behind_seconds", "exchange_node_uncompared_partitions"}
+"""tests/partitions/test_watching_partitions.py checks these names."""
 
 
 class Lab:
@@ -163,6 +165,7 @@ async def every_metric_exists(lab):
     paths = [lab.folder / RULES, *(lab.folder / "grafana" / "dashboards").iterdir()]
     used = {name for path in paths for name in re.findall(r"exchange_\w+", path.read_text())}
     used = {name for name in used if not (NEEDS_OBSERVERS.match(name) or NEEDS_VENUES.match(name))}
+    used -= NEEDS_PARTITIONS
 
     async def exist():
         found = await lab.query('group by (__name__) ({job="exchange"})')

@@ -16,6 +16,7 @@ from oms.state.exchange_state import PARTITION_NUMBERS
 from oms.state.proposals import Proposal
 from oms.state_machine import ExchangeStateMachine
 from oms.trading.renumbering import count_from, renumber
+from protocols.event_positions import start_of
 
 CLOCK_MS = 63_072_000_000
 """The start of 2027."""
@@ -59,7 +60,7 @@ def test_a_partition_differs_from_an_undivided_exchange_only_in_its_numbers(seed
             [last_id, *(each[3] for each in found if each[0] == EventKind.ORDER_ACCEPTED)]
         )
     assert last_id > BASE + 100
-    assert PARTITION_NUMBERS == SHARD_NUMBERS
+    assert PARTITION_NUMBERS == SHARD_NUMBERS == start_of(1)
 
 
 def test_bookings_proposals_and_watchlists_continue_at_the_clock():

@@ -306,6 +306,28 @@ async def test_a_stream_and_a_trader_continue_after_a_killed_gateway(tmp_path):
                 await anext(other.updates(updates[1].sequence))
 
 
+@pytest.mark.parametrize("path", ["/v2/account/activities/FILL", "/v2/orders"])
+async def test_a_program_that_polls_misses_no_row_of_a_partition_that_is_late(tmp_path, path):
+    async with two_partitions(tmp_path) as lab:
+        await lab.trade("AAPL")
+        await lab.order("NVDA", side="SELL", user=lab.bob)
+        entry, held = lab.exchange.running[GATEWAY].service._site.links[1].entry, []
+        entry.cluster.deliver_to(held.append)
+
+        def release():
+            entry.cluster.deliver_to(entry.on_batch)
+            for batch in held:
+                entry.on_batch(batch)
+
+        late = asyncio.create_task(lab.order("NVDA"))
+        await asyncio.sleep(0.1)
+        await lab.trade("AAPL")
+        asyncio.get_running_loop().call_later(0.3, release)
+        query = {"direction": "asc"} | ({"status": "all"} if "orders" in path else {})
+        assert [row["symbol"] for row in await lab.get(path, **query)] == ["AAPL", "NVDA", "AAPL"]
+        await late
+
+
 async def test_one_partition_trades_while_the_other_is_lost(tmp_path):
     async with two_partitions(tmp_path, {"cluster.cut_off_after_s": "10"}) as lab:
         ann = lab.ann
@@ -360,15 +382,16 @@ async def test_the_journal_of_a_partition_is_restored_with_it(tmp_path):
         made = (await exchange.verb("backup", tmp_path / "backup"))["partitions"]
         assert GATEWAY in made[1]["processes"]
         undone = await lab.order("TSLA")
-        own = exchange.partitions[1]
+        own, running = exchange.partitions[1], exchange.running[GATEWAY]
+        before = running.service
         for name in sorted(own.running, key=lambda name: name.startswith("node")):
             await own.terminate(name)
         await exchange.verb("reset", "--for-restore", *only)
         await exchange.verb("restore", tmp_path / "backup", *only)
         assert (await lab.order("AAPL")).status == 201
         await exchange.start_only(*(own.config.full_name(x.name) for x in own.config.processes()))
-        assert "start it again" in str(await exchange.failure_of(GATEWAY))
-        await exchange.start_only(GATEWAY)
+        await wait_for(lambda: running.service is not before, "the gateway starts again", 30)
+        await exchange.until_ready(GATEWAY)
         rows = (await lab.get("/v1/orders"))["orders"]
         assert [(x["symbol"], x["orderId"] == kept["orderId"]) for x in rows] == [
             *(("AAPL", False), ("NVDA", True))

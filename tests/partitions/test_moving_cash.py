@@ -186,6 +186,7 @@ def test_proceeds_that_have_moved_cannot_be_withdrawn_before_they_settle():
     exchange = Partitioned({"ANN": ("cash", 0)}, clearing={"settled_cash": True})
     assert exchange.operate(1, Kind.ADJUST_POSITIONS, (("ANN", "NVDA", 6, 600 * UNIT),)) == ""
     assert exchange.trade("ANN", "NVDA", SELL, 6, 100) == FILLED
+    assert "count when they have settled" in withdraw(exchange, "ANN", 1)
     assert names(exchange.order("ANN", "AAPL", BUY, 6, 100, name="B")) == ["OrderAccepted"]
     exchange.apply(0, (Kind.CANCEL_ORDER, "ANN", 9, "C", "B", "AAPL", BUY))
     assert exchange.cash("ANN") == [600, 0]

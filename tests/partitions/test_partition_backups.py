@@ -14,6 +14,7 @@ from exchange.config.process_table import NODE
 from exchange.config.settings import client_tls, node_addresses
 from exchange.new_folder import WITH_ARCHIVE, write_exchange_folder
 from exchange.records.store_location import store_location
+from harness.local import wait_for
 from oms.commands import CommandKind as Kind
 from posttrade.store.connect import read_store
 from replicated_exchange.clients.fix_client import new_order_single
@@ -151,11 +152,12 @@ async def test_the_common_gateways_run_on_while_a_partition_is_restored(tmp_path
         await stop(exchange, 1, with_web=False)
         await exchange.verb("reset", "--for-restore", *only)
         await order_by_both(member, "meanwhile", "AAPL")
-        assert "start each web gateway again" in await exchange.output("restore", backup, *only)
+        await exchange.verb("restore", backup, *only)
+        before = exchange.running[WEB].service
         for process in exchange.partitions[1].config.processes():
             exchange.partitions[1].spawn(process.name)
-        assert "start it again" in str(await exchange.failure_of(WEB))
-        await exchange.start_only(WEB)
+        await wait_for(lambda: exchange.running[WEB].service is not before, "a new gateway", 30)
+        await exchange.until_ready(WEB)
         await member.until(lambda: member.messages[-1].msg_type == "5")
         await member.drop()
         await exchange.settle()

@@ -7,6 +7,7 @@ from click.testing import CliRunner
 
 from exchange.command_tree import cli
 from exchange.new_folder import write_exchange_folder
+from exchange.partition_remedies import with_partition
 from replicated_exchange import Exchange
 
 
@@ -22,6 +23,29 @@ def test_the_methods_of_operators_reach_all_partitions():
         assert exchange.run("market halt NVDA")["changed"] == ["NVDA"]
         assert "NVDA" in str(exchange.events(last=1, partition=1))
         assert exchange.run("book NVDA")["symbol"] == "NVDA"
+
+
+def test_a_trader_starts_and_reads_a_position_while_a_partition_is_away():
+    positions = {"ACC1": {"AAPL": 5, "NVDA": 7}}
+    with Exchange(start="2027-03-01T10:00", partitions=2, positions=positions) as exchange:
+        assert exchange.trader().position("NVDA") == 7
+        for name in ("relay", "node-1", "node-2"):
+            exchange.kill(f"partition-1/{name}")
+        assert [exchange.trader(name).position("AAPL") for name in ("ACC1", "ACC2")] == [5, 0]
+
+
+@pytest.mark.parametrize(
+    ("text", "ending"),
+    [
+        ("Run `exchange reset` here", "reset --partition 2` here"),
+        ("Run `exchange restore BACKUP --process store`", "store --partition 2`"),
+        ("/d/partition-1/x is damaged: `exchange recovery set-aside x`", "x --partition 1`"),
+        ("Run `exchange reset --partition 1`", "reset --partition 1`"),
+        ("See `exchange status`", "status`"),
+    ],
+)
+def test_a_remedy_names_the_partition_that_it_changes(text, ending):
+    assert with_partition(2, text).endswith(ending)
 
 
 @pytest.mark.parametrize("count", [1, 2])

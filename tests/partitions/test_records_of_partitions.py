@@ -173,7 +173,6 @@ async def test_the_records_follow_a_new_partition_through_its_restore(tmp_path):
 
 
 async def restore_story(exchange, story, backup):
-    await exchange.kill("gateway-web-1")  # it would stop at the restore
     await exchange.verb("backup", backup, "--partition", 1)
     await enter(exchange, 1, 1, 6_000, "NEW", 100_0000, "Lost")
     other, only = exchange.partitions[1], ("--partition", 1, "--yes")

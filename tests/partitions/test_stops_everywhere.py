@@ -48,6 +48,14 @@ def test_a_kill_switch_spreads_while_home_is_down_and_cancels_everywhere(party):
     exchange.check()
 
 
+def test_a_session_hears_once_of_a_stop_that_the_relay_brings_before_the_sender():
+    exchange = new_exchange()
+    for number in (0, 1):
+        assert set_status(exchange, number, Status.HALTED) == ""
+    assert names(each for each in exchange.logs[1] if each.owner == "ANN").count("StatusSet") == 1
+    assert takes_orders(exchange) == [False] * 3
+
+
 def test_a_late_reinstatement_does_not_lift_a_newer_stop():
     exchange = new_exchange()
     set_status(exchange, 0, Status.HALTED)

@@ -145,6 +145,10 @@ async def test_a_common_command_names_the_partition_that_lacks_it(tmp_path):
         words = ["market", "fair-access", "set", "AAPL", "NVDA", "--delay-ms", "3"]
         assert "partition 1" in await exchange.refusal(*words, code=3)
         assert not state_of(exchange, 0).fair_access.instruments
+        assert "partition 1" in await exchange.refusal("risk", "restrict", "NEW1", "NVDA", code=3)
+        trail = await exchange.command("audit", "list")
+        assert (trail.returncode, "NEW2" in trail.stdout) == (1, True), trail
+        assert "the answer lacks partition 1" in trail.stderr
 
 
 async def test_instruments_and_trades_are_found_in_their_partitions(tmp_path):

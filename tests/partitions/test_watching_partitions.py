@@ -54,6 +54,8 @@ async def test_the_commands_show_all_partitions_and_name_the_one_that_is_away(tm
         metrics = await get_text(exchange.config.addresses.relay[0], "/metrics")
         assert "exchange_relay_behind_seconds 0.0" not in metrics
         assert "exchange_relay_behind_seconds " in metrics
+        of_node = await get_text(exchange.config.addresses.node_http[0], "/metrics")
+        assert "exchange_node_uncompared_partitions 0" in of_node
 
 
 @pytest.mark.embedded

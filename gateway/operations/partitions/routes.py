@@ -9,6 +9,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from cluster.gaps import shard_among
 from gateway.dates import Dates
 from gateway.http.endpoint import Call, Route
 from gateway.http.user_directory import UserDirectory
@@ -21,7 +22,7 @@ from gateway.operations.facts import partition_in
 from gateway.operations.lookup import Lookup
 from gateway.operations.notifications import notification_routes
 from gateway.operations.partitions.overview import JointOverview
-from gateway.operations.partitions.searches import Searches, partition_with
+from gateway.operations.partitions.searches import Searches
 from gateway.operations.partitions.sources import JointFacts, Records, Source
 
 _Choose: TypeAlias = Callable[[Call], Awaitable[int]]
@@ -74,7 +75,7 @@ def joint_routes(
     alerts = _AllAlerts(officers, facts, lookups[0], home.readers, merged.alerts, None)
 
     async def of_trade(call: Call) -> int:
-        return partition_with(call.body.match, count)
+        return shard_among(count, call.body.match)
 
     async def of_instrument(call: Call) -> int:
         return await facts.partition_of(call.body.symbol)
@@ -82,7 +83,7 @@ def joint_routes(
     async def of_alert(call: Call) -> int:
         text = call.path("id").rpartition("-")[2]
         is_number = text.isascii() and text.isdigit() and len(text) < 19
-        return partition_with(int(text), count) if is_number else 0
+        return shard_among(count, int(text)) if is_number else 0
 
     choosers: dict[str, _Choose] = {
         "/v1/busts": of_trade,

@@ -13,7 +13,7 @@ from typing import Annotated, Any, Final, TypeVar
 from msgspec import Meta, convert
 from msgspec.structs import asdict, replace
 
-from cluster.gaps import SHARD_NUMBERS
+from cluster.gaps import shard_among
 from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.operations.compliance import AT, Compliance, StoredOrdersQuery
@@ -33,11 +33,6 @@ class JointTradesQuery(TradesQuery):
 
 class JointOrdersQuery(StoredOrdersQuery):
     before: Cursor = ""  # type: ignore[assignment]
-
-
-def partition_with(number: int, count: int) -> int:
-    """The partition of an order or a trade. Home answers for a number of none."""
-    return found if (found := number // SHARD_NUMBERS) < count else 0
 
 
 class Searches:
@@ -60,7 +55,7 @@ class Searches:
 
     async def _places(self, symbol: str = "", number: int = 0) -> Sequence[int]:
         if number:
-            return [partition_with(number, len(self._lookups))]
+            return [shard_among(len(self._lookups), number)]
         return [await self._facts.partition_of(symbol)] if symbol else range(len(self._lookups))
 
     async def _orders(self, call: Call) -> Row:

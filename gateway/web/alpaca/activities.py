@@ -139,7 +139,7 @@ class ActivityHandlers:
         is_ascending = query.direction == "asc"
         span = Span(after_ns, until_ns, is_ascending=is_ascending, limit=query.page_size)
         # Both lists end at one event, or the next page would skip a fill that comes between.
-        span = self._lookup.until_now(span)
+        span = await self._lookup.until_now(account, span)
         if not query.page_token:
             return span, span
         number = version_of(query.page_token)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Final, TypeVar
 
 from cluster.client import ClusterClient
@@ -15,7 +15,7 @@ from gateway.web.journal import Journal
 from gateway.web.lookup import Lookup
 from gateway.web.market_data import MarketData
 from gateway.web.old_lists import OldLists
-from gateway.web.order_entry import NotSent, Request, Unanswered, WebOrderEntry
+from gateway.web.order_entry import DOUBT_S, NotKnown, NotSent, Request, Unanswered, WebOrderEntry
 from gateway.web.orders import ADOPTED
 from gateway.web.post_trade import PostTrade
 from gateway.web.trading import Trading
@@ -25,6 +25,8 @@ from protocols.event_positions import partition_of, start_of
 AWAY: Final = "PARTITION_AWAY"
 """The `reason` of an error that a missing partition has caused."""
 _RETRY: Final = {"Retry-After": "1"}
+_CLOCKS_APART_S: Final = 0.5
+"""The longest that a list waits for a leader whose clock is behind."""
 
 Result = TypeVar("Result")
 
@@ -106,6 +108,22 @@ class Link:
         if not self.entry.is_current:
             raise TimeoutError(f"partition {self.number} is unavailable")
         return await self.query("node", request)
+
+    def newest_ns(self, account: str) -> int:
+        """No row of the account has a later time. Rows of one log entry are 1 us apart."""
+        rows = self.entry.journal.orders.accounts[account]
+        return max(self.entry.now_ns, 1_000 * max(rows.last_version_us, rows.last_fill_us))
+
+    async def pass_time(self, account: str, time_ns: int) -> None:
+        """Return when the journal has all rows up to a time of another partition's clock, or when
+        this partition counts as away."""
+        with suppress(NotKnown, TimeoutError):
+            async with asyncio.timeout(DOUBT_S + _CLOCKS_APART_S):
+                if self.entry.now_ns < time_ns:
+                    await self.entry.catch_up(account)
+                if 0 < (behind_s := (time_ns - self.entry.now_ns) / 1e9) <= _CLOCKS_APART_S:
+                    await asyncio.sleep(behind_s)
+                    await self.entry.catch_up(account)
 
     def require(self) -> None:
         """Raise ApiError at once if the partition is known to be away."""

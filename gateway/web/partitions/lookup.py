@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from typing import Any, TypeVar
@@ -75,8 +76,12 @@ class CommonLookup(Lookup):
     def rank(self, time_ns: int) -> int:
         return time_ns // 1_000
 
-    def until_now(self, span: Span) -> Span:
-        return span._replace(cursor=text_of(each.last_seq + 1 for each in self.entries))
+    async def until_now(self, account: str, span: Span) -> Span:
+        """A program polls for the rows after the last one that it has, whose time bounds the other
+        partitions. A list therefore ends at a time that all of them have passed."""
+        newest_ns = min(max(each.newest_ns(account) for each in self._links), span.until_ns)
+        await asyncio.gather(*(each.pass_time(account, newest_ns) for each in self._links))
+        return span._replace(until_ns=min(span.until_ns, newest_ns + 1_000)) if newest_ns else span
 
     # --- balances ---
 
@@ -176,6 +181,8 @@ class CommonLookup(Lookup):
             )
             return page.rows[0].version_ns if page.rows else await self._event_ns(account, seq)
 
+        if len(await self._links.divide(wanted.symbols)) != 1:
+            span = await self.until_now(account, span)
         return await self._merged(
             *(wanted.symbols, span),
             lambda link, own: link.lookup.versions(account, wanted, own),

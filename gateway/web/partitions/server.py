@@ -110,15 +110,27 @@ class CommonWebGateway(WebGateway):
         if state is ConnectionState.REFUSED:
             self._on_refusal(number, entry.cluster.refusal_code, entry.cluster.refusal)
         elif state is ConnectionState.READY and entry.is_journal_replaced():
-            problem = f"{entry.journal.path} was replaced, as by a restore of partition {number}"
-            self._fail(JournalError(f"{problem}: start it again"))
+            self._start_again(number, f"{entry.journal.path} has been replaced")
+
+    def _start_again(self, number: int, cause: str) -> None:
+        """After the restore of a partition, its journal and the positions of all streams are void.
+        A process makes a new gateway when `run` returns."""
+        logger.warning("this gateway starts again, as after a restore of a partition: %s", cause)
+        entry = self._site.links[number].entry
+        entry.abandon()
+        entry.is_open, self._has_failed = False, True
+        if self._stopped is not None and not self._stopped.done():
+            self._stopped.set_result(None)
 
     def _on_refusal(self, number: int, code: Refusal | None, text: str) -> None:
         """A new start cures most refusals. One that lasts must not keep the gateway from serving
         the other partitions."""
         problem = f"partition {number} refuses gateway {self.settings.gateway_id}: {text}"
+        if code is Refusal.TAKEN_OVER:
+            self._fail(JournalError(f"{problem}. Each gateway needs its own id"))
+            return
         if self._site.links[number].entry.is_open:
-            self._fail(JournalError(f"{problem}. After a restore there, just start it again"))
+            self._start_again(number, problem)
             return
         remedy = "Remove the cause, and start this gateway again"
         if code is Refusal.OTHER_HISTORY:
@@ -136,7 +148,7 @@ class CommonWebGateway(WebGateway):
         return "" if serves and reason == f"cluster {ConnectionState.SEARCHING}" else reason
 
     def _awaits_answers(self, cluster: ClusterClient) -> bool:
-        return any(each.entry.cluster.pending for each in self._site.links)
+        return any(x.entry.cluster.pending for x in self._site.links if x.entry.is_open)
 
     async def close(self) -> None:
         if self._is_closing:

@@ -17,10 +17,11 @@ from harness.whole.broker import CASH, Broker, Member, Objection
 from harness.whole.client import Client, Rows
 from harness.whole.features.money import at_the_close
 from harness.whole.holdings import MONEY
-from harness.whole.partitions.world import ACCOUNTS, Partition, Partitioned, partition_of
+from harness.whole.partitions.world import ACCOUNTS, Partition, Partitioned
 from oms.accounts.limits import AccountType
 from oms.events import BookingReason, EventKind
 from oms.events.table import decode
+from protocols.event_positions import partition_of
 
 MEMBERS = {
     name: Member(str(one["firm"]), AccountType[str(one["type"]).upper()], 0)

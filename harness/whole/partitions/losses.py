@@ -17,11 +17,12 @@ from harness.whole.partitions.books import Books
 from harness.whole.partitions.faults import nodes_of, relays_of
 from harness.whole.partitions.members import FundedMember, Member
 from harness.whole.partitions.operations import deposit, draw_cash, withdraw_while_trading
-from harness.whole.partitions.world import FUNDED, RETAIL, Partition, Partitioned, partition_of
+from harness.whole.partitions.world import FUNDED, RETAIL, Partition, Partitioned
 from harness.whole.world import BETWEEN_S
 from oms import events as e
 from oms.commands import CommandKind
 from oms.events.table import decode
+from protocols.event_positions import partition_of
 
 _ANSWER_S: Final = 1.0
 """Less than any timeout after which a gateway gives a partition up."""
@@ -43,7 +44,7 @@ async def _funded_orders_are_answered(
     for part in (each for each in world.parts if each is not away):
         answer = await member.answer(member.send(part.symbols[0]), _ANSWER_S)
         event = answer and answer.get(17)
-        if not (event and event.isdigit() and partition_of(event) == part.number):
+        if not (event and event.isdigit() and partition_of(int(event)) == part.number):
             facts = f"partition {part.number} without partition {away.number}: {answer}"
             raise Broken(f"a funded order has no report from {facts}")
         world.counts["funded orders beside a lost partition"] += 1
@@ -74,6 +75,24 @@ async def _nothing_is_paid_out(world: Partitioned, why: str) -> None:
     world.note("  a withdrawal is refused")
 
 
+async def _a_stop_reaches_all(world: Partitioned, away: Partition) -> None:
+    """The others obey at once, and the lost partition when it is back."""
+    line = f"risk kill-switch --account {FUNDED} --status"
+
+    async def is_stopped(part: Partition) -> bool:
+        rows = await part.ask_nodes("statuses")
+        return any((each["name"], each["status"]) == (FUNDED, "HALTED") for each in rows)
+
+    await _a_command_names_it(world, away, f"{line} halted")
+    for part in world.parts:
+        if part is not away and not await is_stopped(part):
+            raise Broken(f"partition {part.number} has no stop without partition {away.number}")
+    await away.restart(*nodes_of(away))
+    await world.until(lambda: is_stopped(away), f"partition {away.number} has the stop")
+    await world.operate(f"{line} active")
+    world.counts[f"stops without: {'another partition' if away.number else 'home'}"] += 1
+
+
 async def lose_a_partition(world: Partitioned, chance: Random, member: FundedMember) -> None:
     """All its nodes fail at once."""
     await world.until(lambda: member.client.is_logged_on, "the funded member is logged on")
@@ -90,7 +109,10 @@ async def lose_a_partition(world: Partitioned, chance: Random, member: FundedMem
         if away.number:
             group.create_task(_nothing_is_paid_out(world, f"partition {away.number} was away"))
     await _funded_orders_are_answered(world, away, member)
-    await away.restart(*nodes_of(away))
+    if world.draw.pick("a stop during the outage", True, False):
+        await _a_stop_reaches_all(world, away)
+    else:
+        await away.restart(*nodes_of(away))
     world.counts[f"lost partitions: {'another' if away.number else 'home'}"] += 1
 
 
@@ -120,7 +142,8 @@ async def restore_a_partition(
     await asyncio.sleep(2 * BETWEEN_S)
     await world.catch_up()
 
-    names = [*part.exchange.running]
+    names, webs = [*part.exchange.running], world.config.processes(WEB) if part.number else ()
+    gateways = {each.name: world.exchange.running[each.name].service for each in webs}
     await part.kill(*names)
     await part.nodes.close()
     await _type(part, "reset --for-restore --yes")
@@ -146,8 +169,8 @@ async def restore_a_partition(
     await part.restart(*relays)
     for name in names:
         await part.exchange.until_ready(name)
-    if part.number:
-        await _restart_the_web_gateways(world)
+    for name, service in gateways.items():
+        await _until_made_again(world, name, service)
     await asyncio.sleep(2 * BETWEEN_S)
     async with world.at_rest():
         await world.catch_up()
@@ -160,12 +183,11 @@ async def restore_a_partition(
     world.counts[f"restores: {'another partition' if part.number else 'home'}"] += 1
 
 
-async def _restart_the_web_gateways(world: Partitioned) -> None:
-    """Their journals of the restored partition have been replaced, so they stop by themselves."""
-    names = [each.name for each in world.config.processes(WEB)]
-    for name in names:
-        await world.until(world.exchange.running[name].ended.done, f"{name} has stopped")
-    await world.restart(*names)
+async def _until_made_again(world: Partitioned, name: str, before: object) -> None:
+    """A web gateway's journal of the restored partition has been replaced."""
+    running = world.exchange.running[name]
+    await world.until(lambda: running.service is not before, f"{name} has started again")
+    await world.exchange.until_ready(name)
 
 
 async def _deposit_only(world: Partitioned, chance: Random) -> None:

@@ -19,10 +19,11 @@ from harness.whole.features.fix import FixTrader, client_of, expected_fix_report
 from harness.whole.features.ouch import OuchTrader
 from harness.whole.features.web_v1 import OrderStream, Ticks, V1Trader
 from harness.whole.features.web_v2 import TradeUpdates, V2Trader
-from harness.whole.partitions.world import Partition, Partitioned, partition_of
+from harness.whole.partitions.world import Partition, Partitioned
 from harness.whole.trader import Trader
 from harness.whole.web_clients import WebTrader
 from harness.whole.world import PATIENCE_S, USERS, World
+from protocols.event_positions import partition_of
 from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient, FixClientError, new_order_single
 
@@ -107,7 +108,7 @@ def _comparable(world: Partitioned, rows: Sequence[Any]) -> list[Any]:
     rejections = [row for row in rows if not row[_EVENT:] and row[0] not in world.doubtful]
     if any(each.lost for each in world.parts):
         rejections = [*dict.fromkeys(rejections)]
-    return sorted(reports, key=lambda row: partition_of(row[_EVENT])) + sorted(rejections)
+    return sorted(reports, key=lambda row: partition_of(int(row[_EVENT]))) + sorted(rejections)
 
 
 class FixMember(Session, FixTrader):
@@ -229,13 +230,13 @@ class MergedOrderStream(OrderStream):
     def after(self) -> Any:
         self._forget_lost()
         last = {each.number: each.began_at for each in self.world.parts}
-        last |= {partition_of(one["sequence"]): one["sequence"] for one in self._updates}
+        last |= {partition_of(int(one["sequence"])): one["sequence"] for one in self._updates}
         return ",".join(map(str, last.values()))
 
     async def told(self) -> Rows:
         self._forget_lost()
         seen, expected = (
-            sorted(rows, key=lambda row: partition_of(row[0])) for rows in await super().told()
+            sorted(rows, key=lambda row: partition_of(int(row[0]))) for rows in await super().told()
         )
         return seen, expected
 

@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 import re
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -29,7 +29,7 @@ from harness.whole.partitions.members import TIED, FundedMember, members_of, str
 from harness.whole.partitions.operations import Action
 from harness.whole.partitions.views import all_views, tally
 from harness.whole.partitions.world import ACCOUNTS, FUNDED, SYMBOLS, Partition, Partitioned
-from harness.whole.run import ROUNDS, Outcome, described, digest, on_own_loop
+from harness.whole.run import ROUNDS, Outcome, described, digest, on_own_loop, one_by_one
 from oms.commands import CommandKind, KeepCash
 from replicated_exchange.embedded.configuration import write_configuration
 
@@ -151,10 +151,11 @@ async def _play_round(world: Partitioned, traders: Sequence[Client], funded: Fun
         [lose_all_nodes_of_a_partition, *draw.share(f"faults {pair}", faults.DIVIDED)],
     )
     actions, failures = (chance.sample(each, len(each))[half::2] for each in chosen)
+    how = _label, _TRADING_S
     with world.network.rough():
         async with running(traders), asyncio.TaskGroup() as group:
-            group.create_task(_one_by_one(world, actions, contextlib.nullcontext()))
-            group.create_task(_one_by_one(world, failures, world.disturbance))
+            group.create_task(one_by_one(world, actions, contextlib.nullcontext(), *how))
+            group.create_task(one_by_one(world, failures, world.disturbance, *how))
 
 
 async def _restore(
@@ -167,19 +168,6 @@ async def _restore(
         with world.network.rough():
             async with running(traders):
                 await restore_a_partition(part, chance, books, clients)
-
-
-async def _one_by_one(
-    world: Partitioned, actions: Sequence[Action], turn: AbstractAsyncContextManager[Any]
-) -> None:
-    for action in actions:
-        chance = world.draw.chance(f"{action.__name__} {world.round}")
-        await asyncio.sleep(_TRADING_S * chance.uniform(0.5, 2.5))
-        async with turn:
-            world.note(_label(action))
-            await action(world, chance)
-        world.counts[_label(action)] += 1
-    await asyncio.sleep(_TRADING_S)
 
 
 def _label(action: Action) -> str:

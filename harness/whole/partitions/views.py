@@ -12,11 +12,12 @@ from harness.whole.checks import Views, views_of
 from harness.whole.client import Rows
 from harness.whole.features import market_data, nodes, records, trading_days, web_v1, web_v2
 from harness.whole.partitions.books import moves_in
-from harness.whole.partitions.world import FUNDED, SYMBOLS, Partitioned, partition_of
+from harness.whole.partitions.world import FUNDED, SYMBOLS, Partitioned
 from harness.whole.views import Gateway, MarketData
 from oms import events as e
 from oms.events import BookingReason, EventKind
 from oms.events.table import decode
+from protocols.event_positions import partition_of
 
 _OF_EACH = (
     *(records.the_store, records.the_ledger, nodes.state_hashes),
@@ -46,7 +47,7 @@ async def instruments_have_one_partition(world: Partitioned) -> Rows:
         expected.append(sorted(places.items()))
         orders = [(key, each.now.symbol) for key, each in part.truth.orders.items()]
         trades = [(key, each.event.symbol) for key, each in part.truth.trades.items()]
-        seen.append({(partition_of(key), places[symbol]) for key, symbol in orders + trades})
+        seen.append({(partition_of(int(key)), places[symbol]) for key, symbol in orders + trades})
         expected.append({(part.number, part.number)})
     return seen, expected
 
@@ -72,7 +73,7 @@ async def _by_partition(world: Partitioned, view: Callable[[], Awaitable[Rows]])
 
     def place(row: Any) -> int:
         symbol = next((each for each in row if each in SYMBOLS), None)
-        return world.part_of(symbol).number if symbol else partition_of(row[0])
+        return world.part_of(symbol).number if symbol else partition_of(int(row[0]))
 
     seen, expected = await view()
     return sorted(seen, key=place), sorted(expected, key=place)

@@ -13,7 +13,7 @@ from typing import Any, Final
 from cluster import admin
 from cluster.client import ClusterClient, EventBatch
 from cluster.codec import TOOL_PREFIX
-from cluster.gaps import SHARD_NUMBERS, Gap
+from cluster.gaps import Gap
 from exchange.config.file import Config
 from exchange.config.settings import node_addresses
 from harness.local import wait_for
@@ -22,6 +22,7 @@ from harness.whole.draw import Draw
 from harness.whole.truth import Order, Record, Truth
 from harness.whole.world import BETWEEN_S, PATIENCE_S, Refused, WholeExchange, World
 from oms.commands import Command
+from protocols.event_positions import partition_of
 from replicated_exchange.embedded.host import Host
 
 ACCOUNTS: Final = {
@@ -39,11 +40,6 @@ FUNDED: Final = "ACC6"
 SYMBOLS: Final = ("AAPL", "MSFT", "NVDA")
 """With two partitions, the second has two of them."""
 NAMES_A_PARTITION: Final = re.compile(r"(lacks|not reached) partition")
-
-
-def partition_of(number: Any) -> int:
-    """Of an event, an order or a trade."""
-    return int(number) // SHARD_NUMBERS
 
 
 class Partition(World):

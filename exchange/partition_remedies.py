@@ -1,0 +1,21 @@
+"""The commands that a message of one partition recommends. Without --partition they would change
+home, or all partitions."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+_VERBS: Final = (
+    *("reset", "restore", "recovery (?:confirm-restore|rescue|set-aside)"),
+    *("cluster (?:bootstrap|nodes|snapshot)", "clearing (?:accept-gap|rebuild)"),
+    "records store rebuild",
+)
+_COMMAND: Final = rf"`exchange (?![^`]*--partition)(?:{'|'.join(_VERBS)})(?: [^`]*)?(?=`)"
+
+
+def with_partition(number: int, text: str) -> str:
+    """Add --partition to these commands. A message about a file concerns the file's partition,
+    because a common gateway has files of all."""
+    in_path = re.search(r"/partition-(\d)/", text)
+    return re.sub(_COMMAND, rf"\g<0> --partition {in_path[1] if in_path else number}", text)
