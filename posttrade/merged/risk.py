@@ -34,8 +34,9 @@ def risk_part(
     their instruments, and the equities at the last close."""
     records, symbols = StoredRecords(store, **selected), dict[str, None]()
     yield "head", records.head(), records.earlier
-    for index in range(first, len(records.days)):
-        for position in records.positions(index):
+    events = [each.event_seq for each in records.days]
+    for index in range(first, len(events)):
+        for position in records.positions(events.index(events[index])):
             symbols[position.symbol] = None
             yield "position", index, *position
     for symbol in symbols:
@@ -49,21 +50,24 @@ def risk_part(
 # --- their merged answers ---
 
 
-def _aligned(of_home: Sequence[Any], answer: Sequence[Any]) -> tuple[list[Day], list[int]]:
-    """The close of a partition for each of home's, and the places of those that it has missed. An
-    exchange without a schedule may have several on one date."""
+def _aligned(of_home: Sequence[Any], answer: Sequence[Any]) -> tuple[list[Day], int]:
+    """The close of a partition for each of home's, and the last date that it has yet to close, or
+    0. A date may have several closes, so each belongs to the nearest one of home. A partition that
+    was away at a close has the event of its previous one."""
     started_ns, *rows = answer
-    by_date: defaultdict[int, list[Day]] = defaultdict(list)
-    for row in rows:
-        by_date[row[2]].append(Day(*row[:-1]))
-    days, missed = list[Day](), list[int]()
+    by_date: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)
+    for place, (_, _, date, _, time_ns) in enumerate(of_home):
+        by_date[date] += [(time_ns, place)] * (time_ns >= started_ns)
+    own = {
+        min((abs(time_ns - row[-1]), place) for time_ns, place in near)[1]: Day(*row[:-1])
+        for row in rows
+        if (near := by_date[row[2]])
+    }
+    days, lacking = list[Day](), 0
     for place, (_, day, date, _, time_ns) in enumerate(of_home):
-        if time_ns >= started_ns and by_date[date]:
-            days.append(by_date[date].pop(0))
-        else:
-            days.append(Day(days[-1].event_seq if days else 0, day, date, 0))
-            missed += [place] * (time_ns >= started_ns)
-    return days, missed
+        days.append(own.get(place) or Day(days[-1].event_seq if days else 0, day, date, 0))
+        lacking = date if place not in own and time_ns >= started_ns else 0
+    return days, lacking
 
 
 class _Records:
@@ -86,11 +90,11 @@ class _Records:
         asked = {"first": first, "wants_equities": wants_equities, **selected}
         asked["moves_from_ns"] = moves_from_ns(parts)
         for number, ask in reversed(list(enumerate(parts))):
-            days, missed = _aligned(answers[0][1:], answers[number])
-            if missed and missed[-1] >= first:
+            days, lacking = _aligned(answers[0][1:], answers[number])
+            if lacking:
                 raise Unavailable(
-                    f"partition {number} has no close of {date_text(days[missed[-1]].trading_date)}"
-                    ", so its positions are unknown: ask again later, or choose an earlier --date"
+                    f"partition {number} has no close of {date_text(lacking)}, so its positions "
+                    "are unknown: ask again later, or choose an earlier --date"
                 )
             for kind, *row in ask("risk_part", days=days, **asked):
                 if kind == "head":  # that of home comes last

@@ -104,7 +104,9 @@ class StoredRecords:
 
     def _stated(self, index: int) -> Where:
         """The rows `b` of the table `balances` that belong to a close."""
-        day, after = self.days[index], self.days[index - 1].event_seq if index else 0
+        day = self.days[index]  # `days` may leave out the close before it
+        sql = "SELECT max(event_seq) FROM closes WHERE event_seq < ?"
+        after = self._store.number(sql, day.event_seq)
         where = Where().add("b.day = ? AND b.occasion = ?", day.trading_date, int(Occasion.CLOSING))
         where.add("b.event_seq > ? AND b.event_seq < ?", after, day.event_seq)
         return where.add("b.account = ?", self._account) if self._account else where
