@@ -11,7 +11,9 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.partitions import Link, Topic
 from oms.trading.market_changes import market_is_changing
 
-ROWS_PER_PAGE: Final = 500
+ROWS_PER_PAGE: Final = 5_000
+_COMMON_PER_PAGE: Final = 100
+"""Orders wait while the leader reads a page, and an idle customer takes about 0.1 ms."""
 
 
 def partition_facts(state: ExchangeState) -> dict[str, Any]:
@@ -55,7 +57,7 @@ def placed_page(state: ExchangeState, first: int = 0) -> dict[str, Any]:
     appears twice belongs to the partition of its later row."""
     partitions = state.partitions
     own = ((symbol, partitions.number) for symbol in state.listings)
-    rows = islice(chain(own, partitions.elsewhere.items()), first, first + 10 * ROWS_PER_PAGE)
+    rows = islice(chain(own, partitions.elsewhere.items()), first, first + ROWS_PER_PAGE)
     return {"placed": list(rows), "total": len(state.listings) + len(partitions.elsewhere)}
 
 
@@ -64,8 +66,8 @@ def common_page(state: ExchangeState, topic: int, first: int = 0) -> dict[str, A
     messages = TOPICS.get(topic)
     if messages is None or topic < Topic.RULES or topic > Topic.ROLE:
         raise ValueError(f"{topic} is no topic of the common data")
-    names = list(islice(common_names(state, topic), first, first + ROWS_PER_PAGE + 1))
-    rows = [(name, messages.read(state, 0, name)) for name in names[:ROWS_PER_PAGE]]
+    names = list(islice(common_names(state, topic), first, first + _COMMON_PER_PAGE + 1))
+    rows = [(name, messages.read(state, 0, name)) for name in names[:_COMMON_PER_PAGE]]
     return {"common": rows, "total": first + len(names)}
 
 
@@ -75,7 +77,7 @@ def moved_page(state: ExchangeState, other: int, first: int = 0) -> dict[str, An
     peer = state.partitions.peers.get(other)
     if peer is None:
         raise ValueError(f"this partition does not know partition {other}")
-    links = islice(peer.links.items(), first, first + 10 * ROWS_PER_PAGE)
+    links = islice(peer.links.items(), first, first + ROWS_PER_PAGE)
     rows = [(name, str(link.sent), str(link.received)) for name, link in links]
     return {"moved": rows, "total": len(peer.links)}
 
