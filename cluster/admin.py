@@ -20,7 +20,7 @@ from typing import Any, Final, TypeAlias
 from cluster import codec, system
 from cluster.client import ClientRefused, ClusterClient, ConnectionState, EventBatch
 from cluster.codec import MARK_STATE, NO_HASH, NO_ROOM, OPERATE, CodecError, FrameKind
-from cluster.directory import note_members, voters_among
+from cluster.directory import NodeDirectory, note_members, voters_among
 from cluster.errors import NoQuorum as NoQuorum  # noqa: PLC0414
 from cluster.errors import Unreachable as Unreachable  # noqa: PLC0414
 from cluster.errors import no_node_answers
@@ -184,7 +184,11 @@ async def _statuses(
             answers = await ask_each(addresses, "status", timeout_s, tls)
         if found := {node: one for node, one in answers.items() if _is_status(one)}:
             ours = _exchange_in(found, addresses)
-            return {node: one for node, one in found.items() if ours in ("", one.get("cluster_id"))}
+            found = {n: one for n, one in found.items() if ours in ("", one.get("cluster_id"))}
+            if isinstance(addresses, NodeDirectory):
+                for one in found.values():
+                    addresses.check_status(one)
+            return found
     raise Unreachable(no_node_answers(answers.values()))
 
 

@@ -126,6 +126,8 @@ class NodeDirectory(dict[int, Address]):
         self.membership = membership
         self.listeners: list[Callable[[], None]] = []
         """Called after each change."""
+        self.check_status: Callable[[dict[str, Any]], None] = lambda status: None
+        """An operator's tool calls it with the status of each node that it may use."""
         self._configured = tuple(configured)
         self._cluster_id = cluster_id
         self._folder = folder

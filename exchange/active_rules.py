@@ -14,7 +14,7 @@ from cluster import admin
 from cluster.resolver import Resolver
 from cluster.settings import Address
 from exchange.config.file import Config
-from exchange.config.partitions import check_none_removed
+from exchange.config.partitions import check_against_node
 from exchange.config.process_table import Process
 from exchange.config.settings import client_tls, node_addresses
 from exchange.exchange_ids import configured_exchange
@@ -81,8 +81,7 @@ class RulesCheck:
             async with asyncio.timeout(_LATE_ANSWER_S):
                 status = await self._status(node, address)
             if status.get("ready") and self._cluster_id in ("", status.get("cluster_id")):
-                peers = status.get("partition", {}).get("peers", ())
-                check_none_removed(self._config, len(peers))
+                check_against_node(self._config, status)
                 return int(status.get("active_rules", 0))
         return None
 

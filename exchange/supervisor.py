@@ -27,6 +27,7 @@ from exchange.config.shared_keys import with_present_gateways
 from exchange.config.sites import check_here
 from exchange.http_client import leader_of, node_statuses
 from exchange.node_queries import configuration
+from exchange.partition_remedies import with_partition
 from exchange.processes import command_line, find_process, has_started, running_pid, traders_line
 from exchange.roll import control
 from exchange.traders_status import NAME as TRADERS
@@ -453,6 +454,8 @@ class Supervisor:
             self._say(sentence)
 
     def _say(self, sentence: str) -> None:
+        if self._config.partitions:
+            sentence = with_partition(self._config.partition, sentence)
         print(self._config.labelled(sentence), file=sys.stderr, flush=True)
 
     async def _stands_by(self, waits: list[str]) -> bool:

@@ -56,7 +56,7 @@ from exchange.backups.manifest import (
 from exchange.backups.process_folders import cut_back_candles
 from exchange.config.file import FILE_NAME as CONFIG_NAME
 from exchange.config.file import Config
-from exchange.config.partitions import FOLDER_PREFIX
+from exchange.config.partitions import FOLDER_PREFIX, check_against_node
 from exchange.config.process_table import POST_TRADE, WEB, Process
 from exchange.config.settings import client_tls, node_addresses
 from exchange.data_files import (
@@ -351,6 +351,8 @@ async def _choose_node(
             "entries are committed. Start the nodes, without gateways if there should be no "
             "trading"
         )
+    for status in found.values():
+        check_against_node(config, status)
     newest = max(status["applied_index"] for status in found.values())
 
     def unsuitability(node: int) -> tuple[bool, bool, int]:

@@ -153,7 +153,8 @@ def add(
     section = read_table("accounts add", AccountSection, {"account": account, "firm": firm})
     units = amount_of(cash, may_be_zero=True, decimals=PAYMENT_DECIMALS)
     value = amount_of(max_order_value) if max_order_value else section.max_order_value
-    if ask(config, "account", account) is not None:
+    # Other partitions keep an account that a restore of home has lost.
+    if ask(config, "account", account, only=commands.HOME) is not None:
         raise Failed(f"there is an account {account} already: exchange accounts show {account}")
     if units:
         check_counted(config)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import getpass
 import os
 from collections.abc import Callable, Coroutine, Iterable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
@@ -18,6 +19,7 @@ from cluster import admin, system
 from exchange.commands.options import EXIT_OK, ExitWith, Failed, named_partition
 from exchange.commands.partition_scope import current_scope
 from exchange.config.file import Config
+from exchange.config.partitions import check_against_node
 from exchange.config.settings import client_tls, node_addresses
 from exchange.output import first_lines, listed, report, say
 from gateway.all_partitions import answers
@@ -33,16 +35,23 @@ T = TypeVar("T")
 _MANY_ROWS = 50_000
 
 
+def _addresses(config: Config) -> admin.Addresses:
+    """An old copy of exchange.toml must not pass some partitions off as the whole exchange."""
+    addresses = node_addresses(config)
+    addresses.check_status = partial(check_against_node, config)
+    return addresses
+
+
 def on_nodes(
     config: Config, call: Callable[..., Coroutine[Any, Any, T]], *values: Any, **options: Any
 ) -> T:
     """Run a function that takes the nodes' addresses and `tls`, as those of cluster.admin do."""
-    return system.run(call(node_addresses(config), *values, tls=client_tls(config), **options))
+    return system.run(call(_addresses(config), *values, tls=client_tls(config), **options))
 
 
 def partitions_of(config: Config, only: int | None = None) -> Partitions:
     """A new way to the nodes of all partitions."""
-    nodes = {each.partition: node_addresses(each) for each in config.all_partitions()}
+    nodes = {each.partition: _addresses(each) for each in config.all_partitions()}
     return Partitions(nodes, client_tls(config), config.partition_of, only)
 
 
@@ -108,10 +117,10 @@ def held_configuration(
     return on_partitions(config, whole_configuration, accounts)
 
 
-def ask(config: Config, question: str, *values: Any) -> Any:
+def ask(config: Config, question: str, *values: Any, only: int | None = None) -> Any:
     """The leader's answer to a query that does not pass through the log."""
     if config.partitions:
-        return on_partitions(config, answers.ask, question, *values)
+        return on_partitions(config, answers.ask, question, *values, only=only)
     return on_nodes(config, admin.ask_leader, question, *values)
 
 

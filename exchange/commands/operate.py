@@ -181,12 +181,12 @@ def rescue(
     check_nodes(config, "--as", node_id)
     target = to or config.data_dir / f"node-{node_id}"
     with reraised(RescueError, Failed), stopped(folder):
-        check_target(target)
         survivor = inspect(ExchangeService, folder)
         if (partition := survivor.event_seq // SHARD_NUMBERS) != config.partition:
             raise Failed(
                 f"{folder} has the log of partition {partition}: add --partition {partition}"
             )
+        check_target(target)
         if config.learned is not None and survivor.voters and node_id not in survivor.voters:
             voters = joined(survivor.voters)
             raise Failed(f"--as {node_id}: by the log in {folder}, nodes {voters} vote")

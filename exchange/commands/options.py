@@ -22,6 +22,7 @@ from exchange.commands import partition_scope
 from exchange.commands.parameters import Command, Option, wants_help
 from exchange.config.file import FILE_NAME, Config, load
 from exchange.config.keys import ConfigError
+from exchange.config.partitions import check_against_folder
 from exchange.config.settings import node_addresses
 from exchange.config.text_file import first_line
 from exchange.output import LONGEST_LIST, joined, say
@@ -138,7 +139,8 @@ class _PartitionOption(click.Option):
 
 
 def _chosen(path: Path | None) -> Config:
-    config = load(path).of_partition(named_partition() or 0)
+    check_against_folder(whole := load(path))
+    config = whole.of_partition(named_partition() or 0)
     if path is None and config.source and config.source.parent != Path.cwd():
         say(f"using {config.source}")
     if context := click.get_current_context(silent=True):

@@ -10,6 +10,7 @@ from typing import Any, Final
 import click
 
 from exchange.output import say, warn
+from exchange.partition_remedies import with_partition
 
 _KEY: Final = "partition_scope"
 _NEEDS_ONE: Final = {
@@ -75,6 +76,8 @@ def help_of(context: click.Context) -> str:
 class Scope:
     """What the current verb has not reached."""
 
+    only: int | None = None
+    """The partition that it concerns, if it concerns one."""
     lacking: dict[int, str] = field(default_factory=dict)
     """The partitions that an answer lacks, each with the error."""
     unreached: dict[int, str] = field(default_factory=dict)
@@ -89,6 +92,8 @@ class Scope:
         try:
             code = verb()
         except Exception as error:
+            if self.only is not None and hasattr(error, "code"):  # an ExitWith
+                error.args = (with_partition(self.only, str(error)),)
             if self._report() and getattr(error, "code", None) == 0:  # a change waits
                 say(f"exchange: {error}")
                 return 1
@@ -118,6 +123,7 @@ def begin(context: click.Context, named: int | None) -> None:
         raise click.UsageError(f"give --partition: {_NEEDS_ONE[verb]}", context)
     if named is None and verb in _OF_ONE:
         say("this concerns only partition 0; --partition selects another")
-    context.meta[_KEY] = scope = Scope()
+        named = 0
+    context.meta[_KEY] = scope = Scope(named)
     context.meta["runs_verb"] = scope.run
     context.meta["missing_partitions"] = lambda: sorted({*scope.lacking, *scope.unreached})

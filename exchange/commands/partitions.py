@@ -158,12 +158,18 @@ def release(config: Config, yes: bool) -> None:
     After a restore or a rescue, a partition first compares its cash with that of all others. This
     ends the wait. Cash that moved between them after the backup then counts twice until the other
     partition is back, so accounts can spend more than they have.
+
+    It also lets a partition trade that has started with empty disks. Its earlier orders and
+    positions stay lost, and it gives out their numbers again, so prefer any backup.
     """
     _check_partitioned(config)
     number, others = config.partition, ask(config, "partition")["comparing"]
     if not others:
         raise Failed(f"partition {number} takes orders already")
     question = f"Take orders without a comparison with partition {joined(others)}?"
-    confirm(yes, f"{question} Some cash may count twice", "nothing was changed")
+    question += " Some cash may count twice"
+    if number in others:
+        question = "Take orders without the earlier orders, trades and positions of this partition?"
+    confirm(yes, question, "nothing was changed")
     act_or_fail(config, ReleasePartition(CommandKind.RELEASE_PARTITION))
     report({"partition": number, "not_compared": others}, f"partition {number} takes orders")

@@ -19,6 +19,7 @@ from exchange.commands.options import (
 from exchange.config.differences import zone_warning
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
+from exchange.config.partitions import check_against_node
 from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import aliases_in, leader_of, node_statuses, without_aliases
 from exchange.lifecycle import chosen_partitions
@@ -164,6 +165,8 @@ def _status(config: Config) -> dict[str, Any]:
     answers = system.run(node_statuses(addresses))
     statuses, aliases = without_aliases(answers), aliases_in(answers)
     leader = leader_of(statuses)
+    for each in statuses.values():
+        check_against_node(config, each)
     hashes: dict[int, tuple[int, str] | None] = {}
     has_quorum, problem = leader is not None, None
     if leader is not None:

@@ -3,9 +3,10 @@ own. All other keys of the file hold for every partition."""
 
 from __future__ import annotations
 
+import os
 import re
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Annotated, Any, Final, TypeAlias
@@ -163,6 +164,20 @@ def check_none_removed(config: Any, others: int) -> None:
             "cash and positions: put its table back, or use the current copy of the file"
         )
         raise ConfigError("partitions", problem)
+
+
+def check_against_node(config: Any, status: Mapping[str, Any]) -> None:
+    """The same by the status of a node."""
+    if config.cluster.id in ("", status.get("cluster_id")):
+        check_none_removed(config, len(status.get("partition", {}).get("peers", ())))
+
+
+def check_against_folder(config: Any) -> None:
+    """The same by the data folder, for commands that ask no node."""
+    for number in range(PARTITIONS_MAX - 1, max(len(config.partitions), 1) - 1, -1):
+        folder = config.data_dir / f"partition-{number}"
+        if any(os.path.exists(folder / name) for name in ("store", "node-1", "node-2", "node-3")):
+            check_none_removed(config, number)
 
 
 def _needed_keys(config: Any, section: PartitionSection) -> Iterator[str]:

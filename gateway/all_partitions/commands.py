@@ -69,7 +69,10 @@ class Given:
             return ""
         later = "Give it again" if self.must_repeat else "It takes effect there by itself"
         reasons = "; ".join(self.missing[number] for number in sorted(self.missing))
-        return f"the command has not reached {reasons}. {later} afterwards"
+        return (
+            f"the command has not reached {reasons}. {later} afterwards. Until then, a partition "
+            "that runs may trade as before"
+        )
 
 
 class _Refused(Exception):

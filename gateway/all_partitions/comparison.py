@@ -10,7 +10,7 @@ from gateway.all_partitions.nodes import Partitions
 from oms.commands import HOME, as_tuples
 from oms.partitions.common_data import CommonAccount, CommonFirm, CommonRules, CommonUser
 from oms.price import format_exactly
-from oms.state.partitions import Topic
+from oms.state.partitions import Topic, wait_text
 
 _FIELDS: Final = {
     Topic.RULES: CommonRules._fields,
@@ -80,9 +80,8 @@ async def _of_readiness(partitions: Partitions) -> list[Difference]:
         if (count := len(facts["peers"]) + 1) != len(partitions.nodes):
             problem = f"its log has {count} partitions, and exchange.toml {len(partitions.nodes)}"
             differences.append(Difference(number, "partitions", problem))
-        for other in facts["comparing"]:
-            problem = f"it takes no orders until it has compared its cash with partition {other}"
-            differences.append(Difference(number, "orders", problem))
+        if comparing := facts["comparing"]:
+            differences.append(Difference(number, "orders", f"it {wait_text(number, comparing)}"))
     return differences
 
 

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from gateway.relay.problems import relay_problems
 from oms.calendar import zone_named
+from oms.state.partitions import wait_text
 
 _NAMES_SHOWN: Final = 5
 _NO_LEADER: Final = "The exchange has no leader"
@@ -91,11 +92,9 @@ def _of_partition(overview: Mapping[str, Any], part: Mapping[str, Any]) -> Itera
     yield from reasons
     if lack:
         yield Reason(Level.DEGRADED, "The nodes answer late", lack.strip())
-    if others := " and ".join(map(str, part["comparing"])):
-        text = f"It accepts no orders until it has compared its cash with partition {others}."
-        yield Reason(
-            Level.DOWN, "The cash is being compared", f"{text} Start all nodes and relays."
-        )
+    if comparing := part["comparing"]:
+        text = f"It {wait_text(part['partition'], comparing)}."
+        yield Reason(Level.DOWN, "The partition waits", text)
     for each in relay_problems({name: one for name, one in part["relays"].items() if one}):
         yield Reason(Level.DEGRADED, each.title, f"{each.effect}. {each.remedy}.", is_urgent=False)
 

@@ -17,6 +17,8 @@ from oms.events import OF_THE_RELAY
 
 _LOOK_S: Final = 2.0
 """A restore wakes no relay, so it also looks by itself."""
+_NEW_CLIENT_S: Final = 5.0
+"""A client ignores the leaders of a new log, because their terms are lower than one it has seen."""
 _AGAIN_S: Final = 0.02
 _LONGEST_PAUSE_S: Final = 0.5
 
@@ -86,10 +88,14 @@ class Carrier:
     async def _follow(self, client: ClusterClient) -> None:
         position: Any = None
         submitted: Any = None  # the last page that had nothing but its head
-        pause_s = _AGAIN_S
+        pause_s, ready_s = _AGAIN_S, system.monotonic()
         while client.state is not ConnectionState.REFUSED:
             self._news.clear()
             asked_s = system.monotonic()
+            if client.state is ConnectionState.READY:
+                ready_s = asked_s
+            elif asked_s - ready_s > _NEW_CLIENT_S:
+                return
             self._level_s = asked_s if self.is_level else self._level_s
             try:
                 position = position or await self._ask(self._own, "messages_read", self.source)

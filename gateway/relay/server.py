@@ -23,6 +23,7 @@ from cluster.settings import Address
 from gateway.metrics import GatewayMetrics, Gauge
 from gateway.relay.carrier import Carrier, RelayCounters
 from oms.commands import Command
+from oms.state.partitions import wait_text
 
 _FACTS_S: Final = 1.0
 
@@ -131,8 +132,8 @@ class RelayServer:
             return "the leader does not answer"
         if len(facts["peers"]) < len(self.carriers):
             return "the nodes do not know all partitions: restart them with this exchange.toml"
-        others = " and ".join(map(str, facts["comparing"]))
-        return others and f"it compares the cash with partition {others}"
+        comparing = facts["comparing"]
+        return f"its partition {wait_text(facts['number'], comparing)}" if comparing else ""
 
     async def _healthz(self, request: web.Request) -> web.Response:
         return web.Response(text="ok\n")

@@ -24,9 +24,19 @@ from oms.trading.kill_switch import watch_limits
 from oms.trading.margin_calls import follow_calls_elsewhere
 from oms.trading.work import NotNow, room_of_a_command, spend
 
+
+def _take_earlier_history(state: ExchangeState, source: int, name: str, _: None) -> list[Event]:
+    """Without a restore, only empty disks explain that the source has known another history."""
+    partitions = state.partitions
+    if source in partitions.comparing and not state.restores.restored_s:
+        partitions.comparing[partitions.number] = None
+    return []
+
+
+_EARLIER: Final = Messages(Topic.EARLIER_HISTORY, None, lambda *_: None, _take_earlier_history)
 TOPICS: Final[dict[int, Messages[Any]]] = {
     int(each.topic): each
-    for each in (CASH, STOPS, LISTINGS, ACTIONS, *COMMON, *SUMMARIES, *INDICES)
+    for each in (CASH, STOPS, LISTINGS, ACTIONS, _EARLIER, *COMMON, *SUMMARIES, *INDICES)
 }
 MESSAGES_TOGETHER: Final = 100
 _PAGE_BYTES: Final = 1 << 18
@@ -121,6 +131,8 @@ def take_messages(state: ExchangeState, command: Command) -> list[Event]:
     events: list[Event] = []
     if since_ns > peer.since_ns:
         state.summaries.forget(source)
+        if peer.since_ns:
+            partitions.post(Topic.EARLIER_HISTORY, to=[source])
         events += _follow_history(state, partitions, peer, since_ns)
     # A page behind the position was read for the part of this log that a restore has lost.
     if after > peer.taken or _is_founding(state):

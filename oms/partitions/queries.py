@@ -8,7 +8,7 @@ from typing import Any, Final
 from oms.partitions.common_data import common_names
 from oms.partitions.messages import TOPICS
 from oms.state.exchange_state import ExchangeState
-from oms.state.partitions import Link, Topic
+from oms.state.partitions import Link, Topic, wait_text
 from oms.trading.market_changes import market_is_changing
 
 ROWS_PER_PAGE: Final = 5_000
@@ -34,14 +34,8 @@ def partition_facts(state: ExchangeState) -> dict[str, Any]:
 
 
 def partition_warnings(state: ExchangeState) -> list[str]:
-    partitions = state.partitions
-    if not partitions.comparing:
-        return []
-    return [
-        f"partition {partitions.number} takes no orders and pays nothing out, until it has "
-        f"compared its cash with partition {' and '.join(map(str, partitions.comparing))}: start "
-        "all nodes and relays, or see `exchange partitions release --help`"
-    ]
+    number, comparing = state.partitions.number, state.partitions.comparing
+    return [f"partition {number} {wait_text(number, comparing)}"] if comparing else []
 
 
 def partition_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:

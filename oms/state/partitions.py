@@ -3,7 +3,7 @@ exchange with one partition. See docs/internals/partitions.md."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import astuple, dataclass, field
 from enum import IntEnum
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -34,6 +34,7 @@ class Topic(IntEnum):
     FIRM = 7
     USER = 8
     ROLE = 9
+    EARLIER_HISTORY = 10
     SHARES = 20
     TOTALS = 21
     BREAKERS = 22
@@ -144,6 +145,21 @@ def line_of(account: str) -> str:
     return _CASH_LINE + account
 
 
+def wait_text(number: int, comparing: Collection[int]) -> str:
+    """Why a partition takes no orders. The sentence lacks its subject."""
+    if number in comparing:
+        return (
+            "takes no orders and pays nothing out, because it has started with EMPTY disks: its "
+            "earlier orders and positions are missing. Bring its folders back, restore a backup, "
+            "or see `exchange partitions release --help`"
+        )
+    return (
+        "takes no orders and pays nothing out, until it has compared its cash with partition "
+        f"{' and '.join(map(str, comparing))}: start all nodes and relays, or see `exchange "
+        "partitions release --help`"
+    )
+
+
 def stop_name(scope: int, name: str, by_firm: bool) -> str:
     """The name of the status that the exchange, or a firm, gives a party in all instruments."""
     return f"{int(scope)} {int(by_firm)} {name}"
@@ -182,7 +198,8 @@ class Partitions:
         self.round_ns = self.round_cursor = 0  # the same for oms/trading/margin_rounds.py
         self.peers: dict[int, Peer] = {}
         self.comparing: dict[int, None] = {}
-        """The partitions whose totals it must read before it takes orders or pays out."""
+        """The partitions whose totals it must read before it takes orders or pays out. Its own
+        number is among them if its log has replaced a lost one. Only an operator ends that wait."""
         self.mute: dict[int, None] = {}
         """The partitions that have missed a deadline, and have not answered since. Their cash may
         be unable to arrive, so they are not asked to send more."""

@@ -43,7 +43,7 @@ def standing_of(state: ExchangeState, account: AccountState | None) -> Standing:
     number = state.partitions.number
     if state.partitions.comparing:
         problem = f"partition {number} has yet to compare its cash with that of the others"
-        return Standing(problem=f"{problem}: `exchange partitions check` shows which")
+        return Standing(problem=f"{problem}: `exchange partitions check` shows why")
     if account is None or state.ledger is None:
         return Standing()
     problem = refusal_by_block(state, account.name)

@@ -196,6 +196,18 @@ def test_proceeds_that_have_moved_cannot_be_withdrawn_before_they_settle():
     assert withdraw(exchange, "ANN", 600) == ""
 
 
+def test_only_an_operator_lets_a_partition_trade_that_has_replaced_a_lost_log():
+    exchange = Partitioned({"ANN": ("cash", 10_000)})
+    assert exchange.trade("ANN", "NVDA", BUY, 10, 100) == FILLED
+    exchange.found(1)
+    exchange.relay()
+    assert names(exchange.order("ANN", "NVDA", BUY, 1, 100)) == ["OrderRejected"]
+    exchange.check()
+    assert exchange.operate(1, Kind.RELEASE_PARTITION) == ""
+    assert names(exchange.order("ANN", "NVDA", BUY, 1, 100)) == ["OrderAccepted"]
+    assert sum(exchange.cash("ANN")) == 10_000
+
+
 def margin_parts(count):
     """Parts of 5,000 each, one of which has bought 100 shares at 100."""
     exchange = Partitioned({"ANN": ("margin", 10_000)}, count)

@@ -126,6 +126,69 @@ async def test_after_the_restore_of_one_partition_the_parts_sum_to_the_deposits(
         await exchange.verb("partitions", "check")
 
 
+@pytest.mark.parametrize("lost", [0, 1])
+async def test_a_partition_with_empty_disks_waits_for_an_operator(tmp_path, lost):
+    backup, only = tmp_path / "backup", ("--partition", lost, "--yes")
+    async with embedded_exchange(tmp_path / "x", partitions=2) as exchange:
+        await fund_both(exchange)
+        await exchange.verb("backup", backup)
+        await exchange.verb("cluster", "transfer-leader", "--partition", lost)  # a higher term
+        own = exchange.partitions[lost]
+        await stop(exchange, lost)
+        await exchange.verb("reset", *only)
+        for name in ("node-1", "node-2", "node-3", "relay"):
+            own.spawn(name)
+
+        async def is_noticed():
+            return "EMPTY disks" in (await exchange.command("status")).stdout
+
+        await wait_for(is_noticed, "the status warns", 60, poll_s=1)
+        await buy(exchange, lost, "refused", 100)
+        assert not own.leader_now().state.ledger.accounts["ACC1"].held_buys
+        checked = await exchange.command("partitions", "check")
+        assert (checked.returncode, "EMPTY disks" in checked.stdout) == (1, True), checked
+        assert "compare" in await exchange.refusal("accounts", "withdraw", "ACC1", "1")
+
+        await stop(exchange, lost)
+        await exchange.verb("reset", "--for-restore", *only)
+        await exchange.verb("restore", backup, *only)
+        assert f"--for-restore --partition {lost}`" in await exchange.refusal(
+            "restore", backup, *only
+        )
+        await start(exchange, lost)
+        assert parts(exchange) == [(500_000, 0), (500_000, 3_000)]
+
+
+async def test_an_account_that_a_restore_of_home_has_lost_is_added_again(tmp_path):
+    backup, only = tmp_path / "backup", ("--partition", 0, "--yes")
+    add = "accounts", "add", "NEW", "--firm", "FIRM1"
+    async with embedded_exchange(tmp_path / "x", partitions=2) as exchange:
+        await exchange.verb("backup", backup)
+        await exchange.verb(*add)
+        await stop(exchange, 0)
+        await exchange.verb("reset", "--for-restore", *only)
+        await exchange.verb("restore", backup, *only)
+        await start(exchange, 0)
+        assert "add it again" in (await exchange.command("partitions", "check")).stdout
+        await exchange.verb(*add)
+        await exchange.verb("partitions", "check")
+
+
+@pytest.mark.parametrize("has_folders", [True, False])
+async def test_no_command_takes_home_for_the_whole_exchange(tmp_path, has_folders):
+    async with embedded_exchange(tmp_path / "x", partitions=2) as exchange:
+        path, data = exchange.config.source, exchange.config.data_dir
+        text = path.read_text()
+        path.write_text(text[: text.rindex("\n[[partitions]]\nnumber = 0")])
+        lines = ["status", "accounts show ACC1", f"backup {tmp_path}/b", "accounts deposit ACC1 5"]
+        if not has_folders:  # as on another machine
+            (data / "partition-1").rename(data / "elsewhere")
+        for line in lines + ["clearing check"] * has_folders:
+            assert "has 2 partitions" in await exchange.refusal(*line.split(), code=2)
+        if not has_folders:
+            (data / "elsewhere").rename(data / "partition-1")
+
+
 @pytest.mark.long
 async def test_the_common_gateways_run_on_while_a_partition_is_restored(tmp_path):
     backup, only = tmp_path / "backup", ("--partition", 1, "--yes")

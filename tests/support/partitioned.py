@@ -67,11 +67,18 @@ class Partitioned:
         self.services = [ExchangeService() for _ in range(count)]
         self.logs = [[] for _ in range(count)]
         """The events of each partition, as named tuples."""
-        for own in config.all_partitions():
-            service = self.services[own.partition]
-            count_from(service.state, own.partition * 10**15)
-            self.apply(own.partition, *service.first_commands([*first_commands(own)], self.now_ns))
+        self._config = config
+        for number in range(count):
+            self.found(number)
         self.relay()
+
+    def found(self, number):
+        """Start a partition with an empty log."""
+        service = self.services[number] = ExchangeService()
+        self.logs[number].clear()
+        count_from(service.state, number * 10**15)
+        commands = [*first_commands(self._config.of_partition(number))]
+        self.apply(number, *service.first_commands(commands, self.now_ns))
 
     def state(self, number):
         return self.services[number].state
