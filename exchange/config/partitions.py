@@ -175,7 +175,7 @@ def check_against_node(config: Any, status: Mapping[str, Any]) -> None:
 def check_against_folder(config: Any) -> None:
     """The same by the data folder, for commands that ask no node."""
     for number in range(PARTITIONS_MAX - 1, max(len(config.partitions), 1) - 1, -1):
-        folder = config.data_dir / f"partition-{number}"
+        folder = config.data_dir / f"{FOLDER_PREFIX}{number}"
         if any(os.path.exists(folder / name) for name in ("store", "node-1", "node-2", "node-3")):
             check_none_removed(config, number)
 

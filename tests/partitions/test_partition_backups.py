@@ -189,8 +189,10 @@ async def test_no_command_takes_home_for_the_whole_exchange(tmp_path, has_folder
             (data / "elsewhere").rename(data / "partition-1")
 
 
-@pytest.mark.long
-async def test_the_common_gateways_run_on_while_a_partition_is_restored(tmp_path):
+@pytest.mark.parametrize(
+    "restarted", [pytest.param((), marks=pytest.mark.long), (WEB, "gateway-fix")]
+)
+async def test_the_common_gateways_run_on_while_a_partition_is_restored(tmp_path, restarted):
     backup, only = tmp_path / "backup", ("--partition", 1, "--yes")
     async with (
         embedded_exchange(tmp_path / "x", partitions=2, with_pages=True) as exchange,
@@ -211,6 +213,12 @@ async def test_the_common_gateways_run_on_while_a_partition_is_restored(tmp_path
         member = await ResettingClient("CLIENT1").log_on(fix)
         await order_by_both(member, "kept", "NVDA")
         await exchange.verb("backup", backup)
+        if restarted:  # the backup then knows other processes with their names
+            await member.drop()
+            for name in restarted:
+                await exchange.terminate(name)
+            await exchange.start_only(*restarted)
+            member = await ResettingClient("CLIENT1").log_on(fix)
         await order_by_both(member, "lost", "NVDA")
         await stop(exchange, 1, with_web=False)
         await exchange.verb("reset", "--for-restore", *only)

@@ -223,7 +223,9 @@ class Links:
         overall = ConnectionState.READY if is_ready else ConnectionState.SEARCHING
         if state is ConnectionState.REFUSED:
             old, code = link.client, link.client.refusal_code or Refusal.OTHER
-            if code is Refusal.TAKEN_OVER or (link.number == HOME and code not in _AFTER_RESTORE):
+            # A backup may know only an earlier process of this gateway. Home refuses a true rival.
+            has_rival = code is Refusal.TAKEN_OVER and not self._links[HOME].is_ready
+            if has_rival or (link.number == HOME and code not in _AFTER_RESTORE):
                 self.refusal, self.refusal_code, overall = old.refusal, code, state
             else:
                 self._make_client(link)
@@ -235,7 +237,9 @@ class Links:
 
     async def _replace(self, link: Link, old: ClusterClient, code: Refusal) -> None:
         await old.close()
-        if code not in _AFTER_RESTORE:
+        if code is Refusal.TAKEN_OVER:
+            await asyncio.sleep(_AGAIN_S)  # home's refusal may be on its way
+        elif code not in _AFTER_RESTORE:
             text = (
                 "partition %d stays unavailable to common sessions while it refuses this gateway: "
                 "%s. See docs/reference/partitions.md, FIX"

@@ -126,10 +126,11 @@ class CommonWebGateway(WebGateway):
         """A new start cures most refusals. One that lasts must not keep the gateway from serving
         the other partitions."""
         problem = f"partition {number} refuses gateway {self.settings.gateway_id}: {text}"
-        if code is Refusal.TAKEN_OVER:
+        entry = self._site.links[number].entry
+        if code is Refusal.TAKEN_OVER and not entry.is_journal_replaced():
             self._fail(JournalError(f"{problem}. Each gateway needs its own id"))
             return
-        if self._site.links[number].entry.is_open:
+        if entry.is_open:
             self._start_again(number, problem)
             return
         remedy = "Remove the cause, and start this gateway again"
