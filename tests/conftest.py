@@ -263,6 +263,21 @@ def small_journal_segments() -> None:
         local.COMMON_CHANGES["audit.checkpoint_s"] = "0"  # no signers unless a test wants them
 
 
+@pytest.fixture
+def reserved_growth(monkeypatch: pytest.MonkeyPatch) -> None:
+    """`exchange partitions add` takes ports that are free now, which another test may have
+    reserved, or may take before the restart."""
+    from exchange.commands.add_partition import _is_free  # noqa: PLC0415
+    from replicated_exchange.embedded.ports import reserve  # noqa: PLC0415
+
+    def reserved(config) -> bool:
+        values = (value for _, value in config.partitions[config.partition].addresses)
+        addresses = (one for x in values for one in ([x] if hasattr(x, "port") else x))
+        return reserve(sorted({each.port for each in addresses})) and _is_free(config)
+
+    monkeypatch.setattr("exchange.commands.add_partition._is_free", reserved)
+
+
 @pytest.fixture(scope="session", autouse=True)
 def priority_stays() -> Iterator[None]:
     """A verb that runs inside a test must not lower the priority of all later tests."""

@@ -30,6 +30,7 @@ async def list_instrument(exchange, symbol):
 
 @pytest.mark.long
 @AT_ANY_DATE
+@pytest.mark.usefixtures("reserved_growth")
 async def test_the_cash_of_a_release_pays_for_a_trade_in_a_new_partition(tmp_path):
     folder = unpacked("21407493-killed", tmp_path)
     expected, path = json.loads((folder / "expected.json").read_text()), folder / "exchange.toml"
@@ -62,6 +63,7 @@ async def test_the_cash_of_a_release_pays_for_a_trade_in_a_new_partition(tmp_pat
 
 @pytest.mark.long
 @pytest.mark.embedded(start="now")  # for the certificates
+@pytest.mark.usefixtures("reserved_growth")
 async def test_two_partitions_with_tls_become_three_and_none_can_be_removed(tmp_path):
     async with embedded_exchange(tmp_path, tls=True, partitions=2) as two:
         path = two.config.source

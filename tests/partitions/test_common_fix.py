@@ -418,6 +418,7 @@ async def test_the_restore_of_one_partition_repeats_no_order_and_loses_no_other(
 
 
 @pytest.mark.long
+@pytest.mark.usefixtures("reserved_growth")
 async def test_a_session_keeps_its_numbers_and_messages_when_the_exchange_grows(tmp_path):
     async with embedded_exchange(tmp_path) as one:
         member = Member(one)

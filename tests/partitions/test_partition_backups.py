@@ -357,6 +357,7 @@ async def test_the_backups_of_other_machines_become_one_encrypted_file(tmp_path)
 
 
 @pytest.mark.long
+@pytest.mark.usefixtures("reserved_growth")
 async def test_a_backup_from_before_the_growth_restores_home(tmp_path):
     backup, only = tmp_path / "backup", ("--partition", 0, "--yes")
     async with embedded_exchange(tmp_path / "x") as exchange:

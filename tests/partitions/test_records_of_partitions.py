@@ -146,6 +146,7 @@ async def officers_story(exchange, story):
 
 @pytest.mark.long
 @pytest.mark.embedded(start="2027-03-01T23:59:56-05:00")
+@pytest.mark.usefixtures("reserved_growth")
 async def test_the_records_follow_a_new_partition_through_its_restore(tmp_path):
     async with webhooks() as (url, taken, _), aiohttp.ClientSession() as http:
         changes = with_webhooks(url) | {"trading_day.time_zone": '"America/New_York"'}
