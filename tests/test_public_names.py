@@ -1,13 +1,18 @@
-"""The Python names that programs of users may rely on (docs/reference/python-api.md). Add to these
-lists, but never remove from them: a name that moves keeps an alias."""
+"""The Python names that programs of users may rely on (docs/reference/python-api.md). The record
+of a release never changes: a name that moves keeps an alias, and a new parameter has a default."""
 
 from __future__ import annotations
 
-import inspect
+import json
+import subprocess
+import sys
+from importlib import import_module
 from pathlib import Path
 from pkgutil import resolve_name
 
+import public_names
 import pytest
+from public_names import PUBLIC, VALUE, breaks, described
 
 from cluster import codec
 from cluster.client import ClusterClient
@@ -15,158 +20,63 @@ from cluster.settings import Address
 from marketdata.glimpse_client import BooksFromSnapshot
 from marketdata.settings import LineSettings
 
-_BACKTEST = "Fill Order Quote Result Settings Strategy StrategyError Trade backtest"
-_TRADER = """
-    buy sell replace cancel cancel_all wait sync order open_orders orders fills updates portfolio
-    positions position cash instruments quote book trades candles watch_quotes watch_books get
-    url is_connected sequence close
-"""
-NAMES = {
-    "replicated_exchange": """
-        connect Trader AsyncTrader Order ExchangeError Rejected Unavailable OutcomeUnknown
-        UpdatesLost Strategy StrategyError backtest Exchange CommandFailed EmbeddedError
-    """,
-    "replicated_exchange.backtest": _BACKTEST,
-    "harness.backtest": _BACKTEST,
-    "harness.market.offline": "OfflineMarket",
-    "protocols.itch50": """
-        MAX_MESSAGE_LENGTH NS_PER_DAY ItchError LayoutError LENGTHS MESSAGE_CLASSES MESSAGE_TYPES
-        stock_field encode decode decode_by_table body_decoder timestamp_of stock_locate_of order_of
-        placed_order_of is_well_formed are_well_formed check END_OF_SNAPSHOT_LENGTH
-        encode_end_of_snapshot decode_end_of_snapshot pack_add_order pack_order_executed
-        pack_order_cancel pack_order_delete pack_order_replace pack_trade timestamp_field
-    """,
-    "protocols.itch50_messages": """
-        EventCode TradingStateCode SideCode HALT_REASONS SystemEvent StockDirectory
-        StockTradingAction RegShoRestriction MarketParticipantPosition MwcbDeclineLevel MwcbStatus
-        IpoQuotingPeriodUpdate LuldAuctionCollar OperationalHalt AddOrder AddOrderMpid OrderExecuted
-        OrderExecutedWithPrice OrderCancel OrderDelete OrderReplace Trade CrossTrade BrokenTrade
-        NetOrderImbalance RetailPriceImprovement DirectListingPriceDiscovery Message
-    """,
-    "protocols.moldudp64": """
-        HEADER_LENGTH SESSION_LENGTH MAX_PAYLOAD MAX_MESSAGES END_OF_SESSION_COUNT
-        MAX_SEQUENCE_NUMBER MoldUDP64Error DataPacket Heartbeat EndOfSession Request
-        DownstreamPacket session_field encode_data message_count encode_heartbeat
-        encode_end_of_session encode_request peek decode_downstream decode_request MAX_BLOCK_LENGTH
-        BlockError frame unframe
-    """,
-    "protocols.ouch50": """
-        ENTER_TAIL_OFFSET REPLACE_TAIL_OFFSET MAX_INBOUND_LENGTH INBOUND_LENGTHS OUTBOUND_LENGTHS
-        decode_appended encode_appended encode decode_inbound decode_outbound NEVER ALWAYS OPTIONAL
-        outbound_packer
-    """,
-    "protocols.ouch50_messages": """
-        EnterOrder ReplaceOrder CancelOrder ModifyOrder MassCancel DisableOrderEntry
-        EnableOrderEntry AccountQuery InboundMessage SystemEvent OrderAccepted OrderReplaced
-        OrderCanceled AiqCanceled OrderExecuted BrokenTrade Rejected CancelPending CancelReject
-        OrderPriorityUpdate OrderModified OrderRestated MassCancelResponse DisableOrderEntryResponse
-        EnableOrderEntryResponse AccountQueryResponse OutboundMessage
-    """,
-    "protocols.soupbintcp": """
-        Packet LOGIN_REQUEST UNSEQUENCED_DATA CLIENT_HEARTBEAT LOGOUT_REQUEST LOGIN_ACCEPTED
-        LOGIN_REJECTED SEQUENCED_DATA SERVER_HEARTBEAT END_OF_SESSION DEBUG HEADER_LENGTH
-        MAX_PACKET_BYTES MAX_MESSAGE_LENGTH NEXT_MESSAGE FIRST_MESSAGE MAX_SEQUENCE_NUMBER
-        SoupBinTCPError Direction LoginRejectReason LoginRequest LoginAccepted
-        CLIENT_HEARTBEAT_PACKET LOGOUT_REQUEST_PACKET SERVER_HEARTBEAT_PACKET END_OF_SESSION_PACKET
-        encode_sequenced_data encode_sequenced encode_unsequenced_data encode_debug
-        encode_login_request encode_login_accepted encode_login_rejected normalized_credential
-        decode_login_request decode_login_accepted decode_login_rejected decode_debug PacketReader
-    """,
-    "protocols.fix": """
-        SOH NS_PER_SECOND MAX_MESSAGE_BYTES MAX_LEARNED_FIELDS DATA_FIELD_OF_LENGTH FixMessage
-        check_sum parse_message FixDecoder encode_body FixEncoder encode possible_duplicate
-        UtcTimestampCache format_utc_timestamp parse_utc_timestamp LongMessage possible_resend
-        parse_quantity parse_fix_price parse_offset
-    """,
-    "protocols.fix_dictionary": "FIX42 FIX44 FIX50SP2 VERSIONS",
-    "marketdata.glimpse_client": """
-        HEARTBEAT_S SILENCE_S READ_BYTES GlimpseError Snapshot fetch_snapshot BooksFromSnapshot
-    """,
-    "marketdata.stream_client": "read_stream StreamError",
-    "marketdata.depth": "MarketDepth",
-    "marketdata.settings": "LineSettings",
-    "matching.order_book": "OrderBook MatchNumbers",
-    "matching.types": "BookOrder Executed OrderType Side TimeInForce",
-    "oms.state_machine": "ExchangeStateMachine",
-    "oms.events": "EventKind",
-    "oms.events.table": "decode Category RECORDED",
-    "oms.events.schema": "as_json json_schema",
-    "cluster.reader": "EventReader Position ReadBatch Extent",
-    "cluster.client": "ClusterClient ConnectionState EventBatch QueueFull ClientRefused",
-    "cluster.codec": "FROM_OLDEST_EVENT THE_OLDEST Refusal",
-    "cluster.errors": "ClientRefused Unreachable NoQuorum",
-    "cluster.settings": "Address TlsSettings",
-    "cluster.tls": "client_context",
-}
-MEMBERS = {
-    "replicated_exchange:Trader": f"{_TRADER} account run",
-    "replicated_exchange:AsyncTrader": f"{_TRADER} start",
-    "replicated_exchange:Exchange": """
-        config_path fix_address ouch_address web_url operations_url address trader credentials run
-        provoke events services running leader kill kill_leader restart settle now advance
-        jump_to close partition_of
-    """,
-    "replicated_exchange:Order": "cancel replace wait is_open remaining",
-    "cluster.client:ClusterClient": """
-        start close state leader_id pending submit submit_all change_pending follow query reader
-    """,
-    "cluster.client:ConnectionState": "SEARCHING READY REFUSED",
-    "cluster.codec:Refusal": """
-        BAD_REQUEST OLD_NODE OTHER_EXCHANGE DENIED UNAVAILABLE TAKEN_OVER NOT_KEPT NOT_YET
-        OTHER_HISTORY UNREADABLE OUTCOME_UNKNOWN OTHER
-    """,
-    "cluster.reader:EventReader": "batches extent ask",
-    "matching.order_book:OrderBook": """
-        enter cancel replace add_resting find best_bid best_ask depth levels orders_at orders
-        check_invariants
-    """,
-    "oms.state_machine:ExchangeStateMachine": """
-        restore apply apply_all last_time_ns snapshot_parts state_hash check_invariants
-    """,
-    "marketdata.glimpse_client:BooksFromSnapshot": "start close",
-    "marketdata.depth:MarketDepth": "apply book",
-}
-FIRST_PARAMETERS = {
-    "replicated_exchange:connect": "url key_id secret timeout tls",
-    "replicated_exchange:AsyncTrader": "url key_id secret timeout tls",
-    "replicated_exchange:Trader.run": "self strategy symbols minutes seed keep_orders",
-    "replicated_exchange:Trader.updates": "self after timeout",
-    "cluster.client:ClusterClient": """
-        client_id nodes on_batch on_state owners from_event_seq max_pending incarnation tls
-        cluster_id on_cluster_id
-    """,
-    "cluster.client:ClusterClient.query": "self sink request timeout_s node_id",
-    "cluster.client:EventBatch": "time_ns last_event_seq answered events",
-    "cluster.reader:EventReader": "name nodes owners categories kinds tls cluster_id patience_s",
-    "cluster.reader:EventReader.batches": "self after until",
-    "cluster.reader:Position": "shard epoch number",
-    "cluster.reader:ReadBatch": "log_index time_ns events position behind",
-    "cluster.reader:Extent": "first end",
-    "cluster.settings:Address": "host port",
-    "cluster.tls:client_context": "settings",
-    "marketdata.glimpse_client:BooksFromSnapshot": """
-        lines glimpse username password rerequest on_messages on_snapshot
-    """,
-    "marketdata.glimpse_client:fetch_snapshot": "address username password session",
-    "oms.state_machine:ExchangeStateMachine.apply": "self command now_ns first_event_seq",
-}
+RECORDS = sorted(Path(__file__).parent.glob("exchange/releases/*-names.json"))
 
 
 def missing(holder, names):
     return [name for name in names.split() if not hasattr(holder, name)]
 
 
-@pytest.mark.parametrize("holder", [*NAMES, *MEMBERS])
-def test_names_exist(holder):
-    assert missing(resolve_name(holder), (NAMES | MEMBERS)[holder]) == []
+@pytest.mark.parametrize("record", RECORDS, ids=lambda path: path.stem)
+def test_each_name_of_a_release_takes_the_calls_that_it_took_then(record):
+    released = json.loads(record.read_text())
+    for name in released:
+        resolve_name(name)  # also with the compiled core
+    present = subprocess.check_output([sys.executable, "-P", public_names.__file__, record])
+    assert [*breaks(released, json.loads(present))] == []
 
 
-@pytest.mark.parametrize("function", FIRST_PARAMETERS)
-def test_parameters_keep_their_names_and_places_and_new_ones_have_defaults(function):
-    promised = FIRST_PARAMETERS[function].split()
-    found = list(inspect.signature(resolve_name(function)).parameters.values())
-    assert [each.name for each in found[: len(promised)]] == promised
-    assert all(each.default is not each.empty for each in found[len(promised) :])
+@pytest.mark.parametrize(
+    ("later", "is_kept"),
+    [
+        (lambda a, b=1, *, c=2: 0, True),
+        (lambda a=0, b=1, new=0, *more, d=3, c=2, **named: 0, True),
+        (lambda a, b=1, c=2: 0, True),
+        (lambda a, new=0, b=1, *, c=2: 0, False),
+        (lambda a, b=1, *, c=2, new: 0, False),
+        (lambda renamed, b=1, *, c=2: 0, False),
+        (lambda a, b=2, *, c=2: 0, False),
+        (lambda a, b, *, c=2: 0, False),
+        (lambda a, *, b=1, c=2: 0, False),
+        (lambda a, b=1: 0, False),
+        (property(), False),
+    ],
+)
+def test_a_signature_may_only_accept_more(later, is_kept):
+    assert any(breaks(described(lambda a, b=1, *, c=2: 0), described(later))) != is_kept
+
+
+def test_a_class_may_only_gain_members():
+    old = {"Side": {"BUY": "1"}, "Order": {"id": VALUE}}
+    assert not any(breaks(old, old | {"Side": {"BUY": "1", "SELL": "2"}}))
+    assert [*breaks(old, {"Side": {"BUY": "2"}, "Order": {}})] == [
+        "Side BUY was 1, and is 2",
+        "Order id was value, and is missing",
+    ]
+
+
+def test_an_alias_is_the_same_object():
+    old, new = map(import_module, ("harness.backtest", "replicated_exchange.backtest"))
+    assert [name for name in old.__all__ if getattr(old, name) is not getattr(new, name)] == []
+
+
+def test_a_result_takes_the_keywords_of_0_3_and_the_places_of_0_4():
+    result = resolve_name("harness.backtest:Result")
+    names = "seed start end profit fees drawdown cash orders rejections holdings fills curves"
+    values = {name: place for place, name in enumerate(names.split())}
+    assert result(**values) == result(*range(4), 0.0, 0.0, *range(4, 12))
+    with pytest.raises(TypeError, match="lacks fills, curves"):
+        result(*values.values())  # the places of 0.3 would give the fees to realized_profit
 
 
 def test_instances_have_their_attributes():
@@ -180,4 +90,4 @@ def test_instances_have_their_attributes():
 
 def test_the_manual_names_every_public_module():
     page = (Path(__file__).parents[1] / "docs/reference/python-api.md").read_text()
-    assert [module for module in NAMES if f"`{module}" not in page] == []
+    assert [module for module in PUBLIC if f"`{module}" not in page] == []

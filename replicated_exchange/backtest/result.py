@@ -18,6 +18,8 @@ from replicated_exchange.market.ticker import Ticker
 
 SAMPLES_MAX: Final = 100_000
 """More than the seconds of a day. A longer run keeps every second one, and so on."""
+_REQUIRED: Final[Any] = object()
+"""Stands for the default of a required field that follows an optional one."""
 
 
 class Holding(NamedTuple):
@@ -63,18 +65,22 @@ class Result:
     start: float
     end: float
     profit: float
-    realized_profit: float
-    open_profit: float
-    fees: float
-    drawdown: float
-    cash: float
-    orders: int
-    rejections: dict[str, int]
-    holdings: list[Holding]
-    fills: list[Fill] = field(repr=False)
-    curves: Curves = field(repr=False)
+    realized_profit: float = 0.0
+    open_profit: float = 0.0
+    fees: float = _REQUIRED
+    drawdown: float = _REQUIRED
+    cash: float = _REQUIRED
+    orders: int = _REQUIRED
+    rejections: dict[str, int] = _REQUIRED
+    holdings: list[Holding] = _REQUIRED
+    fills: list[Fill] = field(default=_REQUIRED, repr=False)
+    curves: Curves = field(default=_REQUIRED, repr=False)
     flow: dict[str, Any] | None = None
     """The counts of the rows of recorded flow."""
+
+    def __post_init__(self) -> None:
+        if missing := [name for name, value in vars(self).items() if value is _REQUIRED]:
+            raise TypeError(f"the Result lacks {', '.join(missing)}: give its fields by name")
 
     @property
     def shares(self) -> int:

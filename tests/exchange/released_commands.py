@@ -5,6 +5,10 @@
 records what that release gives. The guides' commands run in three parts, with free ports and with
 --json. `exchange up` starts the single processes of the guide to three machines. The commands of
 the guide to two sites are not typed here: tests/sites uses their old names.
+
+    python tests/exchange/released_commands.py RELEASE/.venv/bin/python --list COMMIT
+
+records only the commands and options of a later release.
 """
 
 from __future__ import annotations
@@ -45,7 +49,7 @@ from exchange.cli import cli
 
 def below(group, words):
     for name in group.list_commands(click.Context(group)):
-        command = group.commands[name]
+        command = group.get_command(click.Context(group), name)
         yield words + name, [
             [each.opts + each.secondary_opts if each.param_type_name == "option" else [],
              0 if getattr(each, "is_flag", False) else each.nargs, each.required,
@@ -169,19 +173,23 @@ def follow_the_guides(part, python, home):
         return at.results
 
 
-def write(record):
+def commands_of(python):
+    return list(json.loads(subprocess.check_output([python, "-Pc", _LIST_COMMANDS])).items())
+
+
+def write(record, path=RECORD):
     rows = {name: ",\n".join(map(json.dumps, each)) for name, each in record.items()}
     lists = ",\n".join(f'"{name}": [\n{text}\n]' for name, text in rows.items())
-    RECORD.write_text(f"{{{lists}}}\n")
+    path.write_text(f"{{{lists}}}\n")
 
 
 if __name__ == "__main__":
     _, python, *parts = sys.argv
-    record = json.loads(RECORD.read_text()) if parts else {}
+    if parts[:1] == ["--list"]:
+        write({"commands": commands_of(python)}, RECORD.with_name(f"{parts[1]}-commands.json"))
+        sys.exit()
+    record = json.loads(RECORD.read_text()) if parts else {"commands": commands_of(python)}
     for part in parts or PARTS:
         with tempfile.TemporaryDirectory() as scratch:
             record[part] = follow_the_guides(part, python, Path(scratch))
-            if not parts:
-                listed = subprocess.check_output([python, "-c", _LIST_COMMANDS], cwd=scratch)
-                record["commands"] = list(json.loads(listed).items())
     write(record)

@@ -1,4 +1,4 @@
-"""What users wrote against the command line of release 21407493 keeps working."""
+"""What users wrote against the command line of a release keeps working."""
 
 import json
 import sys
@@ -43,13 +43,15 @@ def problems_of(command, released):
     )
 
 
-def test_every_command_and_option_still_parses():
+@pytest.mark.parametrize("commit", ["21407493", "65b2a1e1"])
+def test_every_command_and_option_still_parses(commit):
     commands, found = all_commands(), []
-    for name, released in RECORDED["commands"]:
+    recorded = json.loads(RECORD.with_name(f"{commit}-commands.json").read_text())["commands"]
+    for name, released in recorded:
         words = ["kill", "leader"] if name == "kill" else name.split()  # the group had no option
         command = commands[" ".join(with_new_name(words))]
         found += [f"{name}: {each}" for each in problems_of(command, released)]
-    assert len(RECORDED["commands"]) > 250
+    assert len(recorded) > 250
     assert found == []
 
 
