@@ -35,6 +35,8 @@ class Upgrades:
         self._new_commands = replica.service.new_commands
         self.oldest = replica.service.oldest_shared_rules()
         self.newest = replica.service.rules_version
+        self.admits_all = max([self.oldest, *(each.since for each in self._new_commands.values())])
+        """The first version that knows every command of this program."""
         self._first = 0, 0
         """A term in which this node has led an empty log, and the rules that it chose."""
 
@@ -90,7 +92,7 @@ class Upgrades:
     def admitted(self, commands: bytes, term: int) -> bytes:
         """On the leader: return a client's packed commands as every program of the active rules can
         apply them. A newer one is replaced by its substitute. Raises TooNew if it has none."""
-        if not self._new_commands or (rules := self.proposed(term)) == self.newest:
+        if (rules := self.proposed(term)) >= self.admits_all:
             return commands
         if not holds_commands(commands, frozenset((OPERATE, *self._new_commands))):
             return commands

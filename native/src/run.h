@@ -16,7 +16,7 @@
 #include "reports.h"
 
 /* The newest rules that the core carries out (oms/version.py). */
-enum { RULES_VERSION = 6 };
+enum { RULES_VERSION = 7 };
 
 typedef enum {
     RAISED,

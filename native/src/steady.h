@@ -97,7 +97,7 @@
     X(Sequencer, rules_version)                                                                    \
     X(ServiceTimer, _awaits_until_s) X(ServiceTimer, _timer)                                       \
     X(Subscriptions, _audiences) X(Subscriptions, _of_all)                                          \
-    X(Timings, _counts) X(Timings, total_s) X(Upgrades, newest) X(Upgrades, oldest)                \
+    X(Timings, _counts) X(Timings, total_s) X(Upgrades, admits_all) X(Upgrades, oldest)            \
     X(_Client, active_ns) X(_Client, costs) X(_Client, frames) X(_Client, passed_over)             \
     X(_Link, _reader) X(_Link, last_received_s) X(_Link, peer_id)                                  \
     X(_Waiting, arrival) X(_Waiting, commands) X(_Waiting, count) X(_Waiting, frame)               \

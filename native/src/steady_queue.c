@@ -95,7 +95,7 @@ bool take_submission(Steady *way, PyObject *connection, const Submission *messag
     if (!is_leader(way) || hello == Py_None || !is_true(OF(stream, EventStream, is_started)) ||
         is_true(OF(connection, ClientConnection, _is_closing)) ||
         !is_gateway(way, OF(hello, Hello, client_id)) ||
-        whole(MY(Replica, rules)) != whole(MY(Upgrades, newest)))
+        whole(MY(Replica, rules)) < whole(MY(Upgrades, admits_all)))
         return false;
     PyObject *commands = BYTES(message->commands.at, (Py_ssize_t)message->commands.size);
     PyObject *sessions = CALL(way->submitted_sessions, commands, way->shapes);

@@ -50,7 +50,7 @@ def members_of(archive: str) -> list[tuple[tarfile.TarInfo, bytes]]:
 
 
 def unpacked(archive: str, folder: Path) -> Path:
-    """Unpack an archive into `folder`, and return the one folder that it contains."""
+    """Unpack an archive into `folder`, and return the first folder that it contains."""
     members = members_of(archive)
     for member, content in members:
         path = folder / member.name
@@ -66,7 +66,8 @@ def unpacked(archive: str, folder: Path) -> Path:
 
 def on_free_ports(path: Path) -> Config:
     """Change base_port in an exchange.toml, and nothing else."""
-    line = f"base_port = {free_base_port()}"
+    ports = map(int, re.findall(r'"[\d.]+:(\d{4})"', path.read_text()))
+    line = f"base_port = {free_base_port(ports)}"
     path.write_text(re.sub("^base_port.*", line, path.read_text(), count=1, flags=re.MULTILINE))
     return load(path)
 

@@ -9,21 +9,15 @@ A correction that changes a value must be listed in `read_folder`, with its reas
 
 from __future__ import annotations
 
-import asyncio
-import gzip
 import json
 import shutil
-import sqlite3
-from base64 import b32decode
-from collections import Counter
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager, closing
-from hashlib import sha256
+from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
 import pytest
 from click.testing import CliRunner
+from opened_release import LATER_NS, OpenedRelease, check_replay, json_of, output_of, running
 from release_lab import (
     AT_ANY_DATE,
     BOTH_BUILDS,
@@ -41,35 +35,18 @@ from support.embedded import (
     EmbeddedExchange,
     started,
 )
-from support.web_lab import Key, WebLab
 
 import native
 from cluster import system
-from cluster.codec import batch_payload
-from cluster.replica import Replica
-from cluster.server.http_library import aiohttp, web
-from cluster.storage.disk import RealDisk
-from cluster.storage.replay import recover
 from exchange.cli import cli
-from exchange.http_client import get_json
-from exchange.service.replicated import ExchangeService
-from gateway.login.codes import code_at
-from harness.capture import capture_of
-from harness.deadlines import scaled
 from harness.local import wait_for
-from marketdata.feed import ItchFeed
-from oms.events.schema import as_json
-from oms.state.users import STEP_S
 from oms.version import RULES_VERSION
 from protocols import ouch50
 from protocols.ouch50_messages import AccountQuery, AccountQueryResponse, EnterOrder
-from protocols.standard_webhooks import is_signed, key_of, signed_headers
+from protocols.standard_webhooks import key_of, signed_headers
 from replicated_exchange.clients.ouch_client import OuchClient
 
 RULES = 5
-LATER_NS = 2 * 3_600 * SECOND_NS
-"""From the kill to the start, on the same day. The waiting notification is due by then."""
-WEBHOOK_HOST = "http://127.0.0.1:29900"
 
 
 def read_folder(tmp_path: Path) -> tuple[Path, Any]:
@@ -86,97 +63,16 @@ def read_folder(tmp_path: Path) -> tuple[Path, Any]:
     return folder, expected
 
 
-def output_of(*words: object) -> str:
-    """Run a verb in this process."""
-    done = CliRunner().invoke(cli, list(map(str, words)), env={"LOGNAME": "first"})
-    assert done.exit_code == 0, f"{words}: {done.output} {done.exception!r}"
-    return done.stdout
-
-
-def json_of(*words: object) -> Any:
-    return json.loads(output_of(*words, "--json"))
-
-
-class Opened:
-    """The running exchange, and the checks of what the release has stored."""
-
-    def __init__(self, exchange: ExchangeAtDate, http: aiohttp.ClientSession, expected: Any):
-        self.exchange, self.config, self.expected = exchange, exchange.config, expected
-        self.web, self.users = WebLab(exchange, http), expected["users"]
-        self.ann = Key(*(self.users["ann"][each] for each in Key._fields))
-        self.webhooks: list[tuple[Any, bytes]] = []
-        """The headers and the body of each notification that has arrived."""
-
+class Opened(OpenedRelease):
     async def check_all_that_is_read(self) -> None:
         """These checks change nothing, so they can be repeated."""
         await self.check_verbs(self.expected["verbs"])
-        await self.check_events()
+        await self.check_events(self.expected["events"])
         await self.check_feed()
         await self.check_pages()
         await self.check_history()
         await self.check_ouch_messages()
         await self.check_rules(RULES)
-
-    async def check_rules(self, rules: int) -> None:
-        async def are_active() -> bool:
-            statuses = (await self.exchange.statuses()).values()
-            return [each["active_rules"] for each in statuses] == [rules] * 3
-
-        await wait_for(are_active, f"all nodes follow rules {rules}", 20, 0.2)
-        assert (await self.exchange.verb("hash"))["equal"]
-
-    async def check_verbs(self, answers: dict[str, Any]) -> None:
-        """Accounts, orders, fees, indices, clearing, alerts, KYC, the archive and operators."""
-        for words, answer in answers.items():
-            if words.startswith("audit verify"):  # it takes no exchange.toml
-                assert_keeps(json_of(*words.split()), answer, words)
-            else:
-                assert_keeps(await self.exchange.verb(*words.split()), answer, words)
-
-    async def check_events(self) -> None:
-        categories = (f"--category={each}" for each in ("business", "market", "answer"))
-        lines = output_of("events", "read", *categories)
-        expected = self.expected["events"]
-        assert_keeps([*map(json.loads, lines.splitlines()[: len(expected)])], expected, "events")
-
-    async def check_feed(self) -> None:
-        """A new receiver gets all ITCH messages of the three days."""
-        messages, capture = self.expected["feed"]["messages"], capture_of(self.config)
-        assert self.config.marketdata.feed_session == self.expected["feed"]["session"]
-        await capture.start()
-        try:
-            await wait_for(lambda: len(capture.messages) >= len(messages), "the feed is read", 30)
-        finally:
-            await capture.close()
-        assert [message.hex() for message in capture.messages[: len(messages)]] == messages
-
-    async def check_pages(self) -> None:
-        """Market data, the web gateway, the operations page and the compliance view."""
-        pages, addresses = self.expected["pages"], self.config.addresses
-        for path, page in pages["marketdata"].items():
-            assert_keeps(await get_json(addresses.marketdata_http[0], path, scaled(20)), page, path)
-        for path, page in pages["web"].items():
-            assert_keeps((await self.web.ask(self.ann, "GET", path)).body, page, path)
-        url = f"http://{addresses.operations[0]}"
-        for view, user in (("operations", "olga"), ("compliance", "cora")):
-            login = {"user": user, "password": self.users[user]["password"]}
-            headers = {"Origin": url}
-            async with self.web.http.post(f"{url}/v1/login", json=login, headers=headers) as answer:
-                assert answer.status == 200
-                headers["Cookie"] = answer.headers["Set-Cookie"].partition(";")[0]
-            for path, page in pages[view].items():
-                async with self.web.http.get(url + path, headers=headers) as answer:
-                    assert_keeps(await answer.json(), page, path)
-
-    async def check_history(self) -> None:
-        for files in self.expected["history"].values():
-            for name, digest in files.items():
-                url = self.web.url(f"/v1/days/files/{name}")
-                async with self.web.http.get(url, headers=self.ann.headers) as answer:
-                    content = await answer.read()
-                assert answer.status == 200, content
-                content = gzip.decompress(content) if name.endswith(".gz") else content
-                assert sha256(content).hexdigest() == digest, name
 
     async def check_ouch_messages(self) -> None:
         """The day is sent again, and a used UserRefNum makes no order."""
@@ -193,29 +89,6 @@ class Opened:
         assert isinstance(answer, AccountQueryResponse), "the used UserRefNum has made an order"
         assert answer.next_user_ref_num == last + 1
 
-    def rows_of(self, table: str, columns: list[str]) -> list[list[Any]]:
-        path = self.config.data_dir / "store" / "store.db"
-        with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as store:
-            return [*map(list, store.execute(f"SELECT {', '.join(columns)} FROM {table}"))]
-
-    def check_tables(self) -> None:
-        """The store and the ledger. The lost sessions may have been closed since, and new kinds of
-        events have codes."""
-        for table, stored in self.expected["sql"].items():
-            found = Counter(map(repr, self.rows_of(table, stored["columns"])))
-            expected = Counter(map(repr, stored["rows"]))
-            assert not expected - found, f"{table} has lost rows"
-            assert table in ("logons", "codes") or not found - expected, f"{table} has gained rows"
-
-    async def check_second_factor(self) -> None:
-        """A password alone and a used recovery code fail. The app and another code pass."""
-        tom = self.users["tom"]
-        of_the_app = code_at(b32decode(tom["totp"]), int(system.time()) // STEP_S)
-        used, unused = tom["recovery_codes"][:2]
-        for code, status in ((None, 401), (used, 401), (unused, 200), (of_the_app, 200)):
-            login = {"user": "tom", "password": tom["password"]} | ({"code": code} if code else {})
-            assert (await self.web.ask(None, "POST", "/v1/login", login)).status == status, code
-
     async def check_kyc(self) -> None:
         """A provider's delivery is not taken twice, and erased personal data stay erased."""
         delivery, now_s = self.expected["kyc_result"], int(system.time())
@@ -228,31 +101,6 @@ class Opened:
         assert await self.exchange.verb("kyc", "list") == states
         erased = await self.exchange.verb("kyc", "person", "ACC8")
         assert (erased["fields"], erased["erased_by"]) == ({}, "first")
-
-    async def check_notification(self) -> None:
-        """The one that waited is delivered, and signed with the stored secret."""
-        headers, body = (await wait_for(lambda: self.webhooks, "the webhook is called", 30))[0]
-        stored = self.expected["webhook"]
-        assert_keeps(json.loads(body), stored["waits"], "the notification")
-        time_s = int(headers["webhook-timestamp"])
-        assert headers["webhook-id"] == stored["waits"]["id"]
-        assert is_signed([key_of(stored["secret"])], headers, body, time_s)
-
-    async def continue_fix_sessions(self, stack: AsyncExitStack) -> dict[str, FixMember]:
-        """Each client logs on with its next number, and gets all stored messages again."""
-        members = {}
-        for name, session in self.expected["fix"].items():
-            member = members[name] = FixMember(self.exchange, name, session)
-            logon = await member.log_on()
-            stack.callback(member.close)
-            waiting = int(name == "CLIENT4")  # its order has traded while it was disconnected
-            assert (logon["35"], int(logon["34"])) == ("A", session["next_out"] + waiting), name
-            messages = await member.sent_again(int(logon["34"]) - 1)
-            if waiting:
-                fill = messages.pop(str(session["next_out"]))
-                assert [fill[tag] for tag in ("11", "32", "151")] == ["away", "4", "6"]
-            assert messages == session["messages"], name
-        return members
 
     async def check_open_orders_and_names(self, client3: FixMember) -> None:
         client3.send("AF", [(584, "all"), (585, 7)])
@@ -284,54 +132,6 @@ class Opened:
         trades = len(self.expected["sql"]["trades"]["rows"]) + 4
         await wait_for(lambda: len(self.rows_of("trades", ["1"])) == trades, "they are stored", 30)
 
-    async def check_proofs(self) -> None:
-        """The nodes continue the signed tree, and the archive its chain of manifests."""
-        old, keys = "proofs/checkpoint.txt", "proofs/keys.txt"
-        await self.exchange.verb("audit", "checkpoint", "--since", old, "-o", "later.txt")
-        output_of("audit", "consistency", old, "later.txt", "--key", keys)
-        await self.exchange.verb("archive", "flush")
-        head = "--head", self.expected["archive_head"]
-        await self.exchange.verb("archive", "verify", "--replay", "--node-key", keys, *head)
-
-
-@asynccontextmanager
-async def running(
-    folder: Path, expected: Any, *, is_restored: bool = False
-) -> AsyncIterator[Opened]:
-    """Start the exchange in the working directory. Its webhook leads to a port of this test."""
-
-    async def receive(request: web.Request) -> web.Response:
-        opened.webhooks.append((request.headers, await request.read()))
-        return web.Response()
-
-    async with AsyncExitStack() as stack:
-        await (receiver := web.ServerRunner(web.Server(receive))).setup()
-        stack.push_async_callback(receiver.cleanup)
-        await web.TCPSite(receiver, "127.0.0.1", 0).start()
-        host, file = f"http://127.0.0.1:{receiver.addresses[0][1]}", folder / "exchange.toml"
-        file.write_text(file.read_text().replace(WEBHOOK_HOST, host))
-        with closing(sqlite3.connect(folder / "data/notifications/notifications.db")) as db, db:
-            db.execute(
-                "UPDATE destinations SET address = replace(address, ?, ?)", (WEBHOOK_HOST, host)
-            )
-
-        killed_at_ns = expected["replay"]["data/node-1"]["time_ns"]
-        exchange = ExchangeAtDate(on_free_ports(file), killed_at_ns + LATER_NS)
-        http = aiohttp.ClientSession(cookie_jar=aiohttp.DummyCookieJar())
-        opened = Opened(exchange, await stack.enter_async_context(http), expected)
-        if is_restored:
-            await confirms_the_restore(exchange)
-        await stack.enter_async_context(started(exchange))
-        yield opened
-
-
-async def confirms_the_restore(exchange: ExchangeAtDate) -> None:
-    """The post-trade process waits, because ann has a webhook."""
-    async with started(exchange, "node-1", "node-2", "node-3"):
-        await exchange.restart("posttrade")
-        await asyncio.sleep(2)
-        await exchange.verb("confirm-restore", "--yes")
-
 
 @BOTH_BUILDS
 def test_a_replay_gives_each_event_its_number_and_entry_and_reaches_the_same_state(
@@ -342,18 +142,7 @@ def test_a_replay_gives_each_event_its_number_and_entry_and_reaches_the_same_sta
     use_core(is_compiled, monkeypatch)
     monkeypatch.setattr(native, "IS_COMPILED", is_compiled)
     folder, expected = read_folder(tmp_path)
-    replica, feed, events, messages = Replica(ExchangeService()), ItchFeed(), {}, []
-    assert (replica.service.apply_packed is not None) == is_compiled
-    for entry, index, term in recover(RealDisk(), folder / "data/node-3/wal").replay.entries:
-        if (payload := batch_payload(entry)) is not None:
-            batch = replica.apply(index, term, payload)
-            messages += [message.hex() for message in feed.messages(batch)]
-            for seq, event in enumerate(batch.events, batch.first_event_seq):
-                events[seq] = index, batch.time_ns, event
-    for row in expected["events"]:
-        index, time_ns, event = events[row["event_seq"]]
-        assert (index, time_ns) == (row["log_index"], row["time_ns"]), row
-        assert_keeps(json.loads(json.dumps(as_json(event))), row["event"], str(row["event_seq"]))
+    messages = check_replay(folder / "data/node-3", expected["events"])
     assert messages == expected["feed"]["messages"]
 
     states = expected["replay"]
@@ -372,13 +161,13 @@ async def test_the_folder_opens_whole_and_trades_after_the_upgrade(
     folder, expected = read_folder(tmp_path)
     monkeypatch.chdir(folder)
     shutil.rmtree("data/history/files/2025-03-04")  # this program writes them again
-    async with running(folder, expected) as opened, AsyncExitStack() as stack:
+    async with running(Opened, folder, expected) as opened, AsyncExitStack() as stack:
         await opened.check_all_that_is_read()
-        opened.check_tables()
+        opened.check_tables(expected["sql"])
         await opened.check_notification()
-        await opened.check_second_factor()
+        await opened.check_second_factor(used_codes=1)
         await opened.check_kyc()
-        members = await opened.continue_fix_sessions(stack)
+        members = await opened.continue_fix_sessions(stack, "4", "6")
 
         assert "upgrade --finish" in await opened.exchange.verb("market", "time-zone", code=3)
         await opened.exchange.verb("upgrade", "--finish", "--yes")
@@ -432,7 +221,7 @@ async def test_a_backup_is_restored_without_the_personal_data_that_were_erased_l
     output_of("reset", "--for-restore", "--yes")
     restored = CliRunner().invoke(cli, ["restore", *backup, "--yes"])
     assert (restored.exit_code, "this backup has NO LEDGER" in restored.stderr) == (0, True)
-    async with running(folder, expected, is_restored=True) as opened:
+    async with running(Opened, folder, expected, is_restored=True) as opened:
         await opened.check_verbs(expected["backup"])
         assert (await opened.exchange.verb("kyc", "person", "ACC8"))["fields"] == {}
         await opened.exchange.verb("upgrade", "--finish", "--yes")
@@ -464,7 +253,7 @@ async def test_the_archive_continues_the_backup_into_long_work_and_over_an_upgra
     facts = recovered("--time", "latest")
     assert facts["event_seq"] >= sweep[-1]
     assert not facts["recovery"]["has_long_work"]
-    async with running(folder, expected, is_restored=True) as opened:
+    async with running(Opened, folder, expected, is_restored=True) as opened:
         await opened.check_rules(RULES)
         await opened.exchange.verb("upgrade", "--finish", "--yes")
         order = {"symbol": "GOOG", "side": "BUY", "quantity": 1, "price": "160.00"}

@@ -389,15 +389,22 @@ def initialized_by(program: Path, tmp_path: Path) -> Config:
     return config
 
 
+SHARING_RELEASES = {"21407493": 5, "65b2a1e1": 6}
+"""The releases that run in one cluster with this program, and their rules."""
+
+
 @pytest.mark.long
 @pytest.mark.processes
-def test_an_upgrade_from_21407493_under_load_loses_and_doubles_nothing(tmp_path, capsys):
+@pytest.mark.parametrize(("commit", "rules"), SHARING_RELEASES.items())
+def test_an_upgrade_from_a_release_under_load_loses_and_doubles_nothing(
+    commit, rules, tmp_path, capsys
+):
     """Each release leads the other, and a node goes back on a snapshot of this program."""
-    released = program_of("21407493", tmp_path)
+    released = program_of(commit, tmp_path)
     # The release's `exchange up` passes its environment on.
     own_environment = "env", "-u", "PYTHONPATH", "-u", "EXCHANGE_PYTHON_ONLY"
     program = command_of(tmp_path / "current", *own_environment, *run_module("exchange"))
-    old, mixed, new = (5, 5), (5, RULES_VERSION), (RULES_VERSION, RULES_VERSION)
+    old, mixed, new = (rules, rules), (rules, RULES_VERSION), (RULES_VERSION, RULES_VERSION)
 
     async def story(drill: Drill) -> None:
         exchange = drill.exchange
@@ -408,7 +415,7 @@ def test_an_upgrade_from_21407493_under_load_loses_and_doubles_nothing(tmp_path,
                 await verb(exchange, "transfer", "--to", leader)
             await drill.more_reports(500)
             assert await rules_of(exchange) == {old, mixed}
-        with pytest.raises(ExitWith, match="node-2 knows rules up to 5"):
+        with pytest.raises(ExitWith, match=f"node-2 knows rules up to {rules}"):
             await verb(exchange, "upgrade", "--finish", "--yes")
         await verb(exchange, "snapshot", "--node", 1)
         await measured(drill, "roll", "node-1", "--program", released)
@@ -422,7 +429,7 @@ def test_an_upgrade_from_21407493_under_load_loses_and_doubles_nothing(tmp_path,
         await measured(drill, "upgrade", "--finish", "--yes")
         await drill.more_reports(500)
         assert await rules_of(exchange) == {new}
-        with pytest.raises(ExitWith, match=r"knows rules up to 5.* Nothing was restarted"):
+        with pytest.raises(ExitWith, match=f"knows rules up to {rules}.* Nothing was restarted"):
             await verb(exchange, "roll", "node-2", "--program", released)
 
     with capsys.disabled():
@@ -432,8 +439,11 @@ def test_an_upgrade_from_21407493_under_load_loses_and_doubles_nothing(tmp_path,
 
 @pytest.mark.long
 @pytest.mark.processes
-async def test_web_gateways_of_21407493_and_of_this_program_serve_nodes_of_the_other(tmp_path):
-    released = program_of("21407493", tmp_path)
+@pytest.mark.parametrize("commit", SHARING_RELEASES)
+async def test_web_gateways_of_a_release_and_of_this_program_serve_nodes_of_the_other(
+    commit, tmp_path
+):
+    released = program_of(commit, tmp_path)
     own_environment = "env", "-u", "PYTHONPATH", "-u", "EXCHANGE_PYTHON_ONLY"
     program = command_of(tmp_path / "current", *own_environment, *run_module("exchange"))
     exchange, keys = LocalExchange(initialized_by(released, tmp_path), released), []

@@ -22,7 +22,6 @@ from gateway.fix.spare import checkpoint, records
 from gateway.fix.spare.session_copy import SessionCopy
 from harness.local import WITH_FIX_SPARES
 from harness.old_events import delete_events
-from oms.version import RULES_VERSION
 from replicated_exchange.clients.fix_client import FixClientError, new_order_single
 
 pytestmark = pytest.mark.embedded
@@ -388,6 +387,6 @@ async def test_a_flood_of_long_answers_is_recorded_within_the_limit_of_its_sessi
 
 
 def test_programs_that_share_a_rules_version_number_the_same_events():
-    """A spare of another release must count alike, so a change of these kinds needs new rules."""
+    """A spare of another release must count alike, so a change of these kinds needs a switch."""
     digests = [crc32c(bytes(sorted(kinds))) for kinds in (REPORTED_KINDS, COPIED_KINDS)]
-    assert digests == {6: [2603158941, 1549862777]}[RULES_VERSION]
+    assert digests == [2603158941, 1549862777]

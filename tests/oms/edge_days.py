@@ -39,10 +39,10 @@ from oms.commands import CommandKind as Kind
 from oms.price import HIGHEST_PRICE
 from oms.state.invariants import check_invariants
 from oms.terms import Instruction, Terms
-from oms.version import RULES_VERSION
+from oms.version import RULES
 
 MOST = 2**32 - 1
-RULES_OF_DAYS = ((6, 6), (5, 5), (6, 6), (5, 5), (5, 6), (4, 5), (3, 4))
+RULES_OF_DAYS = ((7, 7), (5, 5), (7, 7), (6, 7), (5, 6), (4, 5), (3, 4))
 """The rules before and after noon."""
 DECLARED = {each.tag: each for each in inspect.multi_type_info(ExchangeService.commands)}
 OF_OPERATORS = {each.__struct_config__.tag for each in ExchangeService.operator_commands}
@@ -255,7 +255,7 @@ class Day:
         self._service = self._replicas[0].service
         self._edges = Edges(seed, self._service.state)
         self._rules, self._rules_after_noon = RULES_OF_DAYS[seed % len(RULES_OF_DAYS)]
-        self._is_current = self._rules == RULES_VERSION
+        self._keeps_margins = RULES[self._rules].moved_limits_count_at_once
         self._now_ns = 0
         self.log: list[tuple] = []
         self.counts: Counter[str] = Counter()
@@ -325,7 +325,7 @@ class Day:
         entry = b"", len(self.log), 1
         one, other = (b"".join(snapshot_bytes(each, entry, {})) for each in self._replicas)
         assert one == other, "the snapshots differ"
-        if self._is_current:  # see Rules.moved_limits_count_at_once
+        if self._keeps_margins:
             check_invariants(self._service.state)
         for is_compiled in self._cores:
             snapshot = decode_snapshot(one, Path("snapshot"))
