@@ -19,6 +19,7 @@ from prometheus_client.registry import Collector
 
 import native
 from cluster import system
+from cluster.server.disk_reserve import RESERVE
 from cluster.timings import Timings
 
 _LATENCY_BUCKETS_S: Final = (
@@ -80,6 +81,9 @@ class GatewayMetrics(Collector):
     def collect(self) -> Iterator[Metric]:
         yield self._latencies()
         yield GaugeMetricFamily("exchange_gateway_ready", "1 while it is ready", self._is_ready())
+        yield GaugeMetricFamily(
+            "exchange_gateway_disk_full", "1 while it writes into its reserve", RESERVE.is_in_use
+        )
         yield HistogramMetricFamily(
             "exchange_gateway_leaderless_seconds",
             "Periods from the loss of a leader to the welcome of the next one",

@@ -22,6 +22,7 @@ from cluster.errors import ClientRefused
 from cluster.metrics import CONTENT_TYPE
 from cluster.server.admission.password_checks import CheckThreads
 from cluster.server.admission.tls import client_listener
+from cluster.server.disk_reserve import RESERVE
 from cluster.server.failures import handle_failures
 from cluster.server.http_library import web
 from cluster.server.http_server import HttpServer, in_turn
@@ -70,8 +71,8 @@ Settings = TypeVar("Settings", bound=ProcessSettings)
 class GatewayProcess(ABC, Generic[Settings]):
     """One gateway. start() returns when orders are accepted; run() when the gateway has stopped.
 
-    A full disk or a bug in a callback stops the gateway (cluster/server/failures.py): run() raises
-    it, and nothing is sent any more.
+    A failed write, or a bug that belongs to no one message, stops the gateway
+    (cluster/server/failures.py): run() raises it, and nothing is sent any more.
     """
 
     protocol: str
@@ -282,6 +283,7 @@ class GatewayProcess(ABC, Generic[Settings]):
         if self._cluster is not None and self._cut_off.tick(self._cluster):
             self._on_cut_off(self._cut_off.reason)
         self._order_entry.on_time()
+        RESERVE.fill(self.settings.data_dir)
 
     def _on_cluster_state(self, state: ConnectionState) -> None:
         logger.info("cluster: %s", state)

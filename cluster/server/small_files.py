@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from cluster import system
+from cluster.server.disk_reserve import new_file
 
 PRIVATE: Final = 0o600
 """The mode of a file with secrets."""
@@ -36,8 +37,7 @@ def write_file(
     temporary = path.with_name(f"{path.name}.{system.token_hex(4) if is_new else 'tmp'}")
     temporary.unlink(missing_ok=True)
     try:
-        flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
-        with open(os.open(temporary, flags, 0o666 if mode is None else mode), "wb") as file:
+        with new_file(temporary, 0o666 if mode is None else mode) as file:
             if mode is not None:
                 os.fchmod(file.fileno(), mode)
             file.writelines((content,) if isinstance(content, bytes) else content)

@@ -24,6 +24,7 @@ from weakref import WeakValueDictionary
 
 from cluster import system, versions
 from cluster.codec import Position
+from cluster.server.disk_reserve import RESERVE
 from cluster.server.failures import report_failure
 from cluster.server.small_files import write_file
 from cluster.storage.segment import JournalError
@@ -315,9 +316,13 @@ class Writer(Generic[Row]):
             self._has_committed.clear()
 
     def _commit(self, rows: list[Row], position: Position) -> None:
+        RESERVE.write(self._try_commit, rows, position)
+
+    def _try_commit(self, rows: list[Row], position: Position) -> None:
         with noting_damage(self._path), self._connection as connection:
+            connection.execute("BEGIN IMMEDIATE")
+            self._store(connection, rows)  # it may start the transaction again
             connection.execute("REPLACE INTO log_position VALUES (1, ?, ?, ?)", position)
-            self._store(connection, rows)
 
 
 class Readers:

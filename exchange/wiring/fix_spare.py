@@ -19,6 +19,7 @@ from cluster.client import ClusterClient
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
 from cluster.reader import EventReader
+from cluster.server.disk_reserve import RESERVE
 from cluster.sites.reader import SiteReader
 from cluster.spares import NameClaim
 from exchange.config import settings
@@ -182,6 +183,7 @@ class GatewayWithSpare:
         """Return when the stores are level, and their numbers are certain. A log without records
         leaves that to the folder of the first process."""
         claim.problem = "it is reading the log, or waits for a leader"
+        RESERVE.fill(self._config.data_dir / self._process.name)
         while True:
             problem = _NO_START
             try:

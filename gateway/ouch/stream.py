@@ -17,6 +17,7 @@ from typing import TypeAlias
 from crc32c import crc32c
 
 import native
+from cluster.server.disk_reserve import RESERVE
 from cluster.storage.disk import RealDiskFile
 from protocols.soupbintcp import HEADER_LENGTH, encode_sequenced_data
 
@@ -120,13 +121,16 @@ class MessageStream:
         count, self._written_count = total - self._written_count, total
         if not count:
             return b"", 0
-        self._content.write_at(self._size, packets)
+        self._write(packets)
         self._checksum = crc32c(packets, self._checksum)
         self._size = end = self._size + len(packets)
         assert end == self._offset(total), "a packet is header and message"
         if end - self._handed_over >= _WRITE_BACK_BYTES:
             self._write_back()
         return packets, count
+
+    def _write(self, packets: bytes) -> None:
+        RESERVE.write(self._content.write_at, self._size, packets)
 
     def _write_back(self) -> None:
         self._content.begin_write_back(self._handed_over, _WRITE_BACK_BYTES)

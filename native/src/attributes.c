@@ -183,6 +183,15 @@ wide int_of(Ref number)
     return number.call->failed ? 0 : value;
 }
 
+wide written_by(Ref count)
+{
+    if (!count.call->failed || !PyErr_ExceptionMatches(PyExc_OSError))
+        return int_of(count);
+    PyErr_Clear();
+    count.call->failed = false;
+    return 0;
+}
+
 double float_of(Ref number)
 {
     if (PyFloat_Check(number.object))

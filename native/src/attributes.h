@@ -82,6 +82,7 @@ Ref hold_output(Ref any, Output *output);
 Ref new_instance(Ref class);
 
 wide int_of(Ref number); /* one that has 64 bits, with or without a sign */
+wide written_by(Ref count); /* of os.write; 0 after an OSError, so that Python tries again */
 double float_of(Ref number);
 Text text_of(Ref bytes);
 Text ascii_of(Ref str);

@@ -293,14 +293,12 @@ static bool flush_store(Ref store, const Ref *Py_UNUSED(values))
         return true;
     if (HAS(store, _sync) || GET_INT(store, size) >= int_of(GLOBAL(store, FILE_BYTES)))
         return false;
-    for (Ref data = take_joined(pending);;) {
-        wide written =
-            int_of(CALL(GLOBAL(store, os), write, GET(store, _file).object, data.object));
-        Text text = text_of(data);
-        if (written >= (wide)text.size)
-            return true;
-        data = hold(store, new_bytes(text.at + written, text.at + text.size));
-    }
+    Ref data = take_joined(pending);
+    wide size = written_by(CALL(GLOBAL(store, os), write, GET(store, _file).object, data.object));
+    Text text = text_of(data);
+    if (size < (wide)text.size)
+        CALL(store, _write, hold(store, new_bytes(text.at + size, text.at + text.size)).object);
+    return true;
 }
 
 /* With FixSession.data_to_send, for a client that keeps up. */

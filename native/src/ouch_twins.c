@@ -138,8 +138,8 @@ static bool flush_stream(Ref stream, const Ref *Py_UNUSED(values))
     PyObject *file = item_at(GET(stream, _files), 0).object;
     wide size = text_of(packets).size;
     PUT_INT(stream, _written_count, total);
-    if (int_of(CALL(GLOBAL(stream, os), pwrite, file, packets.object, offset.object)) < size)
-        CALL(GET(stream, _content), write_at, offset.object, packets.object);
+    if (written_by(CALL(GLOBAL(stream, os), pwrite, file, packets.object, offset.object)) < size)
+        CALL(stream, _write, packets.object);
     uint32_t checksum = (uint32_t)GET_INT(stream, _checksum);
     PUT_INT(stream, _checksum, continue_crc32c(checksum, text_of(packets)));
     wide end = ADD_INT(stream, _size, size);

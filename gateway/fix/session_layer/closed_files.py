@@ -21,11 +21,12 @@ from array import array
 from bisect import bisect_left
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from operator import attrgetter
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from cluster.server.disk_reserve import RESERVE
 from cluster.server.small_files import write_file
 from gateway.fix.session_layer.records import (
     FIRST_RECORD_AT,
@@ -112,7 +113,7 @@ class ClosedFiles:
                 remove(self._store, unused)
         if not positions:
             return
-        self._folder.mkdir(mode=0o700, exist_ok=True)
+        RESERVE.write(partial(self._folder.mkdir, mode=0o700, exist_ok=True))
         path = self._folder / file.name
         os.link(self._store, path)
         write_file(

@@ -59,6 +59,7 @@ from crc32c import crc32c
 import native
 from cluster import system
 from cluster.gaps import SHARD_NUMBERS
+from cluster.server.disk_reserve import RESERVE, new_file
 from cluster.server.small_files import is_missing_or_empty, write_file
 from gateway.fix.session_layer import closed_files
 from gateway.fix.session_layer.closed_files import ClosedFile, ClosedFiles
@@ -375,13 +376,15 @@ class SessionStore:
             return
         data = b"".join(self._pending)
         self._pending.clear()
-        written = os.write(self._file, data)
-        while written < len(data):  # only on a nearly full disk; the next write raises
-            written += os.write(self._file, data[written:])
+        self._write(data)
         if self._sync:
             system.sync_data(self._file)
         if self.size >= FILE_BYTES:
             self.skip_to(self.next_out)
+
+    def _write(self, data: bytes) -> None:
+        while data:
+            data = data[RESERVE.write(os.write, self._file, data) :]
 
     def skip_to(self, next_out: int) -> None:
         """Close the file, and continue in a new one with this MsgSeqNum. A resend of the numbers
@@ -564,8 +567,7 @@ class NextFile:
         self._store_path = store.path
         self._path = store.path.with_suffix(".next.tmp")
         self._path.unlink(missing_ok=True)
-        flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
-        self._file = open(os.open(self._path, flags, OWNER_ONLY), "wb")  # noqa: SIM115
+        self._file = new_file(self._path, OWNER_ONLY)
         self._file.write(bytes(FIRST_RECORD_AT))
         self.size += self._file.write(store._common_records())  # a mark precedes the messages
 
