@@ -542,6 +542,11 @@ class ClusterClient:
         attrgetter("_queue.pending"), doc="Number of commands without an answer."
     )
 
+    @property
+    def answered(self) -> int:
+        """The number up to which all commands are answered."""
+        return self._queue.answered
+
     def submit(self, command: Command) -> int:
         """Send a command; returns its number, to be compared with EventBatch.answered.
 

@@ -1,12 +1,12 @@
-"""Metrics that every process has: its build, and the expiry of the certificates that it has loaded.
-
-They are set once at the start of a process, and end each of its /metrics pages.
-"""
+"""Metrics that end the /metrics page of every process: its build, the expiry of the certificates
+that it has loaded, and its internal errors."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Final
+
+from cluster import bugs
 
 _EXPIRY: Final = "exchange_certificate_expiry_timestamp_seconds"
 _lines: list[str] = []
@@ -26,9 +26,13 @@ def describe(build: Mapping[str, str], expiries_s: Mapping[str, float]) -> None:
         _lines.append(f"{_EXPIRY}{_labels({'file': name})} {end_s:.0f}\n")
 
 
+def is_described() -> bool:
+    return bool(_lines)
+
+
 def page() -> bytes:
-    """The metrics in the text format of Prometheus; empty before `describe`."""
-    return "".join(_lines).encode(errors="replace")
+    """The metrics in the text format of Prometheus."""
+    return "".join((*_lines, bugs.metrics())).encode(errors="replace")
 
 
 def _labels(values: Mapping[str, str]) -> str:

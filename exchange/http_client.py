@@ -67,15 +67,20 @@ async def get_text(address: Address, path: str, timeout_s: float = 2.0) -> str:
     return (await _get(address, path, timeout_s)).text
 
 
+async def metrics_of(address: Address, timeout_s: float, *, has_https: bool = False) -> str:
+    """The page /metrics of a process; "" if it does not answer."""
+    with suppress(*CONNECT_ERRORS, ValueError):
+        return (await _get(address, "/metrics", timeout_s, has_https)).text
+    return ""
+
+
 async def build_of(
     address: Address, timeout_s: float = 2.0, *, has_https: bool = False
 ) -> dict[str, str]:
     """The labels of a process's exchange_build_info; none if it does not show them."""
-    with suppress(*CONNECT_ERRORS, ValueError):
-        text = (await _get(address, "/metrics", timeout_s, has_https)).text
-        if labels := re.search(r"^exchange_build_info\{(.*)\}", text, re.MULTILINE):
-            return dict(re.findall(r'(\w+)="([^"]*)"', labels[1]))
-    return {}
+    text = await metrics_of(address, timeout_s, has_https=has_https)
+    labels = re.search(r"^exchange_build_info\{(.*)\}", text, re.MULTILINE)
+    return dict(re.findall(r'(\w+)="([^"]*)"', labels[1])) if labels else {}
 
 
 async def tell_gateway(

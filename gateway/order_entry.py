@@ -5,15 +5,19 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from cluster.client import ClusterClient, QueueFull
 from cluster.server.admission.password_checks import PasswordChecks, RunAside, a_turn_later
 from gateway.outage import OutageMonitor
+from gateway.read_ahead import ReadAhead
 from oms.commands import CloseSession, CommandKind
 from oms.events import Event
 
 Settings = TypeVar("Settings")
+
+INTERNAL_ERROR: Final = "An internal error has occurred in a message; contact the exchange operator"
+"""The reason that a client gets when a bug ends its connection."""
 
 
 class PastEvent(NamedTuple):
@@ -62,6 +66,7 @@ class BaseOrderEntry(ABC, Generic[Settings]):
         self._observe_latency_s = observe_latency_s
         self._passwords = PasswordChecks(clock_ns, run_aside or a_turn_later(call_soon))
         self._outage = OutageMonitor()
+        self._read_ahead = ReadAhead()
         self._load()
 
     @abstractmethod

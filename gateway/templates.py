@@ -20,6 +20,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import StrEnum
 from typing import Any, TypeAlias
 
+from cluster import bugs
 from cluster.codec import array_head, pack
 
 
@@ -59,6 +60,15 @@ def number_mark(slot: int, trial: int) -> int:
 def text_mark(slot: int, trial: int) -> str:
     """A text that is short enough for any name."""
     return f"<{200 + 100 * trial + slot}>"
+
+
+def request_lesson(learn: Callable[[bytes, int], Lesson], data: bytes, variables: int) -> Lesson:
+    """Call `learn` for the compiled core. An exception there would cost all messages of a read."""
+    try:
+        return learn(data, variables)
+    except Exception as error:
+        bugs.report(error, "the compiled core leaves one form of request to Python")
+        return None
 
 
 def template_of(translate: Callable[[int], Iterable[Piece] | None]) -> Template | None:

@@ -35,7 +35,7 @@ from oms.calendar import Calendar
 if TYPE_CHECKING:
     from support.client_certificates import ClientCertificates
 
-pytest_plugins = ["services.fixtures", "support.shares"]
+pytest_plugins = ["services.fixtures", "support.injected_bugs", "support.shares"]
 
 # No test and no child process may ask a cloud's metadata service, or use the developer's account.
 for _name in [name for name in os.environ if name.startswith("AWS_")]:

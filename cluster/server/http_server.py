@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import Final, cast
 
-from cluster import system
+from cluster import bugs, system
 from cluster.garbage import ConnectionGc
 from cluster.server.connection_slots import ConnectionSlots
 from cluster.server.http_library import aiohttp, web
@@ -45,7 +45,6 @@ Observer = Callable[[web.BaseRequest, web.StreamResponse | None, float], None]
 
 logger = logging.getLogger(__name__)
 _of_strangers = LimitedLog(logger)
-_of_bugs = LimitedLog(logger)
 _of_requests = logging.getLogger(f"{__name__}.requests")
 """aiohttp logs each request that it cannot read, with a traceback."""
 _of_requests.addFilter(LimitedRecords())
@@ -201,13 +200,13 @@ class HttpServer:
                 return self._error_page(request, invalid)
             transport = request.transport
             if transport is not None and not transport.is_closing():  # else the client has left
-                _of_bugs.warning("%s %.200a failed", request.method, request.path, exc_info=error)
+                bugs.report(error, f"{request.method} {request.path!a:.200} failed")
                 if request.writer.output_size:  # the answer has started
                     transport.abort()
             return self._error_page(request, HandlerFailed())
 
     def _on_failed_repeat(self, request: web.Request, error: Exception) -> Reply:
-        _of_bugs.warning("%s %.200a failed", request.method, request.path, exc_info=error)
+        bugs.report(error, f"{request.method} {request.path!a:.200} failed")
         return reply_of(self._error_page(request, HandlerFailed()))
 
     async def drain(self, timeout_s: float) -> None:

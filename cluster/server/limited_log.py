@@ -34,8 +34,8 @@ class LimitedRecords(logging.Filter):
 class LimitedLog:
     """Warnings about connections from outside. The next line says how many were left out."""
 
-    def __init__(self, logger: logging.Logger) -> None:
-        self._logger = logger
+    def __init__(self, logger: logging.Logger, level: int = logging.WARNING) -> None:
+        self._logger, self._level = logger, level
         self._limit = LimitedRecords()
         self._left_out = 0
 
@@ -48,4 +48,4 @@ class LimitedLog:
             text += " (and %d more since the last such line)"
             arguments += (self._left_out,)
             self._left_out = 0
-        self._logger.warning(text, *arguments, exc_info=exc_info)
+        self._logger.log(self._level, text, *arguments, exc_info=exc_info)

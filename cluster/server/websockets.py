@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from functools import lru_cache, partial
 from typing import Final
 
-from cluster import system
+from cluster import bugs, system
 from cluster.server.http_library import aiohttp, web
 
 UNREAD_BYTES_MAX: Final = 4 << 20
@@ -214,7 +214,10 @@ class Throttle:
     def _call(self) -> None:
         self._timer = None
         self._next_s = asyncio.get_running_loop().time() + self._interval_s
-        self._act()
+        try:
+            self._act()
+        except Exception as error:  # the next call sends the whole state
+            bugs.report(error, "a stream lacks one update of market data")
 
 
 class _Audience:

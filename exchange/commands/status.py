@@ -8,6 +8,7 @@ from typing import Any
 from cluster import system, topology
 from cluster.admin import NoQuorum, Unreachable, state_hash
 from cluster.settings import Durability
+from exchange.bug_status import bug_warnings, internal_errors
 from exchange.commands.options import (
     EXIT_NO_QUORUM,
     EXIT_OK,
@@ -136,6 +137,8 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
         pairs = system.run(pair_statuses(config, answering[0].get("clients_with_spare", ())))
         facts["spares"] = [pair._asdict() for pair in pairs]
         lines += [*pair_lines(pairs), *(f"WARNING: {one.problem}" for one in pairs if one.problem)]
+    facts["internal_errors"] = system.run(internal_errors(config)) if answering else []
+    lines += bug_warnings(facts["internal_errors"])
     if config.sites.of_nodes and answering:
         from exchange.site_files import compare_sites
 

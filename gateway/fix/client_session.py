@@ -27,7 +27,8 @@ import logging
 from collections import deque
 from collections.abc import Iterator
 from datetime import tzinfo
-from typing import NamedTuple
+from itertools import takewhile
+from typing import NamedTuple, Protocol
 
 import native
 from gateway.fix.application.dialects import DIALECTS, Dialect
@@ -72,6 +73,11 @@ class Unanswered:
         count, _, last_seq, _ = self._runs[0]
         return last_seq - count + 1
 
+    def count_after(self, number: int) -> int:
+        """How many of the commands have a higher number."""
+        later = takewhile(lambda run: run[1] > number, reversed(self._runs))
+        return sum(min(count, last_number - number) for count, last_number, _, _ in later)
+
     def answer(self, answered: int) -> int:
         """Remove the commands up to this number. Returns the arrival time of the first; 0: none."""
         runs, first_received_ns = self._runs, 0
@@ -83,6 +89,13 @@ class Unanswered:
             if left:
                 runs.appendleft((left, last_number, last_seq, received_ns))
         return first_received_ns
+
+
+class Submitter(Protocol):
+    """A session, or its part in one partition."""
+
+    unanswered: Unanswered
+    waits: bool
 
 
 class Times(NamedTuple):

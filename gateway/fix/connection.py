@@ -42,6 +42,9 @@ class Endpoint(Protocol):
     def call_soon(self, callback: Callable[[], None], /) -> object: ...
     def connection_opened(self, connection: Connection) -> None: ...
     def connection_lost(self, connection: Connection) -> None: ...
+    def connection_failed(self, connection: Connection, error: Exception) -> None:
+        """Decoding or take() has raised. End the connection, or raise the error again."""
+
     def take(self, connection: Connection, inbox: Inbox) -> None:
         """Process and remove messages while possible. drain() offers the rest again."""
 
@@ -136,16 +139,24 @@ class Connection(TcpConnection):
         """Process received data, one piece per turn of the loop, as far as the endpoint accepts
         it."""
         inbox = self._inbox
-        if inbox:
-            self._endpoint.take(self, inbox)
-        if not inbox and self._may_read_on():
-            self._decode_piece()
-            self._endpoint.take(self, inbox)
+        try:
+            if inbox:
+                self._endpoint.take(self, inbox)
+            if not inbox and self._may_read_on():
+                self._decode_piece()
+                self._endpoint.take(self, inbox)
+        except Exception as error:
+            self._endpoint.connection_failed(self, error)
         is_done = not inbox and not self._unread
         if not is_done and not inbox and self._may_read_on():
             self._read_later()
         if is_done is self.is_reading_paused:
             self._pause_reading(not is_done)
+
+    def restart_arrival(self) -> int:
+        """Let the messages that are not taken yet count as received now, and return that time."""
+        self._received_ns = self._inbox.received_ns = self._endpoint.clock_ns()
+        return self._received_ns
 
     def _read_later(self) -> None:
         if not self._reads_later:

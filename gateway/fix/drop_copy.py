@@ -13,6 +13,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from gateway.fix.application.dialects import Dialect
+from gateway.fix.application.failed_reports import report_or_news
 from gateway.fix.application.open_requests import Notes
 from gateway.fix.application.reports import ORDER_REPORTS, application_message
 from gateway.fix.application.requests import NOT_AUTHORIZED, OTHER, REJECTS, business_reject
@@ -129,7 +130,9 @@ class DropCopy(OrderEntry):
             return
         if is_past:
             session.receipt.doubt(seq)
-        msg_type, body = copied_message(event, seq, times.transact, session.dialect, session.notes)
+        msg_type, body = report_or_news(
+            self._reporter, event, seq, times.transact, session.dialect, session.notes
+        )
         self._send(session, msg_type, body, times.sending, seq)
 
     def session_facts(self) -> list[dict[str, Any]]:

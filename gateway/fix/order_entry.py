@@ -34,12 +34,14 @@ from operator import attrgetter
 from typing import Any, Final
 
 import native
-from cluster.client import COMMANDS_PER_FRAME, EventBatch
-from cluster.codec import FROM_OLDEST_EVENT
+from cluster import bugs
+from cluster.client import COMMANDS_PER_FRAME, ClusterClient, EventBatch
+from cluster.codec import FROM_OLDEST_EVENT, pack
 from cluster.folders import make_folder
 from gateway.audience import Numbered, audience_of, events_by_reader
 from gateway.control import Refused
 from gateway.fix.admission import ConnectionAdmission, Counters
+from gateway.fix.application.failed_reports import report_or_news
 from gateway.fix.application.open_requests import (
     LISTED_KINDS,
     LONG_ANSWERS,
@@ -58,7 +60,7 @@ from gateway.fix.application.requests import (
     translate,
 )
 from gateway.fix.application.texts import Facts, news, reject_text
-from gateway.fix.client_session import ClientSession, TimedEvent, Times
+from gateway.fix.client_session import ClientSession, Submitter, TimedEvent, Times
 from gateway.fix.connection import Connection
 from gateway.fix.inbox import Inbox
 from gateway.fix.receipts import Receipt, ReceiptFile
@@ -96,7 +98,7 @@ from gateway.fix.session_layer.store import (
     StoreError,
     store_path,
 )
-from gateway.order_entry import BaseOrderEntry, PastEvent
+from gateway.order_entry import INTERNAL_ERROR, BaseOrderEntry, PastEvent
 from gateway.outage import expire_stale
 from native.events import NumberedEvents
 from oms.commands import CommandKind, OpenSession
@@ -130,6 +132,9 @@ _UNAVAILABLE: Final = "The exchange is temporarily unavailable"
 _REFUSED: Final = f"{_UNAVAILABLE}; the request was not entered. Send it again later"
 _CLOSED_BY_THE_EXCHANGE: Final = (
     "The exchange has closed the session because the gateway was disconnected for too long"
+)
+_NOT_TRANSLATED: Final = (
+    "An internal error has occurred; the request was not entered. Contact the exchange operator"
 )
 _REMOVED: Final = "The exchange operator has removed this session"
 _OUTAGE_NEWS: Final = {
@@ -328,12 +333,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             return False
         if connection.closing_since_ns or self._outage.is_long:
             return False
-        session, settings = self.sessions[fix.peer], self.settings
-        room = min(
-            settings.max_pending_per_session - session.unanswered.count,
-            settings.max_pending - self._queue.pending,
-            COMMANDS_PER_FRAME,
-        )
+        session = self.sessions[fix.peer]
+        room = self._room_for(session, self._queue)
         now_ns = self.clock_ns() if connection.is_reading_paused else received_ns
         count, commands = session.receive_frequent(frames, room, now_ns, received_ns)
         if not count:
@@ -361,7 +362,13 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if fix.state is SessionState.OPENING:
             return False
         session = self.sessions[fix.peer]
-        if self._is_full(session) or (session.unanswered.count and message.msg_type == LOGOUT):
+        is_early = bool(session.unanswered.count) and message.msg_type == LOGOUT
+        if session.waits and self._is_read_ahead(session) and not self._outage.is_long:
+            # Reading ahead must not turn a burst into rejections, so a request waits for its limit.
+            received_ns = connection.restart_arrival()
+            is_early |= not fix.is_within_limit(message, received_ns)
+            is_early |= message.msg_type in LONG_ANSWERS and self._is_too_many(session, message)
+        if is_early or self._is_full(session):
             self._stalled[connection] = None
             self.counters.pauses += 1
             return False
@@ -400,10 +407,28 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         """Whether the messages of this session, or of all sessions, must wait."""
         if self._outage.is_long:
             return False  # every request is rejected at once
-        settings = self.settings
-        if session is not None and session.unanswered.count >= settings.max_pending_per_session:
-            return True
-        return self._queue.pending >= settings.max_pending
+        if session is not None:
+            return self._room_for(session, self._queue) <= 0
+        return self._queue.pending >= self.settings.max_pending
+
+    def _room_for(self, session: Submitter, queue: ClusterClient) -> int:
+        """How many commands a session may submit now. Those that wait in the state machine have a
+        bound of their own (gateway/read_ahead.py)."""
+        most, unanswered = self.settings.max_pending_per_session, session.unanswered
+        room = most - unanswered.count
+        if session.waits:
+            room += self._read_ahead.granted(session)
+            if room <= 0:
+                room += self._read_ahead.extend(session)
+            room = min(room, most - unanswered.count_after(queue.answered))
+        return min(room, self.settings.max_pending - queue.pending, COMMANDS_PER_FRAME)
+
+    def _is_read_ahead(self, session: ClientSession) -> bool:
+        return session.unanswered.count >= self.settings.max_pending_per_session
+
+    def _is_too_many(self, session: ClientSession, message: FixMessage) -> bool:
+        """Whether a query would exceed a limit on the open ones."""
+        return session.listings.refusal(message) is not None
 
     def _act(
         self, session: ClientSession, event: SessionEvent | None, now_ns: int, received_ns: int = 0
@@ -439,7 +464,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         elif message.msg_type in LONG_ANSWERS and (refusal := session.listings.refusal(message)):
             outcome = business_reject(message, seq, OTHER, refusal)
         else:
-            outcome = self._translate(session, message, seq, sending_time)
+            outcome = self._translate_or_reject(session, message, seq, sending_time)
         if isinstance(outcome, Answer):
             self._answer(session, outcome, seq, sending_time)
             return
@@ -456,6 +481,19 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
                 self._trace(number, 1, received_ns)
         self.counters.commands += len(outcome)
         self._waiting[session] = None
+
+    def _translate_or_reject(
+        self, session: ClientSession, message: FixMessage, seq: int, sending_time: str
+    ) -> Outcome:
+        """The rejection for a bug is stored like any other, so the message does not come back."""
+        try:
+            outcome = self._translate(session, message, seq, sending_time)
+            pack(outcome)  # no command is queued unless all can be
+        except Exception as error:
+            bugs.contain(error, f"message {seq} of {session.settings.comp_id} is rejected")
+            session.notes.forget_texts()
+            return business_reject(message, seq, OTHER, _NOT_TRANSLATED)
+        return outcome
 
     def _translate(
         self, session: ClientSession, message: FixMessage, seq: int, sending_time: str
@@ -712,6 +750,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             times = times or self._times(time_ns, now_ns)
             if event[0] in (_SESSION_WAITS, _SESSION_CONTINUES):
                 session.waits = event[0] == _SESSION_WAITS and event[1] == session.settings.comp_id
+                if not session.waits:
+                    self._read_ahead.end(session)
             elif session.opening is None:
                 self._on_event(session, event_seq, event, times)
             else:
@@ -748,8 +788,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if seq <= session.store.last_event_seq:
             return  # stored before a crash
         if kind in REPORTED_KINDS:
-            msg_type, body = application_message(
-                event, seq, times.transact, session.dialect, session.notes
+            msg_type, body = report_or_news(
+                self._reporter, event, seq, times.transact, session.dialect, session.notes
             )
             self._send(session, msg_type, body, times.sending, seq)
             if kind in LISTED_KINDS and (next_page := session.listings.count(event)):
@@ -826,6 +866,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             if session.connection is not None:
                 self._on_time_of(session, session.connection, now_ns)
         self._admission.on_time(now_ns)
+        if self._stalled:  # a rate limit has room again
+            self._resume_stalled()
         self._write_progress()
         self._follow_cluster(now_ns)
         self._retention.tick(self.sessions.values(), self.settings, now_ns)
@@ -922,6 +964,16 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             session.note_unsent()
             session.fix.disconnected()
             self._unbind(session, "the connection was lost")
+
+    def connection_failed(self, connection: Connection, error: Exception) -> None:
+        """End the connection. Its session continues as after a crash of the gateway: the next Logon
+        requests each message that has neither an answer nor a command."""
+        fix, now_ns = connection.session, self.clock_ns()
+        bugs.contain(error, f"{fix.peer if fix else connection.peer} is disconnected")
+        if fix is not None and (session := self.sessions[fix.peer]).connection is connection:
+            fix.next_in = session.store.received_through + 1
+            self._log_out(session, INTERNAL_ERROR, now_ns)
+        connection.finish(now_ns)
 
     def _disconnect(self, session: ClientSession, ended: Ended, now_ns: int) -> None:
         """Send the last messages of a session that has ended and close its connection."""

@@ -19,6 +19,7 @@ from typing import Any, Final, TypeAlias
 
 from cluster.server.failures import report_failure
 from gateway.fix.application.dialects import DIALECTS
+from gateway.fix.application.failed_reports import report_or_news
 from gateway.fix.application.open_requests import Notes
 from gateway.fix.application.report_templates import Reporter
 from gateway.fix.application.texts import Message, news
@@ -117,7 +118,7 @@ class Redelivery:
         elif event_seq in self._events:
             time_ns, event = self._events[event_seq]
             at, dialect = format_utc_timestamp(time_ns), DIALECTS[self.version]
-            msg_type, body = self._reporter(event, event_seq, at, dialect, Notes())
+            msg_type, body = report_or_news(self._reporter, event, event_seq, at, dialect, Notes())
             frame = self._encoder.encode(msg_type, f"97=Y\x01{body}", seq, sending_time)
         else:
             self._is_complete = False

@@ -10,6 +10,7 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
+from cluster import bugs
 from gateway.relay.problems import relay_problems
 from oms.calendar import zone_named
 from oms.state.partitions import wait_text
@@ -185,6 +186,10 @@ def _of_processes(overview: Mapping[str, Any]) -> Iterator[Reason]:
             title += " is not ready" if each["answers"] else " does not answer"
             text = f"Process {each['name']} ({each['task']}): {each['problem']}."
             yield Reason(Level.DEGRADED, title, text, is_urgent=not each["answers"])
+    for part in overview.get("postTrade", ()):
+        if (part["problem"] or "").startswith(bugs.MARK):
+            text = f"The post-trade process has an {part['problem']}."
+            yield Reason(Level.DEGRADED, f"The part {part['name']} waits", text)
     if feed is not None and feed["missing"]:
         text = "The market-data process waits for messages that both lines have lost."
         yield Reason(Level.DEGRADED, "The feed has a gap", text, is_urgent=False)

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import native
+from cluster import bugs
 from cluster.server.admission.addresses import objection
 from cluster.server.admission.password_checks import RIGHT, PasswordChecks
 from cluster.server.limited_log import LimitedLog
@@ -174,8 +175,8 @@ class ClientSession:
     def disable(self, event_seq: int, error: Exception) -> None:
         """Stop serving the session, because its next message cannot be determined."""
         self.is_disabled = True
-        text = "session %s is disabled: event %d cannot be converted to a message"
-        logger.critical(text, self.settings.username, event_seq, exc_info=error)
+        why = f"event {event_seq} cannot be converted to a message"
+        bugs.report(error, f"session {self.settings.username} is disabled: {why}")
         if self.connection is not None:
             self.connection.finish("the exchange cannot serve this session; contact the operator")
 

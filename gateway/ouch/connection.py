@@ -10,12 +10,14 @@ from enum import StrEnum
 from typing import Annotated, Protocol
 
 import native
+from cluster import bugs
 from cluster.access import Names
 from cluster.client import COMMANDS_PER_FRAME
 from cluster.server.failures import reports_disk_errors
 from cluster.server.limited_log import LimitedLog
 from cluster.server.tls import names_of
 from cluster.tcp import TcpConnection
+from gateway.order_entry import INTERNAL_ERROR
 from gateway.ouch.settings import OuchGatewaySettings
 from gateway.ouch.stream import MessageStream
 from protocols.soupbintcp import (
@@ -183,12 +185,18 @@ class Connection(TcpConnection):
 
     def _turn(self) -> None:
         self._is_turn_scheduled = False
-        if native.IS_COMPILED and self.state is ConnectionState.ACTIVE:
-            is_taken = self._take_from_bytes()
-        else:
-            if not self._inbox and self._raw:
-                self._split()
-            is_taken = self._take_packets()
+        try:
+            if native.IS_COMPILED and self.state is ConnectionState.ACTIVE:
+                is_taken = self._take_from_bytes()
+            else:
+                if not self._inbox and self._raw:
+                    self._split()
+                is_taken = self._take_packets()
+        except Exception as error:
+            # A Rejected is a numbered message, and only the log can give it its number.
+            bugs.contain(error, f"{self.username or self.peer} is disconnected")
+            self.finish(INTERNAL_ERROR)
+            return
         if self.state is ConnectionState.CLOSING:
             return
         if self._problem and not self._inbox:

@@ -75,7 +75,8 @@ SAVED_EVERY_EVENTS = 10_000
 """Maximum number of events per session that a killed gateway reads again."""
 POSITIONS = "positions"
 _ROOM_WHILE_WAITING = 1_000
-"""Further messages that are read from a user whose commands wait in the state machine."""
+"""Further messages that are read from a user whose commands wait in the state machine, besides
+those of gateway/read_ahead.py."""
 _CONTROL_COMMANDS = 1_000
 """Queue capacity reserved for commands that cannot wait: opening and closing sessions."""
 _ASK_AGAIN_S = 0.25
@@ -376,8 +377,12 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
 
     def _room_of(self, connection: Connection) -> int:
         """The same for the messages of a user who is logged in."""
-        own = self.sessions[connection.username].room_while_waiting
-        return self._room if own is None else min(own, self._room)
+        session = self.sessions[connection.username]
+        if session.room_while_waiting is None:
+            return self._room
+        if session.room_while_waiting <= 0:
+            session.room_while_waiting += self._read_ahead.extend(session)
+        return min(session.room_while_waiting, self._room)
 
     def _note_submitted(
         self, session: ClientSession, number: int, count: int, received_ns: int
@@ -421,10 +426,10 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
                 commands.append(translate(message, username, firm, days_before, aiq_default))
         except Ouch50Error as error:
             problem = str(error)
-        if commands:
-            self._note_submitted(
-                session, self._queue.submit_all(commands), len(commands), received_ns
-            )
+        finally:  # a bug in one message does not cost the earlier ones
+            if commands:
+                number = self._queue.submit_all(commands)
+                self._note_submitted(session, number, len(commands), received_ns)
         taken = len(commands) + bool(problem)
         self.counters.messages_in += taken
         if problem:
@@ -589,14 +594,15 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
     ) -> None:
         try:
             message = None if session.is_partial else session.outbound.message(event, timestamp)
+            if message is not None and message[0] == _REJECTED:
+                session.note_rejection(event)
         except Exception as error:
             # A bug that every gateway would hit at this event: limit it to one session.
             session.disable(event_seq, error)
+            self._read_ahead.end(session)
             return
         if message is not None:
             session.stream.add(message)
-            if message[0] == _REJECTED:
-                session.note_rejection(event)
         elif event[0] == _TRADING_DAY_STARTED:
             self._send(session)
             self._days.note_start(session.day + 1, event_seq)
@@ -609,6 +615,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             session.rename(session_of_day(self.settings.session, session.day, restored.previous_s))
         elif event[0] == _SESSION_CONTINUES:
             session.room_while_waiting = None
+            self._read_ahead.end(session)
         elif event[0] == _SESSION_WAITS and session.room_while_waiting is None:
             session.room_while_waiting = _ROOM_WHILE_WAITING
         if _SESSION_OPENED <= event[0] <= _SESSION_REFUSED:

@@ -15,7 +15,15 @@ from typing import Any, Final
 import native
 from gateway.ouch.settings import OuchUserSettings
 from gateway.ouch.translate import translate
-from gateway.templates import Lesson, Piece, number_mark, packed_pieces, template_of, text_mark
+from gateway.templates import (
+    Lesson,
+    Piece,
+    number_mark,
+    packed_pieces,
+    request_lesson,
+    template_of,
+    text_mark,
+)
 from oms.commands import CHANNEL_BITS
 from protocols import ouch50
 from protocols.ouch50_fields import Ouch50Error
@@ -46,7 +54,8 @@ _TAIL_OFFSETS: Final = {b"O": ouch50.ENTER_TAIL_OFFSET, b"U": ouch50.REPLACE_TAI
 
 def request_templates(user: OuchUserSettings) -> native.core.Templates:
     """The templates for the messages of a user with these settings."""
-    return native.core.Templates(partial(_learn, user), TEMPLATES_PER_SESSION)
+    learn = partial(request_lesson, partial(_learn, user))
+    return native.core.Templates(learn, TEMPLATES_PER_SESSION)
 
 
 def _learn(user: OuchUserSettings, data: bytes, variables: int) -> Lesson:

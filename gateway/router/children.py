@@ -20,6 +20,8 @@ from itertools import islice
 from pathlib import Path
 from typing import Annotated, Final, NamedTuple
 
+from cluster import bugs
+from cluster.codec import pack
 from gateway.fix.session_layer.settings import FixVersion
 from gateway.fix.session_layer.store import Numbering, SessionStore, StoredMessage
 from gateway.router.dialect import order_fields
@@ -43,6 +45,7 @@ _LONGEST_EXEC_ID: Final = 200
 _FILLS: Final = ("F", "1", "2")  # ExecType(150)
 _TRADE_CORRECT: Final = "G"
 _TRADE_CANCEL: Final = "H"
+_NOT_READ: Final = "the router has had an internal error while it read the report"
 _LONGEST_SHOWN: Final = 40
 _FINAL: Final = ("2", "3", "4", "8", "C")  # OrdStatus(39)
 _REJECTED: Final = "8"
@@ -219,11 +222,19 @@ class VenueChildren:
     def _decide(self, child: Child, now_ns: int) -> None:
         child.is_decided, child.asked_ns = True, now_ns
         is_late = now_ns - child.routed_ns > self._send_within_ns
-        if child.is_recalled or is_late or not self.initiator.is_active:
-            self._counters.children_returned += 1
-            self._submit(self._command(CommandKind.END_CHILD, child.child_id, 0, 0))
-            del self.open[child.child_id]
-            return
+        if self.initiator.is_active and not (child.is_recalled or is_late):
+            next_out = self.store.next_out
+            try:
+                self._send(child, now_ns)
+            except Exception as error:
+                bugs.contain(error, f"child order {child.child_id} returns unless it is stored")
+            if self.store.next_out > next_out:
+                return
+        self._counters.children_returned += 1
+        self._submit(self._command(CommandKind.END_CHILD, child.child_id, 0, 0))
+        del self.open[child.child_id]
+
+    def _send(self, child: Child, now_ns: int) -> None:
         fields = [(11, self._name(child)), *self._account(), (21, 1), *_about(child)]
         fields += (60, format_utc_timestamp(now_ns)), (38, child.quantity)
         fields += (40, 2), (44, format_price(child.price)), (59, 3)
@@ -264,12 +275,16 @@ class VenueChildren:
     # --- from the venue ---------------------------------------------------------------------------
 
     def received(self, message: FixMessage, now_ns: int) -> None:
-        if message.msg_type == "8":
-            commands = self._of_report(message)
-        elif message.msg_type in ("3", "j"):
-            commands = self._of_rejection(message)
-        else:
+        if message.msg_type not in ("8", "3", "j"):
             return
+        try:
+            commands = (self._of_report if message.msg_type == "8" else self._of_rejection)(message)
+            pack(commands)
+        except Exception as error:
+            which = f"message {message.get(34)} of {self._venue.name}"
+            bugs.report(error, f"{which} about {_shown(message.get(11))} is not booked")
+            child_id = self._child_id_in(message)
+            commands = [self._unreadable(child_id, message, _NOT_READ)] if child_id else []
         if not commands:
             return
         kind, _, _, child_id, cum_qty, *_ = commands[-1]
@@ -290,14 +305,18 @@ class VenueChildren:
         logger.warning("%s refuses child order %d: %s", self._venue.name, child.child_id, why)
         return [self._command(CommandKind.END_CHILD, child.child_id, 0, 0)]
 
-    def _of_report(self, message: FixMessage) -> list[Command]:
-        get = message.get
-        name = get(41) or get(11) or ""
+    def _child_id_in(self, message: FixMessage) -> int | None:
+        name = message.get(41) or message.get(11) or ""
         digits = name.removeprefix(self._prefix)
         if digits == name or not (digits.isascii() and digits.isdigit() and len(digits) < 19):
             logger.warning("%s reports the unknown order %s", self._venue.name, printable(name))
+            return None
+        return int(digits)
+
+    def _of_report(self, message: FixMessage) -> list[Command]:
+        if (child_id := self._child_id_in(message)) is None:
             return []
-        child_id, cum_qty = int(digits), parse_quantity(get(14) or "")
+        get, cum_qty = message.get, parse_quantity(message.get(14) or "")
         is_old_version = self._venue.version is FixVersion.FIX_4_2
         transaction = get(20) if is_old_version else None
         is_status = get(150) == "I" or transaction == "3"

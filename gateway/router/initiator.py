@@ -6,6 +6,7 @@ import logging
 from collections.abc import Iterable, Iterator
 from typing import Final, Protocol
 
+from cluster import bugs
 from gateway.fix.session_layer.session import (
     HEARTBEAT,
     Ended,
@@ -29,6 +30,7 @@ HEARTBEAT_S: Final = 10
 PROBE_EVERY_NS: Final = 500 * 10**6
 """A TestRequest shows that the venue is alive, and measures its latency."""
 LOGON_WITHIN_NS: Final = 10 * 10**9
+INTERNAL_ERROR: Final = "the router has had an internal error"
 _NUMBERS: Final = (34, 36, 7, 16, 45)
 _DEFAULT_APPL_VER_ID: Final = 1137, 9  # FIX 5.0 SP2
 
@@ -126,6 +128,15 @@ class Initiator:
         return self.session.send(msg_type, body, sending_time, child_id)
 
     def receive(self, data: bytes, now_ns: int) -> None:
+        """A bug ends the session. The next Logon discards the venue's prices."""
+        try:
+            self._receive(data, now_ns)
+        except Exception as error:
+            last = self.session.next_in - 1
+            bugs.contain(error, f"the session at {self.name} ends after message {last}")
+            self.end(INTERNAL_ERROR, now_ns)
+
+    def _receive(self, data: bytes, now_ns: int) -> None:
         for message in self._decoder.feed(data):
             if self.has_ended:
                 return

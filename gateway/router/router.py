@@ -4,11 +4,13 @@ messages out."""
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, Final
 
+from cluster import bugs
 from gateway.router.children import Child, Counters, VenueChildren
-from gateway.router.initiator import Initiator, NoStore
+from gateway.router.initiator import INTERNAL_ERROR, Initiator, NoStore
 from gateway.router.prices import VenuePrices
 from gateway.router.settings import RouterSettings, VenueSettings
 from gateway.router.subscriptions import ALL
@@ -68,6 +70,18 @@ class Venue:
         if initiator is not self.for_orders:
             self._unstored.forget()
         return data
+
+    @contextmanager
+    def containing(self, now_ns: int) -> Iterator[None]:
+        """A bug ends the sessions at this venue alone. Its prices are then withdrawn, and the
+        router asks about the open children after the next Logon."""
+        try:
+            yield
+        except Exception as error:
+            bugs.contain(error, f"the sessions at {self.settings.name} end")
+            for each in self.for_orders, self.for_prices:
+                if each.is_active:
+                    each.end(INTERNAL_ERROR, now_ns)
 
     def on_event(self, event: Any, time_ns: int, now_ns: int) -> None:
         if isinstance(event, OrderRouted):
@@ -167,14 +181,17 @@ class Router:
             if self._new is not None and isinstance(event, OrderRouted | ChildEnded):
                 self._new.add(event.child_id)
             if (venue := self.venues.get(getattr(event, "venue", ""))) is not None:
-                venue.on_event(event, time_ns, now_ns)
+                with venue.containing(now_ns):
+                    venue.on_event(event, time_ns, now_ns)
         for venue in self.venues.values():
             venue.children.answered(answered)
 
     def report(self, now_ns: int) -> None:
         for venue in self.venues.values():
-            venue.report(self._answered, now_ns)
+            with venue.containing(now_ns):
+                venue.report(self._answered, now_ns)
 
     def on_time(self, now_ns: int) -> None:
         for venue in self.venues.values():
-            venue.on_time(now_ns)
+            with venue.containing(now_ns):
+                venue.on_time(now_ns)

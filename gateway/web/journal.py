@@ -8,14 +8,16 @@ have open orders or were used recently.
 from __future__ import annotations
 
 import sqlite3
+from collections import deque
 from collections.abc import Callable, Container
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import msgspec
 
-from cluster import system
+from cluster import bugs, system
 from cluster.codec import Position
 from cluster.gaps import Gap, Gaps
 from cluster.storage.database import (
@@ -45,7 +47,7 @@ from gateway.web.journal_tables import (
     Row,
 )
 from gateway.web.memos import is_of_a_named_change
-from gateway.web.orders import ORDER_EVENTS, Account, Change, Order, Orders
+from gateway.web.orders import LISTED, ORDER_EVENTS, REJECTED, Account, Change, Order, Orders
 from oms.accounts.statement import KINDS, Statement
 from oms.events import (
     AccountDescribed,
@@ -66,6 +68,7 @@ _DAY_NS: Final = 86_400 * 1_000_000_000
 _DROP_INTERVAL_S: Final = 600.0
 IDLE_ACCOUNTS = 10_000
 """After so many accounts have been loaded, the journal looks for idle ones."""
+_ORDER_FIELDS: Final = OrderListed._fields.index("request_id")
 _CARRIED: Final = "carried "
 """With a web session and a name: the fact that `is_carried` reports."""
 
@@ -79,6 +82,10 @@ class Journal:
         """Open the file, or create it. Raises OSError if it cannot be used."""
         self.path = path
         self._kept_ns = kept_days * _DAY_NS
+        self.on_doubt: list[Callable[[str], None]] = []
+        """Called with an account that lacks an event because of a bug."""
+        self._unstored: deque[tuple[Exception, str]] = deque()
+        """From the writer's thread: the accounts of which it has dropped a row, with the cause."""
         self._drop_at_s = 0.0
         self._first_seq = 0.0, 0
         """The fact FIRST_SEQ, which the writer changes, and when to read it again."""
@@ -194,6 +201,29 @@ class Journal:
 
     def take(self, seq: int, time_ns: int, event: Event) -> Change | None:
         """Take the next event. Return the change of an order that it makes, if any."""
+        rows = len(self._rows)
+        try:
+            return self._take(seq, time_ns, event)
+        except Exception as error:
+            self.doubt(self.orders.name_of(event[1]), seq, error)
+        if event[0] in ORDER_EVENTS and event[0] != REJECTED and type(self._rows[rows]) is Fact:
+            # The exchange lists only open orders, so a filled one would count as canceled.
+            with suppress(Exception):  # the same bug
+                self.take_listed(seq, time_ns, event[1], _as_listed(event))
+        return None
+
+    def doubt(self, name: str, seq: int, error: Exception) -> None:
+        """A bug has kept event `seq`, or an earlier one, from an account. As after a gap, its next
+        request reads its orders and balances from the exchange, and no stream resumes before it."""
+        bugs.contain(error, f"account {name} is read again from the nodes after event {seq}")
+        self._rows += tables.doubts(name, seq)
+        if (account := self.orders.accounts.get(name)) is not None:
+            account.listed_seq = account.listed_ns = 0
+            account.positions, account.described_for = None, ""
+        for listener in self.on_doubt:
+            listener(name)
+
+    def _take(self, seq: int, time_ns: int, event: Event) -> Change | None:
         kind = event[0]
         if kind in ORDER_EVENTS:
             change = self.orders.apply(seq, time_ns, event)
@@ -255,6 +285,9 @@ class Journal:
 
     def on_time(self) -> None:
         """Free the closed orders that the file has by now."""
+        while self._unstored:
+            error, name = self._unstored.popleft()
+            self.doubt(name, self.last_seq, error)
         self.orders.forget_closed(self._writer.committed.number)
 
     async def keep_up(self) -> None:
@@ -377,7 +410,7 @@ class Journal:
 
     def _store(self, connection: sqlite3.Connection, rows: list[Row]) -> None:
         """Runs in the writer's thread. Old rows leave faster than new ones arrive."""
-        tables.store(connection, rows)
+        self._unstored += tables.store_what_fits(connection, rows)
         if system.monotonic() >= self._drop_at_s:
             before_ns, at_most = (
                 system.time_ns() - self._kept_ns,
@@ -395,6 +428,12 @@ def _decoding(
         return query(connection)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise sqlite3.DatabaseError(f"a row cannot be decoded: {error}") from error
+
+
+def _as_listed(event: Event) -> OrderListed:
+    """The state of an order, from the fields with which all its events start."""
+    values: list[Any] = [LISTED, *event[1:_ORDER_FIELDS], "", 0, 0]
+    return OrderListed(*values)
 
 
 def _progress(order: Order) -> tuple[object, ...]:

@@ -16,6 +16,7 @@ from gateway.web.journal_statements import read_head
 from gateway.web.journal_tables import (
     ALL_SYMBOLS,
     DROPPED_SEQ,
+    FAILED_SEQ,
     FILLS,
     FIRST_SEQ,
     PENDING_CANCEL,
@@ -195,6 +196,8 @@ def updates(
     return the number from which on the journal has all events."""
     if after_seq + 1 < (first_seq := read_fact(connection, FIRST_SEQ)):
         return first_seq
+    if after_seq < (failed_seq := read_fact(connection, FAILED_SEQ + account)):
+        return failed_seq + 1
     found = connection.execute(
         "SELECT sequence, time_ns, event FROM events INDEXED BY events_by_account "
         "WHERE account = ? AND sequence > ? AND is_update ORDER BY sequence LIMIT ?",

@@ -116,6 +116,9 @@ LISTED_SEQ: Final = "listed "
 """With the name of an account: Account.listed_seq. Earlier releases have 1 there."""
 LISTED_NS: Final = "listed_ns "
 """The same with the time."""
+_OF_THE_FILE: Final = sqlite3.OperationalError, sqlite3.DatabaseError
+FAILED_SEQ: Final = "failed "
+"""With the name of an account: the journal may lack its events up to this one, because of a bug."""
 NONE_LISTED: Final = Fact("listed", 0)
 """Removes these two facts of every account."""
 
@@ -220,6 +223,51 @@ def store(connection: sqlite3.Connection, rows: list[Row]) -> None:
             connection.execute("DELETE FROM facts WHERE name = ?", (row.name,))
             if row == (OLD_LAST_SEQ, 0):
                 connection.execute("DROP TABLE IF EXISTS old_events")
+
+
+def store_what_fits(connection: sqlite3.Connection, rows: list[Row]) -> list[tuple[Exception, str]]:
+    """As `store`, at the start of a transaction. A row that raises would do so after each restart,
+    so it is left out. Returns the exception and the account of each such row."""
+    if _bug_in_storing(connection, rows) is None:
+        return []
+    connection.rollback()
+    connection.execute("BEGIN IMMEDIATE")
+    failed = []
+    for row in rows:
+        if (error := _store_alone(connection, row)) is None:
+            continue
+        if isinstance(row, Fact):
+            raise error
+        if isinstance(row, Change):  # the state of the order may fit without its event
+            _store_alone(connection, Change(row.seq, row.time_ns, (), row.order, row.before))
+            store(connection, doubts(row.order.account, row.seq))
+        failed.append((error, row.order.account if isinstance(row, Change) else row.account))
+    return failed
+
+
+def _store_alone(connection: sqlite3.Connection, row: Row) -> Exception | None:
+    connection.execute("SAVEPOINT one")
+    if (error := _bug_in_storing(connection, [row])) is not None:
+        connection.execute("ROLLBACK TO one")
+    connection.execute("RELEASE one")
+    return error
+
+
+def _bug_in_storing(connection: sqlite3.Connection, rows: list[Row]) -> Exception | None:
+    """Raises the failures of the file and of the disk."""
+    try:
+        store(connection, rows)
+    except Exception as error:
+        if isinstance(error, OSError) or type(error) in _OF_THE_FILE:
+            raise
+        return error
+    return None
+
+
+def doubts(account: str, seq: int) -> list[Row]:
+    """The rows that say that an account may lack its events up to this one."""
+    unlisted = Fact(LISTED_SEQ + account, 0), Fact(LISTED_NS + account, 0)
+    return [*unlisted, Fact(FAILED_SEQ + account, seq)]
 
 
 def _event_rows(changes: list[Change]) -> Iterator[tuple[Any, ...]]:

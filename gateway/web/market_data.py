@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from cluster import system
+from cluster import bugs, system
 from cluster.server.failures import report_failure
 from cluster.server.http_library import aiohttp
 from cluster.server.limited_log import LimitedLog
@@ -249,7 +249,10 @@ class MarketData:
                     return
                 self.newest[topic] = data
                 for listener in self.listeners:
-                    listener(topic, data)
+                    try:
+                        listener(topic, data)
+                    except Exception as error:
+                        bugs.report(error, f"a stream lacks one update of {tick.symbol}")
         elif tick.type == "ERROR":
             _of_ticks.warning("ticks of %s: %s", self._choice.url, data[:200])
 

@@ -43,7 +43,9 @@ _NAMED_ELSEWHERE: Final = frozenset({LISTED, REPLACED, _ALLOCATED, _CANCEL_PENDI
 _SESSION_WAITS: Final = int(EventKind.SESSION_WAITS)
 _SESSION_CONTINUES: Final = int(EventKind.SESSION_CONTINUES)
 _WAITING_MAX: Final = 1_000
-"""Requests of one account that may wait in the state machine."""
+"""Requests of one account that may wait in the state machine. Cancels have as much room again."""
+_CANCEL: Final = int(CommandKind.CANCEL_ORDER_BY_ID)
+_CANCELS: Final = _CANCEL, int(CommandKind.CANCEL_ORDERS)
 
 _names: Final = WeakKeyDictionary[system.System, tuple[str, Iterator[int]]]()
 """The prefix and the numbers of each gateway in this process."""
@@ -150,6 +152,7 @@ class WebOrderEntry:
         self._waits: deque[tuple[float, asyncio.Future[bool]]] = deque()
         self._outage = OutageMonitor()
         self._is_abandoned = False
+        journal.on_doubt.append(self._on_doubt)
 
     @property
     def last_seq(self) -> int:
@@ -186,25 +189,28 @@ class WebOrderEntry:
                 self._waiting.discard(event[1])
                 continue
             change = take(seq, time_ns, event)
-            if change is not None:
-                changes.append(change)
-                if kind == DELAYED or self._delayed:
-                    released += self._note_delay(kind, change)
-            elif kind in self.on_event:
-                self.on_event[kind](event)
-            name = _name_of(event) if kind in _NAMED_ELSEWHERE else event[_NAME]
-            request = requests.get((event[1], name))
-            if request is None:
-                continue
-            request.events.append((seq, event))
-            if change is not None:
-                request.changes.append(change)
-            elif request.on_event is not None:
-                request.on_event(seq, time_ns, event)
-            elif kind == request.last_kind:
-                request.last_kind = 0
-                if request.answered_ns is not None:
-                    self._complete(request)
+            try:
+                if change is not None:
+                    changes.append(change)
+                    if kind == DELAYED or self._delayed:
+                        released += self._note_delay(kind, change)
+                elif kind in self.on_event:
+                    self.on_event[kind](event)
+                name = _name_of(event) if kind in _NAMED_ELSEWHERE else event[_NAME]
+                request = requests.get((event[1], name))
+                if request is None:
+                    continue
+                request.events.append((seq, event))
+                if change is not None:
+                    request.changes.append(change)
+                elif request.on_event is not None:
+                    request.on_event(seq, time_ns, event)
+                elif kind == request.last_kind:
+                    request.last_kind = 0
+                    if request.answered_ns is not None:
+                        self._complete(request)
+            except Exception as error:
+                self.journal.doubt(self.journal.orders.name_of(event[1]), seq, error)
         self.journal.passed(batch.last_event_seq)
         if changes:
             for listener in self.on_changes:
@@ -217,10 +223,20 @@ class WebOrderEntry:
         unanswered = self._unanswered
         while unanswered and unanswered[0].number <= batch.answered:
             request = unanswered.popleft()
-            if request.key[0] in self._waiting:
+            # A cancel may have passed the commands that wait.
+            if request.key[0] in self._waiting and not (
+                request.command[0] == _CANCEL and request.changes
+            ):
                 self._in_log.setdefault(request.key[0], []).append(request)
             else:
                 self._note_answer(request)
+
+    def _on_doubt(self, account: str) -> None:
+        """The open requests of the account may lack an event, so their outcome is unknown."""
+        for request in self.all_under_way(web_session(account)):
+            for waiter in request.waiters:
+                if not waiter.done():
+                    waiter.set_result(False)
 
     def _note_delay(self, kind: int, change: Change) -> list[Request]:
         """Return the requests whose wait ends with this change. Any event ends a delay."""
@@ -285,7 +301,10 @@ class WebOrderEntry:
         Raises NotSent."""
         key = (command[1], name)
         assert key not in self._requests, f"{name} is under way already"
-        if self._outage.is_long or len(self._in_log.get(key[0], ())) >= _WAITING_MAX:
+        waiting = self._in_log.get(key[0], ())
+        if command[0] in _CANCELS and len(waiting) >= _WAITING_MAX:
+            waiting = [each for each in waiting if each.command[0] in _CANCELS]
+        if self._outage.is_long or len(waiting) >= _WAITING_MAX:
             raise NotSent
         try:
             number = self.cluster.submit(command)

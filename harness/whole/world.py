@@ -100,6 +100,7 @@ class WholeExchange(Services, WatchedExchange):
 
     def check(self) -> None:
         """The nodes of a site that has been replaced must stop, so that is no failure."""
+        self.check_bugs()
         if not any(isinstance(each.error, Superseded) for each in self.running.values()):
             super().check()
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from itertools import chain, count
 from typing import Final
 
+from cluster import bugs
 from marketdata.fix import requests, securities
 from marketdata.fix.market import Instrument, Market, Print
 from marketdata.fix.refreshes import FULL, INDEX, PRINTS_PER_MESSAGE, Terms, Topic, View
@@ -177,7 +178,12 @@ class Subscriptions:
         while in_turn and work < _TURN:
             subscriber, _ = in_turn.popitem(last=False)
             if subscriber.peer.has_room:
-                work += subscriber.serve() + _WRITE
+                try:
+                    work += subscriber.serve() + _WRITE
+                except Exception as error:
+                    bugs.contain(error, "a subscriber of market data is logged out")
+                    subscriber.peer.log_out("An internal error has occurred; subscribe again")
+                    continue
                 if subscriber.has_work:
                     in_turn[subscriber] = None
         self._is_awake = False

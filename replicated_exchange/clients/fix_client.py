@@ -266,6 +266,10 @@ class FixClient:
             self.disconnects += not self._stopping
             self._closed.set()
 
+    def connection_failed(self, connection: Connection, error: Exception) -> None:
+        """The exception may be the caller's own, so the event loop gets it."""
+        raise error
+
     # ---- messages in
 
     def take(self, connection: Connection, inbox: Inbox) -> None:

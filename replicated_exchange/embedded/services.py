@@ -8,8 +8,9 @@ import contextlib
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from datetime import UTC, time, timedelta
 from typing import TYPE_CHECKING, Any, Final
+from weakref import WeakKeyDictionary
 
-from cluster import process_metrics, system
+from cluster import bugs, process_metrics, system
 from cluster.http import CONDITION_S
 from cluster.server.http_library import forget_servers
 from exchange import pairs, processes
@@ -58,6 +59,8 @@ class Services:
         self.running: dict[str, RunningService] = {}
         """The latest service of each name, also if it has ended."""
         self._on_host = on_host
+        self._names = WeakKeyDictionary[system.System, str]()
+        """Of all services that were started, also those that have ended."""
         self._commands: list[Command] = []
         # The same random values would give a gateway the incarnation that it has had before.
         self._repeats = not any(config.data_dir.glob("node-*"))
@@ -91,7 +94,7 @@ class Services:
         """Start every service, and wait until all are ready. Raises EmbeddedError."""
         processes.check_data_dir(self.config)
         processes.check_no_unfinished_restore(self.config)
-        if not process_metrics.page():
+        if not process_metrics.is_described():
             process_metrics.describe(build_labels(), {})
         self._add_partitions()
         local = [(each, one) for each in self.partitions for one in each.config.local_processes()]
@@ -118,7 +121,7 @@ class Services:
         if name not in known:
             raise ValueError(f"there is no service {name!r}: the names are {', '.join(known)}")
         started = RunningService(self.loop, config, known[name], repeats=self._repeats)
-        self.running[name] = started
+        self.running[name], self._names[started.host] = started, name
         if self._on_host is not None:
             self._on_host(started.host)
         return started
@@ -185,8 +188,17 @@ class Services:
             await asyncio.gather(*(each.stop() for each in some))
         forget_servers()
 
+    def check_bugs(self) -> None:
+        """Raise EmbeddedError if a service has caught a bug (cluster/bugs.py)."""
+        for each in self.partitions:
+            for service, sentence in bugs.caught:
+                if name := each._names.get(service):
+                    path = log_path(each.config, name)
+                    raise EmbeddedError(f"{name} has had an {sentence}. Its log is {path}")
+
     def check(self) -> None:
-        """Raise EmbeddedError if a service has ended with an error."""
+        """The same, and also if a service has ended with an error."""
+        self.check_bugs()
         for each in self.partitions:
             for started in each.running.values():
                 if started.error is not None:

@@ -18,6 +18,7 @@ from gateway.ouch.connection import Connection, ConnectionState
 from gateway.ouch.outbound import Outbound
 from oms.events import EventKind
 from protocols import ouch50
+from protocols.ouch50_fields import Ouch50Error
 from protocols.ouch50_messages import AccountQuery
 from protocols.soupbintcp import encode_login_request, encode_unsequenced_data
 
@@ -190,7 +191,8 @@ def test_more_than_a_login_from_a_stranger_ends_the_connection(tmp_path):
     assert connection.state is ConnectionState.CLOSING
 
 
-def test_an_event_that_makes_no_message_costs_its_session_and_no_other(tmp_path, caplog):
+def test_an_event_that_makes_no_message_costs_its_session_and_no_other(bug, tmp_path, caplog):
+    bug.expect(Ouch50Error)
     player = OuchScriptPlayer(tmp_path)
     player.play(["1-> login", "2-> login"])
     gateway = player.clients["1"].transport.protocol._gateway
@@ -202,7 +204,8 @@ def test_an_event_that_makes_no_message_costs_its_session_and_no_other(tmp_path,
     assert "OUCH1 is disabled" in caplog.text
 
 
-def test_what_comes_before_an_event_that_makes_no_message_is_numbered(tmp_path):
+def test_what_comes_before_an_event_that_makes_no_message_is_numbered(bug, tmp_path):
+    bug.expect(Ouch50Error)
     player = OuchScriptPlayer(tmp_path)
     player.play(["1-> login", "2-> login"])
     gateway = player.clients["1"].transport.protocol._gateway

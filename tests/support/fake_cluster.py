@@ -380,6 +380,10 @@ class FakeClusterClient:
     def pending(self) -> int:
         return self._next_number - 1 - self._answered
 
+    @property
+    def answered(self) -> int:
+        return self._answered
+
     def submit(self, command: Command) -> int:
         return self.submit_all((command,))
 

@@ -206,6 +206,8 @@ async def test_requests_in_flight_have_a_bound(lab, monkeypatch):
     async with stream(lab, (await lab.add_user("eli")).headers) as socket:
         assert statuses(await ask(socket, *map(enter, ("e1", "e2", "e3")))) == [201, 201, 429]
         assert statuses(await ask(socket, enter("e3"))) == [201]
+        cancel = {"action": "cancel", "origClientOrderId": "e3"}
+        assert statuses(await ask(socket, enter("e4"), enter("e5"), cancel)) == [201, 201, 200]
 
 
 async def test_only_a_trader_with_valid_credentials_has_orders(lab, monkeypatch):

@@ -65,6 +65,10 @@ class Notes:
             del self._texts[name]
         return text
 
+    def forget_texts(self) -> None:
+        """After a bug: the open requests are answered without their notes, as after a crash."""
+        self._texts.clear()
+
     def forget_copies(self, through_seq: int) -> None:
         """Messages up to this number have been answered."""
         self.copies = {name: seq for name, seq in self.copies.items() if seq > through_seq}

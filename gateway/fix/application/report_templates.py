@@ -90,8 +90,8 @@ def _learn(
         return _examined(values, variables) or template_of(
             partial(_report_marked, reporter, dialect, event, values, variables)
         )
-    except (ArithmeticError, AssertionError, AttributeError, LookupError, TypeError, ValueError):
-        return None  # the event is malformed, and its report fails in its own turn
+    except Exception:
+        return None  # the report fails in its own turn (failed_reports.py)
 
 
 def _named_values(event: Event) -> Iterator[tuple[str, Any]]:

@@ -20,6 +20,7 @@ from gateway.templates import (
     Piece,
     number_mark,
     packed_pieces,
+    request_lesson,
     template_of,
     text_mark,
 )
@@ -123,7 +124,8 @@ def rules_of(dictionary: FixDictionary) -> bytes:
 
 def request_templates(sender: Sender, comp_id: str) -> native.core.Templates:
     """The templates for the messages of `sender` to the gateway `comp_id`."""
-    return native.core.Templates(partial(_learn, sender, comp_id), TEMPLATES_PER_SESSION)
+    learn = partial(request_lesson, partial(_learn, sender, comp_id))
+    return native.core.Templates(learn, TEMPLATES_PER_SESSION)
 
 
 def _learn(sender: Sender, comp_id: str, frame: bytes, variables: int) -> Lesson:

@@ -66,7 +66,7 @@ def _group(text: str) -> int | None:
 
 def _moment(text: str) -> int | None:
     moment_ns = parse_utc_timestamp(text)
-    return moment_ns if moment_ns is not None and moment_ns <= _LAST_NS else None
+    return moment_ns if moment_ns is not None and -_LAST_NS <= moment_ns <= _LAST_NS else None
 
 
 def _end_of_day(zone: tzinfo, text: str) -> int | None:
@@ -97,7 +97,7 @@ _AMOUNTS: Final[dict[int, tuple[Callable[[str], int | None], str]]] = {
     **dict.fromkeys((99, 1102), (parse_fix_price, A_PRICE)),
     **dict.fromkeys((110, 111, 1085, 1086, 1088, 1138), (parse_quantity, SHARES)),
     211: (parse_offset, "an offset: a price with an optional sign"),
-    126: (_moment, "a time before the year 2262"),
+    126: (_moment, "a time between the years 1678 and 2261"),
     **dict.fromkeys((2362, 7928), (_group, f"a group number from 1 to {HIGHEST_GROUP}")),
     2964: (_INSTRUCTIONS_OF_SELF_TRADES.get, "1 (cancel the aggressor), 2 (the passive), 3 (both)"),
     8000: (

@@ -12,6 +12,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Final
 
 from gateway.fix.application.accounts import collateral, positions
+from gateway.fix.application.failed_reports import report_or_news
 from gateway.fix.application.reports import (
     ORDER_MASS_CANCEL_REPORT,
     application_message,
@@ -128,7 +129,9 @@ class Join:
     def _report(self, answer: TimedEvent, event: Event) -> Message:
         session = self._session
         time, notes = answer.transact_time, session.notes
-        return application_message(event, answer.event_seq, time, session.dialect, notes)
+        return report_or_news(
+            application_message, event, answer.event_seq, time, session.dialect, notes
+        )
 
     def _lacking(self, text: str) -> list[Message]:
         """BusinessMessageReject(j) if a partition is missing."""

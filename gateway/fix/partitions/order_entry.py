@@ -16,8 +16,7 @@ from collections.abc import Hashable, Sequence
 from itertools import count
 from typing import Any, Final, cast
 
-from cluster import system
-from cluster.client import COMMANDS_PER_FRAME
+from cluster import bugs, system
 from gateway.audience import Numbered
 from gateway.fix.application.allocations import Rejection, rejected
 from gateway.fix.application.open_requests import MAX_LISTINGS
@@ -50,6 +49,10 @@ _QUICK_REFUSALS: Final = 10
 and is asked every _RETRY_NS."""
 _RETRY_NS: Final = 2 * NS_PER_SECOND
 _UNCLAIMED_MAX: Final = 1_000
+_NOT_JOINED: Final = (
+    "The request was carried out, but its answer is missing because of an internal error. "
+    "Contact the exchange operator"
+)
 
 
 class CommonOrderEntry(Merging):
@@ -95,9 +98,15 @@ class CommonOrderEntry(Merging):
     # ---- messages of clients ----
 
     def _room(self, leg: Leg) -> int:
-        settings, client = self.settings, self.links[leg.number].client
-        of_session = settings.max_pending_per_session - leg.unanswered.count
-        return min(of_session, settings.max_pending - client.pending, COMMANDS_PER_FRAME)
+        return self._room_for(leg, self.links[leg.number].client)
+
+    def _is_read_ahead(self, session: ClientSession) -> bool:
+        most, legs = self.settings.max_pending_per_session, cast(CommonSession, session).legs
+        return any(leg.unanswered.count >= most and not leg.is_down for leg in legs)
+
+    def _is_too_many(self, session: ClientSession, message: FixMessage) -> bool:
+        joins = cast(CommonSession, session).joins
+        return len(joins) >= MAX_LISTINGS or super()._is_too_many(session, message)
 
     def _is_full(self, session: ClientSession | None = None) -> bool:
         """Whether the next message of a session must wait. A rejected one takes memory for as long
@@ -180,7 +189,7 @@ class CommonOrderEntry(Merging):
     ) -> None:
         """Start a request that concerns several partitions, or refuse it."""
         (message, seq, _), now = request.received, format_utc_timestamp(now_ns)
-        outcome = _refusal(session, message, seq, now) or self._translate(
+        outcome = _refusal(session, message, seq, now) or self._translate_or_reject(
             session, message, seq, now
         )
         if isinstance(outcome, Answer):
@@ -221,8 +230,10 @@ class CommonOrderEntry(Merging):
         if join is None and not is_covered:
             idle, session.unanswered = session.unanswered, leg.unanswered
             self._queue, self._waiting = self.links[leg.number].client, self._busy[leg.number]
-            super()._deliver(session, request.received, now_ns, request.received_ns)
-            self._queue, session.unanswered = cast(Any, self._all), idle
+            try:
+                super()._deliver(session, request.received, now_ns, request.received_ns)
+            finally:
+                self._queue, session.unanswered = cast(Any, self._all), idle
         elif join is not None and is_covered and join.runs_once:
             if isinstance(join, Books):
                 join.forget(leg.number)
@@ -250,7 +261,11 @@ class CommonOrderEntry(Merging):
             self._send_all(session, join.due(), now)
             return
         session.joins.remove(join)
-        messages = join.finish(now)
+        try:
+            messages = join.finish(now)
+        except Exception as error:
+            bugs.report(error, f"message {join.seq} of {session.fix.peer} lacks its answer")
+            messages = [business_reject(join.message, join.seq, OTHER, _NOT_JOINED)]
         self._send_all(session, messages[:-1], now)
         for last in messages[-1:]:
             self._send(session, *last, now, answered_seq=join.seq)
@@ -283,6 +298,8 @@ class CommonOrderEntry(Merging):
         leg = legs[self._link.number]
         self._queue, session.waits = self._link.client, leg.waits
         super()._on_events(session, events, place, time_ns, now_ns)
+        if leg.waits and not session.waits:
+            self._read_ahead.end(leg)
         self._queue, leg.waits = cast(Any, self._all), session.waits
         session.waits = leg.waits or (len(legs) > 1 and any(each.waits for each in legs))
 
@@ -542,6 +559,7 @@ class CommonOrderEntry(Merging):
             for leg in session.legs[link.number : link.number + 1]:
                 leg.is_open, leg.opening, leg.canceling, leg.verdict = False, None, None, None
                 leg.waits, leg.may_be_open = False, True
+                self._read_ahead.end(leg)
                 self._give_up(session, leg, now_ns)
                 if leg.unanswered.count:
                     first_seq = leg.unanswered.first_seq

@@ -25,6 +25,7 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Annotated, Final, NamedTuple, Protocol, TypeAlias
 
+from cluster import bugs
 from gateway.fix.session_layer.settings import FixSettings
 from gateway.fix.session_layer.store import StoredMessage
 from protocols.fix import (
@@ -69,6 +70,9 @@ behind it would wait for as long as the client sends heartbeats."""
 LOGOUT_GAP_TIMEOUT_S: Final = 2
 """The same when a Logout waits behind the gap."""
 _OUT_OF_RANGE: Final = SessionRejectReason.VALUE_OUT_OF_RANGE
+_NOT_CHECKED: Final = (
+    "An internal error has occurred; the message had no effect. Contact the operator"
+)
 _DEFAULTS: Final = FixSettings()
 
 
@@ -797,9 +801,13 @@ class FixSession:
         self.next_in = seq + 1
         is_again = message.get(43) == "Y"
         if self._is_acceptor:
-            reject = self.dictionary.validate(message)
-            if reject is None and is_again:
-                reject = self._possible_duplicate_problem(message)
+            try:
+                reject = self.dictionary.validate(message)
+                if reject is None and is_again:
+                    reject = self._possible_duplicate_problem(message)
+            except Exception as error:
+                bugs.report(error, f"message {seq} of {self.peer} is rejected")
+                reject = SessionReject(None, SessionRejectReason.OTHER, _NOT_CHECKED)
             if reject is not None:
                 self._reject(message, reject, now_ns)
                 return None
@@ -837,6 +845,11 @@ class FixSession:
         if limit.is_abused:
             self._ignored = LimitIgnored(f"{self.limit_text} and kept exceeding that limit", False)
         return True
+
+    def is_within_limit(self, message: FixMessage, now_ns: int) -> bool:
+        """Whether its rate limit has room for a message. Nothing is counted."""
+        limit = self._limits.get(message.msg_type, self._limit)
+        return not limit.per_s or limit.allowed(now_ns) > 0
 
     @property
     def limit_text(self) -> str:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 import native
 from gateway.audience import Numbered
 from gateway.fix.application.dialects import DIALECTS
+from gateway.fix.application.failed_reports import report_or_news
 from gateway.fix.application.open_requests import Notes
 from gateway.fix.application.report_templates import Reporter, report_templates
 from gateway.fix.receipts import Receipt
@@ -113,7 +114,9 @@ class SessionCopy:
                 version, at = version or self.client.version, format_utc_timestamp(time_ns)
                 self._mark(store.numbering._replace(version=version, is_version_open=False))
                 notes = Notes(has_extension_packs=self.client.extension_packs)
-                message = self._how.reporter(event, event_seq, at, DIALECTS[version], notes)
+                message = report_or_news(
+                    self._how.reporter, event, event_seq, at, DIALECTS[version], notes
+                )
                 frame = self._encoders[version].encode(*message, store.next_out, at)
                 self._append(frame, event_seq, is_admin=False)
 

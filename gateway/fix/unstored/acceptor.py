@@ -12,6 +12,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
+from cluster import bugs
 from cluster.client import EventBatch
 from cluster.folders import make_folder
 from gateway.control import Refused
@@ -32,7 +33,7 @@ from gateway.fix.session_layer.session import (
 )
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from gateway.fix.unstored.session import UNSENT_BYTES, Client, Login, UnstoredConnection
-from gateway.order_entry import BaseOrderEntry, PastEvent
+from gateway.order_entry import INTERNAL_ERROR, BaseOrderEntry, PastEvent
 from protocols.fix import FixMessage
 from protocols.fix_application import Application
 from protocols.fix_validation import printable
@@ -240,6 +241,15 @@ class Acceptor(BaseOrderEntry[FixGatewaySettings]):
         if client is not None and client.login.connection is connection:
             client.fix.disconnected()
             self._unbind(client, "the connection was lost")
+
+    def connection_failed(self, connection: Connection, error: Exception) -> None:
+        """End the connection, and with it the session and its subscriptions."""
+        assert isinstance(connection, UnstoredConnection), f"{connection} has a store"
+        client = connection.client
+        bugs.contain(error, f"{client.fix.peer if client else connection.peer} is disconnected")
+        if client is not None and client.login.connection is connection:
+            self._log_out(client, INTERNAL_ERROR)
+        connection.finish(self.clock_ns())
 
     def _log_out(self, client: Client, text: str) -> None:
         now_ns = self.clock_ns()

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from cluster import system
+from cluster import bugs, system
 from gateway.dates import Dates
 from gateway.http.amounts import NS_PER_S
 from gateway.http.errors import ApiError
@@ -55,8 +55,11 @@ class StreamBars:
             await asyncio.sleep(_HALF_MINUTE_S - system.time() % _HALF_MINUTE_S + _LATE_S)
             minute, rest_ns = divmod(system.time_ns(), _MINUTE_NS)
             send = self.send_minute if rest_ns < _MINUTE_NS // 2 else self.send_updates
-            with contextlib.suppress(ApiError):  # a client can request a missed bar over HTTP
-                await send((minute - 1) * _MINUTE_NS)
+            try:
+                with contextlib.suppress(ApiError):  # a client can request a missed bar over HTTP
+                    await send((minute - 1) * _MINUTE_NS)
+            except Exception as error:
+                bugs.report(error, "the streams lack the bars of one minute")
 
     async def send_minute(self, minute_ns: int) -> None:
         """Send the bars of a minute that has ended. Raises ApiError."""

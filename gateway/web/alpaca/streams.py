@@ -16,6 +16,7 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import Meta, Struct
 
+from cluster import bugs
 from cluster.server.failures import report_failure
 from cluster.server.http_library import aiohttp, web
 from cluster.server.websockets import INTERVAL_MS, Pacer, Throttle, new_socket
@@ -129,6 +130,7 @@ class TradeUpdates:
         """The readers that listen to trade updates, by account."""
         for entry in entries:
             entry.on_changes.append(self._on_changes)
+            entry.journal.on_doubt.append(self._close_readers)
 
     def routes(self) -> list[Route]:
         """The routes of this class."""
@@ -187,11 +189,22 @@ class TradeUpdates:
 
     def _on_changes(self, changes: list[Change]) -> None:
         for change in changes:
-            if readers := self._listeners.get(change.order.account):
-                for update in _updates(change):
-                    message = _message("trade_updates", update)
+            if readers := self._listeners.get(account := change.order.account):
+                try:
+                    messages = [_message("trade_updates", each) for each in _updates(change)]
+                except Exception as error:
+                    cost = f"the trade updates of account {account} end at event {change.seq}"
+                    bugs.report(error, cost)
+                    self._close_readers(account)
+                    continue
+                for message in messages:
                     for reader in readers:
                         reader.put(message, change.seq)
+
+    def _close_readers(self, account: str) -> None:
+        for reader in self._listeners.get(account, ()):
+            reason = "an internal error has lost an update: read the orders again"
+            reader.close(aiohttp.WSCloseCode.INTERNAL_ERROR, reason)
 
 
 class DataStream:

@@ -19,8 +19,7 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from msgspec import Meta, Struct
 
-from cluster import system
-from cluster.server.failures import report_failure
+from cluster import bugs, system
 from cluster.server.http_library import aiohttp, web
 from cluster.server.websockets import INTERVAL_MS, INTERVAL_MS_MAX, Pacer, SharedState, new_socket
 from gateway.http.access_log import record_message, record_opening
@@ -75,6 +74,7 @@ from oms.state.users import web_session
 from oms.terms import as_terms
 from protocols.event_positions import Position
 
+_FAILED: Final = "an internal error has lost an update: read all lists again"
 NOT_KEPT: Final = 4410
 HEARTBEAT_S: Final = 5.0
 _HEARTBEATS_PER_TURN: Final = 20
@@ -252,7 +252,12 @@ class Subscriber(Reader):
     def follow_orders(self, follower: Follower, resume: Coroutine[Any, Any, None]) -> None:
         self.followers.append(follower)
         self.resuming.append(task := asyncio.create_task(resume))
-        task.add_done_callback(report_failure)
+        task.add_done_callback(self._on_resumed)
+
+    def _on_resumed(self, task: asyncio.Task[None]) -> None:
+        if not task.cancelled() and isinstance(error := task.exception(), Exception):
+            bugs.contain(error, f"a stream of account {self.identity.user.account} is closed")
+            self.close(NOT_KEPT, _FAILED)
 
 
 @dataclass(slots=True, eq=False)
@@ -275,6 +280,7 @@ class UpdateFeed:
         self.entry = entry
         self.of_account: defaultdict[str, set[Follower]] = defaultdict(set)
         entry.on_changes.append(self._on_changes)
+        entry.journal.on_doubt.append(self._close_readers)
 
     async def admits(self, follower: Follower) -> bool:
         """Close the reader unless its updates can continue at its position."""
@@ -343,15 +349,26 @@ class UpdateFeed:
             account, message = change.order.account, b""
             for follower in of_account.get(account, ()):
                 if follower.is_live:
-                    message = message or order_update(
-                        account, change.seq, change.time_ns, change.event
-                    )
+                    message = message or self._update_or_close(change)
                     updates[follower].append((message, change.seq))
                     follower.after = change.seq
                 elif follower.held is not None:
                     follower.held.append(change)
         for follower, messages in updates.items():
             follower.reader.put_all(messages)
+
+    def _update_or_close(self, change: Change) -> bytes:
+        account = change.order.account
+        try:
+            return order_update(account, change.seq, change.time_ns, change.event)
+        except Exception as error:
+            bugs.report(error, f"the streams of account {account} end at event {change.seq}")
+            self._close_readers(account)
+            return b""
+
+    def _close_readers(self, account: str) -> None:
+        for follower in self.of_account.get(account, ()):
+            follower.reader.close(NOT_KEPT, _FAILED)
 
 
 class Stream:

@@ -8,7 +8,6 @@ command before it first waits, so the commands of one connection reach the log i
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Annotated, Any, Final, Literal
@@ -16,9 +15,8 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from msgspec import Meta, Raw, Struct
 
-from cluster import system
+from cluster import bugs, system
 from cluster.server.http_library import web
-from cluster.server.limited_log import LimitedLog
 from gateway.http.access_log import record_answer, record_message
 from gateway.http.decoding import invalid, json_decoder
 from gateway.http.endpoint import Call, Endpoints, Route
@@ -48,8 +46,6 @@ _RETRY: Final = {"Retry-After": "1"}
 RequestId = (
     Annotated[str, Meta(min_length=1, max_length=64)] | Annotated[int, Meta(ge=0, le=2**53 - 1)]
 )
-
-_of_bugs = LimitedLog(logging.getLogger(__name__))
 
 
 class _Head(Struct, gc=False):
@@ -202,7 +198,7 @@ class StreamOrders:
         if self._is_stopping:
             detail = "the gateway is stopping, so this request was not sent: use another gateway"
             raise ApiError(Code.EXCHANGE_AWAY, detail, headers=_RETRY)
-        if sender.in_flight > IN_FLIGHT_MAX:
+        if sender.in_flight > IN_FLIGHT_MAX * (2 if message.action == "cancel" else 1):
             detail = f"{IN_FLIGHT_MAX} requests of this connection have no answer: wait for them"
             raise ApiError(Code.TOO_MANY_REQUESTS, detail, headers=_RETRY)
         decode = self._decoders.get(message.action)
@@ -227,7 +223,7 @@ class StreamOrders:
 def _problem_of(error: Exception, headers: dict[str, str]) -> Problem:
     """The body of the answer to a request that has failed. Adds the headers of a refusal."""
     if not isinstance(error, ApiError):
-        _of_bugs.warning("a request on /v1/stream failed", exc_info=error)
+        bugs.report(error, "a request on /v1/stream failed")
         return ApiError(Code.FAILED).problem
     headers |= error.headers
     return error.problem

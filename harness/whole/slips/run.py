@@ -99,6 +99,8 @@ async def _outcome(draw: Draw, folder: Path, stories: Sequence[Story]) -> Outcom
         site.keeps_few_events = _has_one_site(draw.seed) or _is_old(draw.seed)
     try:
         await _play(room, draw, stories)
+        for place in room.places.values():
+            place.check_bugs()
     except Exception as error:
         failure = described(error, Broken)
     finally:

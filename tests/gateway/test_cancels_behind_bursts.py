@@ -1,0 +1,63 @@
+"""On a whole exchange, a cancel passes the costly orders for which its session waits."""
+
+import asyncio
+
+import pytest
+from support.spare_lab import Member
+from support.web_lab import web_lab
+
+from gateway.web import order_entry
+from replicated_exchange.clients.fix_client import new_order_single, order_cancel_request
+
+pytestmark = pytest.mark.embedded
+
+OFFERS = 600
+
+
+async def offer(exchange):
+    """A fill-or-kill order with a self-trade group counts these orders one by one."""
+    seller = Member(exchange.config, "CLIENT2")
+    await seller.client.start()
+    for _ in range(OFFERS):
+        seller.order("2", 1)
+    await exchange.until(lambda: len(seller.messages) == OFFERS, "the offers rest")
+    await seller.client.stop()
+
+
+@pytest.mark.parametrize("partitions", [1, 2])
+async def test_fix(tmp_path, partitions):
+    async with web_lab(tmp_path, partitions=partitions) as lab:
+        await offer(exchange := lab.exchange)
+        member = Member(exchange.config, "CLIENT1")
+        await member.client.start()
+        member.client.send("D", new_order_single("other", "MSFT", "1", 1, "99"))
+        await exchange.until(lambda: member.messages, "the order rests")
+        for number in range(2_000):
+            fields = dict(new_order_single(str(number), "AAPL", "1", OFFERS + 1, "100"))
+            member.client.send("D", (fields | {59: 4, 2362: 7, 2964: 1}).items())
+        member.client.send("F", order_cancel_request("cancel", "other", "MSFT", "1"))
+        await exchange.until(lambda: member.answers("cancel"), "the cancel is answered")
+        (answer,) = member.answers("cancel")
+        assert answer.get(150) == "4"
+        assert member.messages.index(answer) < 500
+        assert {each.get(150) for each in member.messages} == {"0", "4"}
+        await member.client.stop()
+
+
+async def test_rest(tmp_path, monkeypatch):
+    monkeypatch.setattr(order_entry, "_WAITING_MAX", 5)
+    async with web_lab(tmp_path) as lab:
+        await offer(lab.exchange)
+        ann, body = await lab.add_user("ann"), {"side": "BUY", "price": 100, "quantity": OFFERS + 1}
+        other = (await lab.ask(ann, "POST", "/v1/orders", body | {"symbol": "MSFT"})).body
+        body |= {"symbol": "AAPL", "timeInForce": "FOK"}
+        body |= {"selfTradeGroup": 7, "selfTradeAction": "CANCEL_NEWEST"}
+        orders = [asyncio.create_task(lab.ask(ann, "POST", "/v1/orders", body)) for _ in range(80)]
+        entry = lab.exchange.running["gateway-web-1"].service._site.entry
+        while sum(map(len, entry._in_log.values())) < 5:
+            assert not all(each.done() for each in orders)
+            await asyncio.sleep(0)
+        canceled = await lab.ask(ann, "DELETE", f"/v1/orders/{other['orderId']}")
+        assert canceled.body["status"] == "CANCELLED"
+        assert entry._in_log, "the orders still wait"
+        await asyncio.gather(*orders)
