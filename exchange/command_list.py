@@ -261,7 +261,7 @@ COMMANDS = {
     "recovery replay": ("exchange.commands.observe", "Rebuild a state from the folder of a node, or from an archive."),
     "recovery rescue": ("exchange.commands.operate", "Create another node from a surviving node's folder."),
     "recovery set-aside": ("exchange.commands.set_aside", "Show what a folder holds, and move it to DATA/aside."),
-    "recovery skip-gap": ("exchange.commands.skip_gap", "Let the post-trade process skip events that have been deleted."),
+    "recovery skip-gap": ("exchange.commands.skip_gap", "Let the post-trade process skip events that it cannot read."),
     "recovery verify": ("exchange.commands.observe", "Check a backup, a data folder, or a part of one."),
     "report": ("exchange.commands.report", "List and sum the orders and trades of any period."),
     "report executions": ("exchange.commands.report", "List executions (one side of a trade each), with liquidity and fee."),

@@ -31,8 +31,9 @@ class EventSource(Protocol):
 class Consumer(ABC):
     """A destination that keeps its own position. All methods run in one thread, and may block.
 
-    After Unavailable or OSError from any method, the process calls `close`, waits, and starts again
-    with `open`. So a consumer need not know whether a failed `write` has taken effect.
+    After an exception from any method, the process calls `close`, waits, and starts again with
+    `open`. So a consumer need not know whether a failed `write` has taken effect. Any exception but
+    Unavailable and OSError is reported as a bug.
     """
 
     name: str
@@ -77,9 +78,9 @@ class Consumer(ABC):
 
 
 class SkippingConsumer(Consumer):
-    """A consumer that `exchange recovery skip-gap` can lead over deleted events."""
+    """A consumer that `exchange recovery skip-gap` can lead over deleted or failing events."""
 
     @abstractmethod
     def skip(self, missed: Missed) -> None:
-        """Store the mark and the position behind the events, together or not at all. It directly
-        follows `open`, and `close` comes next."""
+        """Store the mark and the position behind the events, together or not at all. `close`
+        comes next."""

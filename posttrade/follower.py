@@ -9,11 +9,12 @@ import logging
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
-from cluster import system
+from cluster import bugs, system
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
 from cluster.reader import Position, ReadBatch
 from posttrade.consumer import Consumer, EventSource, SkippingConsumer, Unavailable
+from posttrade.failing_event import FailingEvent
 from posttrade.missed import Missed
 
 FIRST_WAIT_S: Final = 0.1
@@ -23,6 +24,7 @@ STUCK_S: Final = 20.0
 BUSY_EVENTS: Final = 200
 """A write of so many events is followed by the consumer's `busy_pause_s`."""
 _LOST_HISTORY: Final = (Refusal.OTHER_HISTORY, Refusal.NOT_YET)
+_OUTAGES: Final = (Unavailable, OSError, ClientRefused)
 _OVER_A_GAP: Final = (
     "Configure the archive that has these events, or run `exchange recovery skip-gap`, which "
     "shows what is missing and how to continue without it"
@@ -31,6 +33,10 @@ _OVER_A_GAP: Final = (
 _Result = TypeVar("_Result")
 
 logger = logging.getLogger(__name__)
+
+
+class _Skipped(Exception):
+    """The consumer has passed over events, and must be opened again."""
 
 
 class ConsumerRunner:
@@ -49,6 +55,7 @@ class ConsumerRunner:
         """The time of the position; 0 if it is not known."""
         self._consumer, self._source = consumer, source
         self._skip: Missed | None = None
+        self._failing: FailingEvent | None = None
         self._thread = system.executor(1, consumer.name)
         self._problem = ""
         self._busy_since_s: float | None = None
@@ -65,18 +72,29 @@ class ConsumerRunner:
             )
         return self._problem
 
+    @property
+    def failed_events(self) -> Missed | None:
+        """The events that the consumer must skip to get past a bug, once they are known."""
+        return self._failing.skippable if self._failing else None
+
     def facts(self) -> dict[str, Any]:
         """The consumer's entry in /status."""
         facts = {"event_seq": self.number, "behind": self.behind, "failures": self.failures}
         return facts | self._consumer.facts()
 
     async def run(self) -> None:
-        """Follow until canceled. Raises what the consumer raises, but for its outages."""
+        """Follow until canceled. After any failure the consumer starts again from what it has
+        stored, so nothing that was half changed stays in use."""
         while True:
             try:
                 await self._follow()
-            except* (Unavailable, OSError, ClientRefused) as errors:
+            except* _Skipped:
+                self.lacks_events, self._problem, self._wait_s = False, "", FIRST_WAIT_S
+                self._failing = None
+            except* _OUTAGES as errors:
                 self._note_problem(errors.exceptions[0])
+            except* Exception as errors:
+                self._note_bug(errors.exceptions[0])
             self.is_following = False
             await self._close_consumer()
             await asyncio.sleep(self._wait_s)
@@ -97,19 +115,18 @@ class ConsumerRunner:
         self._thread.shutdown()
 
     async def _close_consumer(self) -> None:
-        with contextlib.suppress(Unavailable, OSError):
-            await self._call(self._consumer.close)
+        try:
+            with contextlib.suppress(Unavailable, OSError):
+                await self._call(self._consumer.close)
+        except Exception as error:
+            bugs.report(error, f"{self.name} has not stored its latest position")
 
     async def _follow(self) -> None:
         self.position = await self._call(self._consumer.open)
         self.openings += 1
         self.reached_ns, missed = self._consumer.reached_ns, self._skip
         if missed is not None and missed.first_event_seq == self.number + 1:
-            assert isinstance(self._consumer, SkippingConsumer), f"{self.name} cannot skip"
-            await self._call(self._consumer.skip, missed)
-            logger.warning("%s", missed.sentence(f"{self.name} is"))
-            self.lacks_events, self._problem, self._wait_s = False, "", FIRST_WAIT_S
-            return
+            await self._pass_over(missed)
         waiting = _Waiting(self._consumer.most_events)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._write(waiting))
@@ -118,6 +135,12 @@ class ConsumerRunner:
         if refused.code not in _LOST_HISTORY or self.position is None:
             raise refused
         await self._call(self._consumer.on_lost_history, self.position, str(refused))
+
+    async def _pass_over(self, missed: Missed) -> None:
+        assert isinstance(self._consumer, SkippingConsumer), f"{self.name} cannot skip"
+        await self._call(self._consumer.skip, missed)
+        logger.warning("%s", missed.sentence(f"{self.name} is"))
+        raise _Skipped
 
     async def _read(self, waiting: _Waiting) -> ClientRefused:
         try:
@@ -135,13 +158,29 @@ class ConsumerRunner:
             events = sum(len(each.events) for each in batches)
             if batches:
                 self.behind = batches[-1].behind + events
-                await self._call(self._consumer.write, batches)
-                self.position, self.behind = batches[-1].position, batches[-1].behind
-                self.reached_ns = max(self.reached_ns, batches[-1].time_ns)
+                for piece in self._failing.pieces(batches) if self._failing else (batches,):
+                    await self._write_piece(piece, batches)
             else:
                 await self._call(self._consumer.check)
             self._note_progress()
             await waiting.pause(busy_pause_s if events >= BUSY_EVENTS else pause_s)
+
+    async def _write_piece(self, piece: list[ReadBatch], whole: list[ReadBatch]) -> None:
+        last, missed = piece[-1], self._skip
+        if (
+            missed
+            and missed == self.failed_events
+            and last.position.number >= missed.first_event_seq
+        ):
+            await self._pass_over(missed)
+        try:
+            await self._call(self._consumer.write, piece)
+        except Exception as error:
+            if not isinstance(error, _OUTAGES) and any(each.events for each in piece):
+                self._failing = FailingEvent(piece, whole)
+            raise
+        self.position, self.behind = last.position, last.behind
+        self.reached_ns = max(self.reached_ns, last.time_ns)
 
     @property
     def number(self) -> int:
@@ -165,7 +204,18 @@ class ConsumerRunner:
             logger.error("%s is waiting after event %d: %s", self.name, self.number, sentence)
         self._problem = sentence
 
+    def _note_bug(self, error: BaseException) -> None:
+        self.failures += 1
+        task = f"take {self._failing}" if self._failing else f"continue after event {self.number}"
+        cost = f"{self.name} cannot {task}. See {bugs.RUNBOOK}"
+        if (sentence := bugs.sentence(error, cost)) != self._problem:
+            bugs.report(error, cost)
+        self._problem, self.lacks_events = sentence, False
+
     def _note_progress(self) -> None:
+        if self._failing and self.number < self._failing.last:
+            return  # it has gone back to a checkpoint
+        self._failing = None
         if self._problem:
             logger.info("%s continues", self.name)
         self._problem, self._wait_s = "", FIRST_WAIT_S

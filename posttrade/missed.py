@@ -1,4 +1,4 @@
-"""The mark of events that a reader has passed over, because nobody had them any more."""
+"""The mark of events that a reader has passed over, because they were gone or met a bug."""
 
 from __future__ import annotations
 

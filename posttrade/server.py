@@ -10,7 +10,7 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from cluster import process_metrics
+from cluster import bugs, process_metrics, system
 from cluster.metrics import CONTENT_TYPE
 from cluster.server.failures import handle_failures, report_failure
 from cluster.server.http_library import web
@@ -41,11 +41,15 @@ FIGURES: Final = {
     "queued": "Notifications waiting for delivery",
     "failed": "Notifications in the list of failures",
     "left_out": "Notifications left out of a full queue, until queue.overflowed reports them",
+    "mail_waits": "1 while mail waits for the mail server; /status has its answer",
     "destinations": "Destinations of notifications",
     "mail_destinations_due": "Email addresses with a pending notification",
     "alerts": "Active alerts that users have set for their notifications",
 }
 """The facts of the parts that are metrics, with their help texts."""
+_FIRST_PAUSE_S, _LONGEST_PAUSE_S = 1.0, 300.0
+_PROOF_S: Final = 30.0
+"""A part that has raised counts as working when it has run again for this long."""
 
 
 def new_family(key: str) -> GaugeMetricFamily | CounterMetricFamily:
@@ -68,7 +72,7 @@ class Part(Protocol):
         """Its entry in /status. Each key of FIGURES is also a metric."""
 
     async def run(self) -> None:
-        """Work until canceled. An exception stops the process."""
+        """Work until canceled. After an exception it is called again."""
 
     async def close(self) -> None: ...
 
@@ -79,11 +83,34 @@ class Parts:
     def __init__(self, parts: Sequence[Part], takeover: Takeover | None = None) -> None:
         self._parts, self._takeover = parts, takeover
         self._tasks: list[asyncio.Task[None]] = []
+        self._bugs: dict[str, tuple[str, float]] = {}
+        """The latest exception of each part as a sentence, and until when it is its problem."""
 
     def start(self) -> list[asyncio.Task[None]]:
-        """The caller handles the failures of these tasks."""
-        self._tasks = [asyncio.create_task(each.run(), name=each.name) for each in self._parts]
+        self._tasks = [asyncio.create_task(self._run(each), name=each.name) for each in self._parts]
         return self._tasks
+
+    async def _run(self, part: Part) -> None:
+        pause_s = _FIRST_PAUSE_S
+        while True:
+            try:
+                await part.run()
+            except* Exception as errors:
+                is_repeated = self._problem_of(part).startswith(bugs.MARK)
+                pause_s = min(2 * pause_s, _LONGEST_PAUSE_S) if is_repeated else _FIRST_PAUSE_S
+                number = part.facts().get("event_seq")
+                place = "" if number is None else f" after event {number}"
+                cost = f"{part.name} cannot continue{place}. See {bugs.RUNBOOK}"
+                bugs.report(error := errors.exceptions[0], cost)
+                until_s = system.monotonic() + pause_s + _PROOF_S
+                self._bugs[part.name] = bugs.sentence(error, cost), until_s
+            else:
+                return
+            await asyncio.sleep(pause_s)
+
+    def _problem_of(self, part: Part) -> str:
+        sentence, until_s = self._bugs.get(part.name, ("", 0.0))
+        return sentence if system.monotonic() < until_s else part.problem
 
     async def close(self) -> None:
         for task in self._tasks:
@@ -92,7 +119,9 @@ class Parts:
         await asyncio.gather(*(part.close() for part in self._parts))
 
     def status(self) -> dict[str, Any]:
-        parts = {each.name: each.facts() | {"problem": each.problem} for each in self._parts}
+        parts = {
+            each.name: each.facts() | {"problem": self._problem_of(each)} for each in self._parts
+        }
         for facts in parts.values():
             if self._takeover and (later := self._takeover.behind(facts["problem"])):
                 facts["later_events"] = later._asdict() | {"text": later.describe()}
@@ -102,7 +131,7 @@ class Parts:
         """For prometheus_client."""
         families: dict[str, GaugeMetricFamily | CounterMetricFamily] = {}
         for part in self._parts:
-            for key, value in (part.facts() | {"waits": bool(part.problem)}).items():
+            for key, value in (part.facts() | {"waits": bool(self._problem_of(part))}).items():
                 if key in FIGURES:
                     if key not in families:
                         families[key] = new_family(key)
@@ -148,7 +177,7 @@ class PostTradeServer:
             await self._gateway_port.start()
 
     async def run(self) -> None:
-        """Serve until a part fails, and raise its exception."""
+        """Serve until something outside of the parts fails, and raise its exception."""
         loop = asyncio.get_running_loop()
         failure: asyncio.Future[None] = loop.create_future()
         handle_failures(
@@ -167,7 +196,9 @@ class PostTradeServer:
         return web.Response(text="ok\n")
 
     async def _readiness(self, request: web.Request) -> web.Response:
-        problems = "".join(f"{each.name}: {each.problem}\n" for each in self.parts if each.problem)
+        """A member's order may have met the bug for which a part waits, so that does not count."""
+        waiting = (one for one in self.parts if not one.problem.startswith(bugs.MARK))
+        problems = "".join(f"{each.name}: {each.problem}\n" for each in waiting if each.problem)
         return web.Response(status=503 if problems else 200, text=problems or "ready\n")
 
     async def _status(self, request: web.Request) -> web.Response:

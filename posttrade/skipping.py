@@ -32,7 +32,7 @@ def gap_routes(
 
     async def gap_of(runner: ConsumerRunner) -> Missed | None:
         if not runner.lacks_events:
-            return None
+            return runner.failed_events
         first = runner.number + 1
         kept, time_ns = await next_kept(runner.number)
         return Missed(kept - 1, first, runner.reached_ns, time_ns) if kept > first else None
@@ -41,6 +41,7 @@ def gap_routes(
         found = [(runner, await gap_of(runner)) for runner in runners]
         return [
             {"part": runner.name, "can_skip": runner.can_skip, **gap._asdict()}
+            | {"is_deleted": runner.lacks_events}
             for runner, gap in found
             if gap is not None
         ]

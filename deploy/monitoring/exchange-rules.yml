@@ -363,6 +363,22 @@ groups:
     annotations:
       summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}A gateway was without a leader for more than 1 s.'
       runbook_url: docs/operate/runbooks.md#the-leader-changes-often
+  - alert: ExchangeInternalError
+    expr: time() - (exchange_internal_error_timestamp_seconds > 0) < 3600
+    for: 0s
+    labels:
+      severity: page
+    annotations:
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} has had an internal error. Its log says what was affected.'
+      runbook_url: docs/operate/runbooks.md#a-process-reports-an-internal-error
+  - alert: ExchangeGatewayDiskFull
+    expr: exchange_gateway_disk_full == 1
+    for: 0s
+    labels:
+      severity: page
+    annotations:
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The disk of {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} is full. It stops when its reserve is used up.'
+      runbook_url: docs/operate/runbooks.md#a-disk-is-full
   - alert: ExchangeProcessDown
     expr: |-
       up{job="exchange", kind!~"node|posttrade|relay"} == 0
@@ -492,6 +508,14 @@ groups:
       severity: ticket
     annotations:
       summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The bridge to Kafka has published events as dead letters.'
+      runbook_url: docs/operate/runbooks.md#messages-were-not-delivered
+  - alert: ExchangeMailWaits
+    expr: exchange_posttrade_mail_waits == 1
+    for: 1m
+    labels:
+      severity: ticket
+    annotations:
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Mail waits. `exchange status` has the answer of the mail server.'
       runbook_url: docs/operate/runbooks.md#messages-were-not-delivered
   - alert: ExchangeNotificationsFail
     expr: increase(exchange_posttrade_given_up_total[1h]) > 0

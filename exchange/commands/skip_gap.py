@@ -1,4 +1,4 @@
-"""skip-gap: lets the parts of the post-trade process continue without events that are gone."""
+"""skip-gap: lets the parts of the post-trade process pass events that are gone, or meet a bug."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ _EFFECTS: Final = {
 @config_verb(cli, "recovery skip-gap", "exchange recovery skip-gap")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def skip_gap(config: Config, yes: bool) -> None:
-    """Let the post-trade process skip events that have been deleted.
+    """Let the post-trade process skip events that it cannot read.
+
+    These are events that have been deleted, or the rest of a log entry in which a part has an
+    internal error.
 
     It first lists the events and the period that each part of the post-trade process misses. The
     store, the ledger, surveillance and the historical data keep all their rows, and mark the period
@@ -68,4 +71,7 @@ def _described(config: Config, gap: dict[str, Any]) -> str:
     first, last = missed.first_event_seq, missed.event_seq
     period = f", {missed.period(local_calendar(config).zone)}" if missed.from_ns else ""
     effect = _EFFECTS[gap["part"]].format(next=last + 1)
+    if not gap.get("is_deleted", True):
+        loss = f"would miss the events {first} to {last}"
+        return f"{gap['part']} has an internal error at event {first}, and {loss}. {effect}"
     return f"{gap['part']} misses the events {first} to {last}{period}. {effect}"

@@ -368,6 +368,18 @@ ALERTS: Final = (
     ),
     # --- gateways and market data ---
     Alert(
+        "ExchangeInternalError", PAGE, "0s", "a-process-reports-an-internal-error",
+        "a bug has cost a message, a session or a part of a process in the last hour",
+        f"{_PROCESS} has had an internal error. Its log says what was affected.",
+        "time() - (exchange_internal_error_timestamp_seconds > 0) < 3600",
+    ),
+    Alert(
+        "ExchangeGatewayDiskFull", PAGE, "0s", "a-disk-is-full",
+        "the disk of a gateway is full, and the gateway writes into its reserve",
+        f"The disk of {_PROCESS} is full. It stops when its reserve is used up.",
+        "exchange_gateway_disk_full == 1",
+    ),
+    Alert(
         "ExchangeProcessDown", PAGE, "15s", "a-process-is-down-or-not-ready",
         "the witness, or a gateway or a market-data process of the active site, does not answer, "
         "and no spare serves in its place",
@@ -475,6 +487,12 @@ ALERTS: Final = (
         "the bridge to Kafka has published a dead letter in the last hour",
         "The bridge to Kafka has published events as dead letters.",
         "delta(exchange_posttrade_dead_letters[1h]) > 0",
+    ),
+    Alert(
+        "ExchangeMailWaits", TICKET, "1m", "messages-were-not-delivered",
+        "the mail server is away, or refuses mail",
+        "Mail waits. `exchange status` has the answer of the mail server.",
+        "exchange_posttrade_mail_waits == 1",
     ),
     Alert(
         "ExchangeNotificationsFail", TICKET, "0s", "messages-were-not-delivered",

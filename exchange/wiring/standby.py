@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from prometheus_client import CollectorRegistry, generate_latest
 
+from cluster import bugs
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
 from cluster.reader import Position, ReadBatch
@@ -83,11 +84,13 @@ class Standby:
         self._watching: asyncio.Task[None] | None = None
 
     def lacks(self, event_seq: int) -> str:
-        """Why the records are not known to have all events up to this one; "" if they are."""
-        for each in self._runners:
+        """Why the records are not known to have all events up to this one; "" if they are. A bug
+        in one part stops it in both processes, and must not cost the others their spare."""
+        runners = [each for each in self._runners if not each.problem.startswith(bugs.MARK)]
+        for each in runners:
             if each.problem:
                 return f"its part {each.name} waits: {each.problem}"
-        behind = (e for e in self._runners if not e.is_following or e.number < event_seq)
+        behind = (e for e in runners if not e.is_following or e.number < event_seq)
         return next((f"its part {each.name} is reading the log" for each in behind), "")
 
     def status(self) -> dict[str, Any]:
@@ -97,7 +100,7 @@ class Standby:
         return generate_latest(self._registry)
 
     async def run(self) -> None:
-        """Work until canceled. Raises OldProgram, and the exception of a part."""
+        """Work until canceled. Raises OldProgram."""
         self._watching = asyncio.create_task(self._watch())
         await asyncio.gather(self._watching, *self._parts.start())
 

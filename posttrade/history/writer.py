@@ -93,7 +93,8 @@ class HistoryWriter(SkippingConsumer):
                         database.add_checkpoint(self._position, recorder.snapshot(), is_daily=True)
                         is_due = True
                     knew_books = recorder.knows_books
-                    self._take(recorder, batch)
+                    recorder.take(batch)
+                    self._position = batch.position
                     if recorder.knows_books and not knew_books:
                         database.end_gaps(batch.time_ns)
                 database.add(recorder.drain(), recorder.day, self._position.number)
@@ -142,17 +143,6 @@ class HistoryWriter(SkippingConsumer):
             logger.warning("the historical data is rolled back: %s", sentence)
             self._recorder = None
             database.drop_checkpoints_after(int(kept[1]))
-
-    def _take(self, recorder: Recorder, batch: ReadBatch) -> None:
-        try:
-            recorder.take(batch)
-        except (ValueError, LookupError) as error:  # the other parts of the process continue
-            raise Unavailable(
-                f"the events up to {batch.position.number} contradict the recorded books "
-                f"({error!r}). Stop the post-trade process and run `exchange recovery set-aside "
-                "history`. Only the days that the nodes or the archive have are then recorded again"
-            ) from error
-        self._position = batch.position
 
     def _checkpoint(self, database: Database, recorder: Recorder) -> None:
         started_s = system.monotonic()

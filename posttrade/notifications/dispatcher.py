@@ -9,6 +9,7 @@ import sqlite3
 from functools import partial
 from typing import Any, Final
 
+from cluster import bugs
 from posttrade.consumer import Unavailable
 from posttrade.notifications.database import Database, now_ms
 from posttrade.notifications.mail import Mailer
@@ -48,16 +49,18 @@ class Dispatcher:
 
     @property
     def problem(self) -> str:
-        return self._database_problem or self._mailer.problem
+        return self._database_problem
 
     def facts(self) -> dict[str, Any]:
-        return self._counts | self._survey
+        return self._counts | self._survey | self._mailer.facts()
 
     def wake(self) -> None:
         """Look for due notifications now."""
         self._has_news.set()
 
     async def run(self) -> None:
+        for busy in self._busy.values():  # a run that has raised has canceled its senders
+            busy.clear()
         async with asyncio.TaskGroup() as tasks:
             while True:
                 self._has_news.clear()
@@ -94,7 +97,11 @@ class Dispatcher:
         for left in reversed(range(_TURN)):
             if delivery is None:
                 break
-            outcome = await sender.send(delivery)
+            try:
+                outcome = await sender.send(delivery)
+            except Exception as error:
+                bugs.report(error, f"a notification to destination {destination} has failed")
+                outcome = Outcome(Result.REFUSED, "the exchange has had an internal error")
             if outcome.result is Result.SENT:
                 self._counts["sent_total"] += len(delivery.numbers)
             else:
@@ -133,11 +140,12 @@ class Dispatcher:
         self._mailer.keep_only(await self._database.run(_waiting_mails))
 
     def _log_problem(self) -> None:
-        if self.problem and self.problem != self._logged:
-            logger.error("notifications wait: %s", self.problem)
-        elif self._logged and not self.problem:
+        problem = self.problem or self._mailer.warning
+        if problem and problem != self._logged:
+            logger.error("notifications wait: %s", problem)
+        elif self._logged and not problem:
             logger.info("notifications are sent again")
-        self._logged = self.problem
+        self._logged = problem
 
 
 def _soonest(channel: str, now: int, db: sqlite3.Connection) -> list[sqlite3.Row]:

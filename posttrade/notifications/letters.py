@@ -19,7 +19,7 @@ from datetime import UTC
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster import system
+from cluster import bugs, system
 from cluster.errors import ClientRefused
 from cluster.server.http_library import web
 from posttrade.consumer import Unavailable
@@ -28,7 +28,7 @@ from posttrade.notifications.database import Database, address_key, now_ms
 from posttrade.notifications.letter_texts import Letter, LetterKind, compose_letter
 from posttrade.notifications.mail import Mailer
 from posttrade.notifications.messages import Topic, Type
-from posttrade.notifications.outbox import Delivery, Outbox, Result
+from posttrade.notifications.outbox import Delivery, Outbox, Outcome, Result
 from posttrade.notifications.settings import NotificationSettings
 from posttrade.notifications.standing import Standing
 from posttrade.notifications.subscriptions import HOUR_MS
@@ -87,10 +87,10 @@ class Letters:
 
     @property
     def problem(self) -> str:
-        return self._database_problem or self._mailer.problem
+        return self._database_problem
 
     def facts(self) -> dict[str, Any]:
-        return dict(self._counts)
+        return self._counts | self._mailer.facts()
 
     def routes(self) -> list[PortRoute]:
         routes = web.post("/letters", self._serve), web.get("/keys/{id}", self._serve_key)
@@ -203,9 +203,14 @@ class Letters:
 
     async def _send(self, letter: Letter, attempts: int) -> None:
         rules, sender = self._rules, self._settings.mail_from
-        mail = compose_letter(letter, sender, system.now(UTC), rules.page_url, rules.link_minutes)
         head = letter.id, f"letter {letter.id}", "MAIL", letter.address
-        outcome = await self._mailer.send(Delivery(*head, (), Type.CODE, attempts, (), ()), mail)
+        delivery, now = Delivery(*head, (), Type.CODE, attempts, (), ()), system.now(UTC)
+        try:
+            mail = compose_letter(letter, sender, now, rules.page_url, rules.link_minutes)
+            outcome = await self._mailer.send(delivery, mail)
+        except Exception as error:
+            bugs.report(error, f"letter {letter.id} is not sent")
+            outcome = Outcome(Result.REFUSED)
         self._counts["sent_total" if outcome.result is Result.SENT else "failures"] += 1
         pause_ms = min(self._settings.first_pause_ms << min(attempts, 20), _LONGEST_PAUSE_MS)
 

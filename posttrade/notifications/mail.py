@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from email.message import EmailMessage
 from email.policy import SMTP
 from email.utils import format_datetime
-from typing import Final
+from typing import Any, Final
 
 import aiosmtplib
 
@@ -80,9 +80,10 @@ class Mailer:
         """Whether the server has taken a mail since it first refused the newest of those."""
 
     @property
-    def problem(self) -> str:
+    def warning(self) -> str:
         """Why mail waits, for the operator. One refused address is no problem of the exchange
-        while the server takes other mail. Neither are addresses that nobody has confirmed."""
+        while the server takes other mail. A visitor's mistyped address can look like a server that
+        refuses all mail, so this is a warning, and no part of the readiness."""
         answer = self._failure
         if not answer and self._refused:
             mails = self._refused.values()
@@ -91,7 +92,13 @@ class Mailer:
                 _, answer = next(reversed(mails))
         return answer and (
             f"the mail server {self._settings.mail_server} does not accept mail ({answer}): "
-            "check it, and the keys notifications.mail_*"
+            "unless it refuses a mistyped address, check it, and the keys notifications.mail_*"
+        )
+
+    def facts(self) -> dict[str, Any]:
+        """For the /status of the part that sends with it."""
+        return (
+            {"mail_waits": 1, "alert": warning} if (warning := self.warning) else {"mail_waits": 0}
         )
 
     def keep_only(self, waiting: Collection[str]) -> None:

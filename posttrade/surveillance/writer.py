@@ -134,16 +134,9 @@ class AlertWriter(SkippingConsumer):
     def _take(self, monitor: Monitor, batches: Sequence[ReadBatch]) -> list[tuple[Any, ...]]:
         """Pass the events to the rules, and return the rows of the notes among them."""
         take = monitor.take
-        try:
-            with without_collector():
-                for _, time_ns, events, _, _ in batches:
-                    take(time_ns, events)
-        except (ValueError, LookupError, ArithmeticError) as error:  # the other parts continue
-            logger.exception("surveillance has failed at event %d", monitor.memory.event_seq)
-            raise Unavailable(
-                f"the rules cannot read event {monitor.memory.event_seq} ({error!r}): update the "
-                "program to the release of the nodes"
-            ) from error
+        with without_collector():
+            for _, time_ns, events, _, _ in batches:
+                take(time_ns, events)
         notes, monitor.notes = monitor.notes, []
         return notes
 

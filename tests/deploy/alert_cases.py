@@ -269,6 +269,12 @@ CASES = (
     Case("the ledger lacks events", of(POST, {INCOMPLETE: from_5m(0, 1)}),
          {5: "", 6: "LedgerIncomplete"}),
     Case("a dead letter", of(POST, {DEAD_LETTERS: from_5m(3, 4)}), {4: "", 5: "DeadLetters"}),
+    Case("an internal error", of(POST, {"internal_error_timestamp_seconds": from_5m(0, 300)}),
+         {4: "", 5: "InternalError"}),
+    Case("a gateway's disk is full", of(POST, {"gateway_disk_full": from_5m(0, 1)}),
+         {4: "", 5: "GatewayDiskFull"}),
+    Case("mail waits", of(POST, {'posttrade_mail_waits{part="signup-mail"}': from_5m(0, 1)}),
+         {5: "", 6: "MailWaits"}),
     Case("a notification fails", of(POST, {GIVEN_UP: from_5m(0, 1)}), {5: "NotificationsFail"}),
     *(Case(f"access log: {name}", of(POST, {f"web_access_{name}_total": from_5m(0, 1)}),
            {4: "", 5: "AccessLogIncomplete"})

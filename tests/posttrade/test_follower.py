@@ -138,11 +138,12 @@ async def test_a_consumer_may_go_back_after_lost_history():
         await wait_for(lambda: consumer.rows == [1, 2, 3], "it has started again", 10)
 
 
-async def test_a_bug_is_not_taken_for_an_outage():
+@pytest.mark.parametrize("unlucky", [1, 1_234, 5_000])
+async def test_a_bug_is_narrowed_down_to_its_event(bug, unlucky):
     consumer = Rows()
-    consumer.write = lambda batches: {}["bug"]
-    follower = ConsumerRunner(consumer, Log(3))
-    with pytest.raises(ExceptionGroup) as raised:
-        await follower.run()
-    assert raised.group_contains(KeyError)
-    await follower.close()
+    consumer.most_events = 10_000
+    bug.into(consumer, "write", lambda batches: any(e.log_index == unlucky for e in batches))
+    async with following(consumer, Log(5_000)) as follower:
+        await wait_for(lambda: f"take event {unlucky}." in follower.problem, "it is named", 120)
+    assert consumer.rows == list(range(1, unlucky))
+    assert len(bug.reported) <= 4
