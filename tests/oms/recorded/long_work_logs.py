@@ -16,9 +16,12 @@ from recorded_logs import GRANT, OPERATE
 from matching.types import OrderType, PegType, Side, TimeInForce
 from oms.commands import CHANNEL_BITS
 from oms.commands import CommandKind as Kind
-from oms.events import EventKind, OrderAccepted, TradingState
+from oms.events import EventKind, OrderAccepted, TradingState, sessions
+from oms.events.clearing import OF_THE_LEDGER
 from oms.events.routing import OF_THE_ROUTER
+from oms.events.users import TO_WEB_GATEWAYS
 from oms.terms import Instruction, Terms
+from oms.version import RULES_VERSION
 
 BUY, SELL = int(Side.BUY), int(Side.SELL)
 DAY, GTC, IOC, FOK = TimeInForce.DAY, TimeInForce.GTC, TimeInForce.IOC, TimeInForce.FOK
@@ -170,9 +173,9 @@ class LogWriter:
         self.amid((Kind.SET_PROTECTION, rules, rows))
 
 
-def scenario(instruments: int = 3, ledgers: tuple[bool, ...] = (True,)):
+def scenario(instruments: int = 3, ledgers: tuple[bool, ...] = (True,), since: int = 5):
     def declare(play: Callable[[LogWriter], None]) -> None:
-        for has_ledger in ledgers:
+        for has_ledger in ledgers if since <= RULES_VERSION else ():
             name = play.__name__ + ("" if has_ledger else "_without_ledger")
 
             def run(name=name, has_ledger=has_ledger) -> Leader:
@@ -498,3 +501,29 @@ def pegs_of_several_accounts(market: LogWriter) -> None:
     for session in ("MAKER", "OTHER", "FIX3", "FIX4"):
         market.in_entries(market.order(session, BUY, 1, 0, **peg) for _ in range(100))
     market.amid(market.order("TAKER", BUY, 10, PRICE - 10 * TICK))
+
+
+@scenario(since=6)
+def commands_of_gateways_and_of_the_records(market: LogWriter) -> None:
+    """The kinds of rules 6 that no test of the rules gives."""
+    market.do((Kind.SESSION_RECORD, sessions.records_of("fix-1"), True, True, b"record"))
+    market.do((Kind.NOTE_IDENTITIES, "compliance short-codes erase", "F 12"))
+    market.do((Kind.WORK_CASE, "close", "layering-7", "reported", "a test"))
+    market.do((Kind.LEND_SHARES, "TAKER", "MAKER", "S0", 5, "R1"))
+    refused = market.now_ns, "TAKER", "MAKER", "S0", 5, "they are not settled"
+    market.do((Kind.STATE_LOANS, OF_THE_LEDGER, market.now_ns, [refused]))
+    market.do((Kind.ADD_USER, "ann", "TAKER", 2, ("hash", "", b"")))
+    ann = TO_WEB_GATEWAYS, "ann"
+    market.do((Kind.ADD_PASSKEY, *ann, 1, "A1", "P1", False, 0, "key", "phone", ()))
+    for attempt in ("A2", "A3"):
+        market.do((Kind.USE_PASSKEY, *ann, 2, attempt, "P1", START_NS, 1, True))
+    market.do((Kind.REMOVE_PASSKEY, *ann, 2, "A4", "P1"))
+
+
+@scenario(instruments=300, since=6)
+def brief_work(market: LogWriter) -> None:
+    market.amid((Kind.SET_TRADING_STATE, "", TradingState.AUCTION_CALL, ""), crowd=100)
+    for units in (1, 400):
+        market.next_second()
+        market.do(*market.crowd(20, ()), (Kind.WORK_BRIEFLY, True, units))
+        market.amid((Kind.WORK_BRIEFLY, False, units))
