@@ -102,6 +102,7 @@ class Drill:
             "a new request is answered",
             timeout_s,
             poll_s=GAP_POLL_S,
+            is_strict=True,
         )
         self.gaps_ns.append(answered_ns - fault_ns)
         return answered_ns - fault_ns

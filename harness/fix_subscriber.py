@@ -11,13 +11,14 @@ from typing import Final, TypeAlias
 
 from cluster import system
 from cluster.settings import Address
+from harness.deadlines import scaled
 from harness.local import wait_for
 from protocols.fix import FixDecoder, FixEncoder, FixMessage, format_utc_timestamp
 from protocols.fix_dictionary import FIX44
 from protocols.fix_validation import FixDictionary
 
 _LONGEST_BYTES: Final = 1 << 24
-_ANSWER_S: Final = 20.0
+_ANSWER_S: Final = scaled(20.0)
 
 Entry: TypeAlias = dict[int, str]
 Level: TypeAlias = tuple[str, int, int]

@@ -36,7 +36,7 @@ from exchange.processes import (
 )
 from exchange.traders_status import NAME as TRADERS
 from exchange.tuning import environment_of
-from harness.deadlines import scaled
+from harness.deadlines import on_this_loop, scaled, strict
 from replicated_exchange.clients.tasks import wait_until_set
 from replicated_exchange.embedded.ports import NoFreePorts, free_base_port
 
@@ -91,14 +91,19 @@ class LocalExchangeError(Exception):
 
 
 async def wait_for(
-    fact: Callable[[], Any], what: str, timeout_s: float, poll_s: float = POLL_S
+    fact: Callable[[], Any],
+    what: str,
+    timeout_s: float,
+    poll_s: float = POLL_S,
+    *,
+    is_strict: bool = False,
 ) -> Any:
     """Return the first true result of `fact()` (which may be a coroutine function).
 
     Raises LocalExchangeError naming `what` when it has not come true by the deadline, which
-    harness/deadlines.py scales.
+    harness/deadlines.py makes long unless it `is_strict`.
     """
-    timeout_s = scaled(timeout_s)
+    timeout_s = strict(timeout_s) if is_strict else on_this_loop(timeout_s)
     loop = asyncio.get_running_loop()
     deadline = loop.time() + timeout_s
     while True:

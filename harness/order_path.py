@@ -19,6 +19,7 @@ from pathlib import Path
 from types import FrameType
 from unittest.mock import patch
 
+from harness.deadlines import scaled
 from harness.local import local_exchange
 from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
@@ -38,7 +39,7 @@ ORDERS = 40
 """At most 255: the number of the order under way is one shared byte."""
 SHARE_OF_ORDERS = 0.75
 PAUSE_S = 0.05
-REPORT_TIMEOUT_S = 10.0
+REPORT_TIMEOUT_S = scaled(10.0)
 
 
 def install_hook(folder: Path) -> None:

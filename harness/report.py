@@ -9,6 +9,7 @@ from typing import Any
 from exchange.http_client import get_json
 from exchange.journals import read_journals
 from harness.capture import FeedCapture
+from harness.deadlines import scaled
 from harness.local import LocalExchange, LocalExchangeError, wait_for
 from harness.trading.ledger import Ledger
 from harness.trading.reconcile import (
@@ -55,14 +56,14 @@ async def _check_books(exchange: LocalExchange, capture: FeedCapture) -> list[st
     http = exchange.config.addresses.marketdata_http[0]
 
     async def level() -> int:
-        status = await get_json(http, "/status")
+        status = await get_json(http, "/status", scaled(2))
         same = status["sequence"] == len(capture.messages) and status["missing"] == 0
         return int(status["sequence"]) if same and capture.receiver.missing == 0 else 0
 
     sequence = await wait_for(level, "market data and the capture are level", 10.0, poll_s=0.1)
     problems = []
     for book in capture.depth.books:
-        page = await get_json(http, f"/book/{book.symbol}?depth={BOOK_DEPTH}")
+        page = await get_json(http, f"/book/{book.symbol}?depth={BOOK_DEPTH}", scaled(2))
         if page["sequence"] != sequence:
             problems.append(f"{book.symbol}: the feed moved on while the books were compared")
         expected = {"bids": _as_served(book.bids()), "asks": _as_served(book.asks())}

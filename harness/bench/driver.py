@@ -15,12 +15,13 @@ from typing import Any, Final
 from harness.bench.figures import NS_PER_S
 from harness.bench.flow import SWEEP_EVERY_NS, Sweeps
 from harness.bench.session import Connection, LoadError, LoadSession
+from harness.deadlines import scaled
 
 TICK_NS: Final = 500_000
 """At a rate, requests are due in groups, one group per tick."""
 _LONGEST_WAIT_NS: Final = 50_000_000
 _IDLE_NS: Final = NS_PER_S
-_QUESTION_TIMEOUT_S: Final = 20.0
+_QUESTION_TIMEOUT_S: Final = scaled(20.0)
 
 
 @dataclass(frozen=True, slots=True)

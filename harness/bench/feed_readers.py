@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final, cast
 
 from exchange.http_client import get_json
+from harness.deadlines import scaled
 from harness.local import WITH_ITCH, LocalExchange, local_exchange, wait_for
 from protocols import soupbintcp
 from replicated_exchange.clients.fix_client import FixClient, new_order_single, order_cancel_request
@@ -52,10 +53,10 @@ async def _cost_us(
     assert addresses.itch, "the exchange was made WITH_ITCH"
 
     async def sequence() -> int:
-        return int((await get_json(addresses.marketdata_http[0], "/status"))["sequence"])
+        return int((await get_json(addresses.marketdata_http[0], "/status", scaled(2)))["sequence"])
 
     async def are_live() -> bool:
-        status = (await get_json(addresses.marketdata_http[0], "/status"))["itch"]
+        status = (await get_json(addresses.marketdata_http[0], "/status", scaled(2)))["itch"]
         return bool(status["readers"]["live"] == status["connections"] == readers)
 
     def cpu_ns() -> int:

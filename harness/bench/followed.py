@@ -12,11 +12,12 @@ from harness.bench.figures import NS_PER_S, Facts
 from harness.bench.rig import ask_node
 from harness.bench.stages import metric_total
 from harness.bench.usage import node_status
+from harness.deadlines import scaled
 from harness.local import LocalExchange, LocalExchangeError
 
 BEHIND_S_MAX: Final = 2.0
 """Readers collect events for up to a second before they write them."""
-_TIMEOUT_S: Final = 20.0
+_TIMEOUT_S: Final = scaled(20.0)
 
 
 class Place(NamedTuple):

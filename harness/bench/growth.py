@@ -24,6 +24,7 @@ from exchange.output import say
 from exchange.processes import cpu_seconds, has_started, resident_bytes
 from harness.bench.figures import Facts, host_facts
 from harness.bench.rig import feed_facts, hashes_equal, temporary_exchange
+from harness.deadlines import scaled
 from harness.local import WITH_WEB, LocalExchange, wait_for
 from harness.users import add_user
 from oms.commands import CommandKind, EndDay, SetTradingState
@@ -178,11 +179,11 @@ class _Members:
 
     async def _gateways_have_all(self) -> bool:
         addresses = self._exchange.config.addresses
-        (copies,) = await get_json(addresses.drop_copy_http, "/sessions")
+        (copies,) = await get_json(addresses.drop_copy_http, "/sessions", scaled(2))
         reports = self._count("0", "F") + 2 * self._answers["OUCH A"]
         if copies["next_out"] <= reports:
             return False
-        metrics = await get_text(addresses.web_http[0], "/metrics")
+        metrics = await get_text(addresses.web_http[0], "/metrics", scaled(2))
         (event_seq,) = re.findall(r"^exchange_web_event_seq (\S+)", metrics, re.MULTILINE)
         return float(event_seq) >= self._last_event_seq
 

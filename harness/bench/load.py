@@ -25,6 +25,7 @@ from harness.bench.flow import STYLES, Flow, Style, Sweeps
 from harness.bench.rig import hashes_equal, temporary_exchange, with_durability
 from harness.bench.session import SERVER_NAME, LoadError, LoadSession
 from harness.bench.standing_orders import KEEPER, Keeper, standing_orders
+from harness.deadlines import scaled
 from harness.local import WITH_FIX_SPARES, LocalExchange, LocalExchangeError
 from replicated_exchange.clients.fix_client import FixClientError
 
@@ -233,7 +234,7 @@ class Setup:
 
         def run() -> bool:
             send()
-            return (self.driver.settle if is_last else self.driver.drain)(timeout_s)
+            return (self.driver.settle if is_last else self.driver.drain)(scaled(timeout_s))
 
         try:
             is_settled = await asyncio.to_thread(run)

@@ -17,6 +17,7 @@ from exchange.http_client import get_json, get_text
 from exchange.output import say
 from harness.bench.figures import Facts, host_facts
 from harness.bench.rig import temporary_exchange
+from harness.deadlines import scaled
 
 READERS: Final = 20
 """Readers that poll without a pause."""
@@ -40,7 +41,7 @@ async def run_monitoring(requests: int, seconds: float) -> Facts:
         alone = await _used(leader)
         say(f"one reader, {requests} requests")
         for number in range(requests):
-            await get_text(leader, "/status" if number % 2 else "/metrics")
+            await get_text(leader, "/status" if number % 2 else "/metrics", scaled(2))
             await asyncio.sleep(0.05)
         one = await _used(leader)
         say(f"{READERS} readers without a pause for {seconds:g} s")
@@ -61,7 +62,7 @@ async def run_monitoring(requests: int, seconds: float) -> Facts:
 
 async def _used(leader: Address) -> Used:
     await asyncio.sleep(2 * CONDITION_S)  # the sum in a page may be a second old
-    status = await get_json(leader, "/status")
+    status = await get_json(leader, "/status", scaled(2))
     return Used(time.monotonic(), status["monitoring_answers"], status["monitoring_s"])
 
 
@@ -69,6 +70,6 @@ async def _read_on(leader: Address, seconds: float) -> int:
     """Request pages without a pause; returns their number."""
     end_s, pages = time.monotonic() + seconds, 0
     while time.monotonic() < end_s:
-        await get_text(leader, "/metrics", timeout_s=10)
+        await get_text(leader, "/metrics", timeout_s=scaled(10))
         pages += 1
     return pages

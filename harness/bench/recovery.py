@@ -30,6 +30,7 @@ from harness.bench.flow import QUANTITY, priced
 from harness.bench.history import DAY_LIMIT, write_history
 from harness.bench.rig import temporary_folder, with_durability
 from harness.bench.usage import cpu_of_children, python_share
+from harness.deadlines import scaled
 from harness.local import LocalExchange, new_local_exchange, wait_for
 from oms.commands import CancelOrder, Command, CommandKind, EnterOrder
 from oms.events import EventKind
@@ -37,7 +38,7 @@ from oms.events.table import decode
 
 CLIENT: Final = "bench"
 START_TIMEOUT_S: Final = 300.0
-ANSWER_TIMEOUT_S: Final = 10.0
+ANSWER_TIMEOUT_S: Final = scaled(10.0)
 
 
 class Loaded(NamedTuple):

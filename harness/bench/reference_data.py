@@ -21,13 +21,14 @@ from exchange.output import say
 from harness.bench.figures import Facts, host_facts
 from harness.bench.rig import temporary_exchange, with_durability
 from harness.bench.usage import python_share
+from harness.deadlines import scaled
 from harness.local import LocalExchangeError
 from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 _QUIET_S: Final = 3.0
 _BETWEEN_ORDERS_S: Final = 0.001
-_ANSWER_TIMEOUT_S: Final = 30.0
+_ANSWER_TIMEOUT_S: Final = scaled(30.0)
 _LISTS: Final = re.compile(r"^\[\[(?:instruments|accounts)\]\]\n(?:[^\[\n].*\n|\n)*", re.MULTILINE)
 
 

@@ -13,6 +13,7 @@ from exchange.config.keys import toml_text
 from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import get_json
 from harness.bench.figures import Facts
+from harness.deadlines import scaled
 from harness.local import LocalExchange, LocalExchangeError, local_exchange, wait_for
 
 FEED_TIMEOUT_S = 10.0
@@ -67,7 +68,7 @@ async def feed_facts(exchange: LocalExchange) -> Facts:
     http = exchange.config.addresses.marketdata_http[0]
 
     async def complete() -> bool:
-        status = await get_json(http, "/status")
+        status = await get_json(http, "/status", scaled(2))
         return int(status["sequence"]) == next_number - 1 and not status["missing"]
 
     problems = []
@@ -75,7 +76,7 @@ async def feed_facts(exchange: LocalExchange) -> Facts:
         await wait_for(complete, "market data has every message", FEED_TIMEOUT_S)
     except LocalExchangeError as error:
         problems.append(str(error))
-    status = await get_json(http, "/status")
+    status = await get_json(http, "/status", scaled(2))
     if status["lost"]:
         problems.append(f"market data lost {status['lost']} messages")
     return {

@@ -17,8 +17,9 @@ from cluster.storage.disk import RealDiskFile
 from harness.bench.fix_load import DEFAULT_VERSION, FixFrames, FixScanner, FlowScanner, fix_answers
 from harness.bench.flow import Answer, Flow
 from harness.bench.ouch_load import OuchFrames, OuchScanner, ouch_answers
+from harness.deadlines import scaled
 
-LOGIN_TIMEOUT_S: Final = 10.0
+LOGIN_TIMEOUT_S: Final = scaled(10.0)
 SERVER_NAME: Final = node_name(1)
 """Every exchange with TLS has this certificate, and it is valid for a server."""
 _READ_BYTES: Final = 1 << 18

@@ -26,6 +26,7 @@ from harness.bench.flow import QUANTITY, priced
 from harness.bench.rig import hashes_equal, per_process, temporary_exchange, with_durability
 from harness.bench.session import LOGIN_TIMEOUT_S
 from harness.bench.usage import python_share
+from harness.deadlines import scaled
 from harness.local import LocalExchange
 from harness.trading.ledger import answered_request, read_report
 from oms.price import format_price
@@ -48,7 +49,7 @@ SAMPLE_S = 10.0
 LATENCIES_KEPT = 50_000
 BLOCKS_UNREAD = 20
 """One in this many blocks of answers is decoded and compared with the requests."""
-ANSWER_TIMEOUT_S = 30.0
+ANSWER_TIMEOUT_S = scaled(30.0)
 HASH_TIMEOUT_S = 120.0
 """Long enough for millions of ClOrdIDs."""
 

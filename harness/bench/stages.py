@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from cluster.http import CONDITION_S
 from exchange.http_client import get_text
 from harness.bench.figures import Facts
+from harness.deadlines import scaled
 from harness.local import LocalExchange
 
 LEADER_STAGES: Final = ("batch_wait", "replicate", "apply", "egress")
@@ -51,7 +52,7 @@ async def read_clocks(exchange: LocalExchange, entry: str) -> Clocks:
     await asyncio.sleep(CONDITION_S)
     addresses = exchange.config.addresses
     https = addresses.ouch_http if entry == "ouch" else addresses.fix_http
-    pages = [await get_text(http, "/metrics") for http in https]
+    pages = [await get_text(http, "/metrics", scaled(2)) for http in https]
     gateways = [
         Sum(
             metric_total(pages, f"{name}_seconds_count"),

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from cluster.settings import Address
 from harness.bench.flow import BUY, QUANTITY, SELL, TICK, Style, opposite, priced
 from harness.bench.session import SERVER_NAME
+from harness.deadlines import scaled
 from harness.local import wait_for
 from oms.price import format_price
 from protocols.fix import FixMessage, format_utc_timestamp
@@ -20,7 +21,7 @@ from replicated_exchange.clients.fix_client import Fields, FixClient, order_canc
 KEEPER: Final = "KEEPER"
 """The session, and its account."""
 _FAR_TICKS: Final = 300
-_TIMEOUT_S: Final = 30.0
+_TIMEOUT_S: Final = scaled(30.0)
 
 
 class StandingOrder(NamedTuple):

@@ -20,12 +20,13 @@ from harness.bench.figures import NS_PER_S, Facts
 from harness.bench.load import Market, Setup, set_up
 from harness.bench.rig import feed_facts
 from harness.bench.usage import by_role, cpu_by_process
+from harness.deadlines import scaled
 from harness.fix_subscriber import FixSubscriber, Level, subscription
 from harness.local import WITH_FIX_MARKET_DATA, wait_for
 
 _PREFIX: Final = "exchange_fix_market_data_"
 _REQUEST: Final = "bench"
-_CATCH_UP_S: Final = 60.0
+_CATCH_UP_S: Final = scaled(60.0)
 
 Books = dict[str, tuple[list[Level], list[Level], int]]
 """Symbol -> bids, offers, shares traded."""
@@ -150,7 +151,7 @@ async def _differences(setup: Setup, load: Subscribers, books: Books) -> list[st
     """Compare a subscriber's books and trades with those of the market-data process."""
     http, problems = setup.exchange.config.addresses.marketdata_http[0], []
     for symbol, (bids, offers, shares) in books.items():
-        book = await get_json(http, f"/v1/book/{symbol}?depth={load.depth or 1_000}")
+        book = await get_json(http, f"/v1/book/{symbol}?depth={load.depth or 1_000}", scaled(2))
         sides = [[tuple(level.values()) for level in book[side]] for side in ("bids", "asks")]
         if [bids, offers] != sides:
             problems.append(f"a subscriber's book of {symbol} differs from that of the feed")

@@ -12,11 +12,12 @@ from cluster import admin
 from exchange.config.settings import client_tls, node_addresses
 from exchange.processes import cpu_seconds
 from harness.bench.rig import per_process
+from harness.deadlines import scaled
 from harness.local import LocalExchange, LocalExchangeError
 
 NODE_CHILDREN: Final = "node-children"
 """The processes that nodes start: for snapshots, hashes and checks, and for their HTTP pages."""
-_STATUS_TIMEOUT_S: Final = 20.0
+_STATUS_TIMEOUT_S: Final = scaled(20.0)
 _PARENT, _ENDED_USER_TICKS, _ENDED_SYSTEM_TICKS = 1, 13, 14
 """Places in /proc/PID/stat, behind the name of the program."""
 

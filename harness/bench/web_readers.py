@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple, cast
 
 from cluster.settings import Address
 from gateway.http.api_keys import NewKey
+from harness.deadlines import scaled
 
 SYMBOLS: Final = ("AAPL", "MSFT", "GOOG", "AMZN")
 SHARES: Final = 100
@@ -24,7 +25,7 @@ SHARES: Final = 100
 _PER_ADDRESS: Final = 2_000
 _OPENED_TOGETHER: Final = 50
 _TIMED_READERS_MAX: Final = 400
-_READY_S: Final = 60.0
+_READY_S: Final = scaled(60.0)
 _SIZES: Final = re.compile(rb'"bidSize":(\d+),.*?"askSize":(\d+),"volume":(\d+)')
 _TEXT, _CLOSE, _PING, _PONG = 1, 8, 9, 10
 

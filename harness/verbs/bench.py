@@ -26,6 +26,7 @@ from exchange.commands.options import (
 )
 from exchange.commands.parameters import Command
 from exchange.output import print_json, print_table, say
+from harness.deadlines import scaled
 from oms.version import RULES_VERSION, SHARED_RULES_VERSION
 
 Facts = dict[str, Any]
@@ -69,7 +70,7 @@ fees_option = click.option("--fees", is_flag=True, help="Each execution has a fe
 window_option = _number("--window", 100, 1, 5_000, "Unanswered requests per client.")
 _PROGRAM = click.Path(path_type=Path, exists=True, dir_okay=False, executable=True)
 _PROGRAM_IS = "the `exchange` command of another installation, such as old/.venv/bin/exchange"
-_VERSION_TIMEOUT_S = 60
+_VERSION_TIMEOUT_S = scaled(60)
 _FLOWS = click.Choice(["plain", "self-trade", "mixed", "sweeps"])
 _COMPARABLE = ["throughput", "latency", "fanout"]
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.deadlines import scaled
 from replicated_exchange import Exchange, OutcomeUnknown, Strategy, StrategyError, backtest
 from replicated_exchange.backtest import Settings, loading, result
 from replicated_exchange.live.strategy_link import StrategyLink
@@ -327,7 +328,7 @@ def test_the_command(live, tmp_path):
     with start("--config", str(live.config_path), "--set", "size=10", "--json") as child:
         said = [child.stderr.readline(), child.stderr.readline()]
         child.send_signal(signal.SIGINT)
-        printed, rest = child.communicate(timeout=60)
+        printed, rest = child.communicate(timeout=scaled(60))
     assert "Bidder for account ACC1" in said[0]
     assert (said[1], child.returncode) == ("filled\n", 0), rest
     facts = json.loads(printed)
@@ -335,7 +336,7 @@ def test_the_command(live, tmp_path):
 
     bob.sell("AAPL", 3, 100)
     with start("--url", live.web_url, "--set", "size=10", "--set", "fails=yes") as child:
-        printed, said = child.communicate(timeout=60)
+        printed, said = child.communicate(timeout=scaled(60))
     assert (child.returncode, ann.open_orders()) == (1, [])
     assert "profit after fees" in printed
     assert (said.count('File "'), "on purpose" in said) == (1, True)
@@ -348,10 +349,10 @@ def test_the_command(live, tmp_path):
             child.send_signal(signal.SIGINT)
             with suppress(subprocess.TimeoutExpired):
                 child.wait(3)
-        said = child.communicate(timeout=60)[1]
+        said = child.communicate(timeout=scaled(60))[1]
     live.restart("gateway-web-1")
     assert (child.returncode, "may still be open" in said, ann.cancel_all()) == (130, True, 1)
 
     with start("--cash", "5") as child:
-        said = child.communicate(timeout=60)[1]
+        said = child.communicate(timeout=scaled(60))[1]
     assert (child.returncode, "--cash is for `exchange backtest`" in said) == (2, True)

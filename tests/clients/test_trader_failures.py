@@ -17,6 +17,7 @@ from cluster.server.http_library import aiohttp
 from exchange.certificates import AUTHORITY, MEMBERS, make_certificates
 from gateway.web.v1 import stream
 from gateway.web.v1.stream_orders import ACTIONS, StreamOrders
+from harness.deadlines import scaled
 from replicated_exchange import (
     AsyncTrader,
     Exchange,
@@ -253,7 +254,7 @@ def test_a_trader_that_a_fork_has_copied_says_to_connect_again(live):
             print(trader.portfolio().account)
     """
     command = [sys.executable, "-c", program, live.web_url, *key_of(live)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=True)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=scaled(120), check=True)
     assert done.stdout.endswith("connect again after the fork False ACC1\nACC1\n")
 
 
@@ -289,7 +290,7 @@ def test_a_program_imports_nothing_early_and_leaves_no_thread_or_socket(live):
         [sys.executable, "-X", "dev", "-c", program, url, *key_of(live)],
         capture_output=True,
         text=True,
-        timeout=120,
+        timeout=scaled(120),
         check=False,
     )
     assert (done.returncode, "Warning" in done.stderr) == (0, False), done.stderr

@@ -21,7 +21,7 @@ from cluster.settings import Address
 from cluster.verify import verify
 from exchange.config.settings import node_addresses
 from exchange.service.replicated import ExchangeService
-from harness.deadlines import scaled
+from harness.deadlines import on_this_loop, scaled
 from oms.commands import CommandKind, EnterOrder, OpenSession
 from oms.events import EventKind
 from replicated_exchange.embedded.ports import free_base_port
@@ -40,9 +40,9 @@ ALSO_IN_PROCESSES = pytest.mark.parametrize(
 
 async def until(fact: Callable[[], bool], what: str, timeout_s: float = 20.0) -> None:
     """Wait for a fact, with a deadline."""
-    deadline_s = system.monotonic() + scaled(timeout_s)
+    deadline_s = system.monotonic() + on_this_loop(timeout_s)
     while not fact():
-        assert system.monotonic() < deadline_s, f"not within {timeout_s} s: {what}"
+        assert system.monotonic() < deadline_s, f"not in time: {what}"
         await asyncio.sleep(0.01)
 
 
@@ -60,7 +60,7 @@ class Cluster:
                 target = max(target, (await admin.status(address, 1.0))["commit_index"])
             except admin.Unreachable:
                 continue
-        deadline_s = system.monotonic() + scaled(timeout_s)
+        deadline_s = system.monotonic() + on_this_loop(timeout_s)
         while True:
             try:
                 if (await admin.status(self.addresses[node], 1.0))["applied_index"] >= target:
@@ -72,7 +72,7 @@ class Cluster:
 
     async def answers(self, node: int, timeout_s: float = 20.0) -> dict[str, Any]:
         """Wait until a node answers at all; its status."""
-        deadline_s = system.monotonic() + scaled(timeout_s)
+        deadline_s = system.monotonic() + on_this_loop(timeout_s)
         while True:
             try:
                 return await admin.status(self.addresses[node], 1.0)
@@ -82,7 +82,7 @@ class Cluster:
 
     async def votes(self, node: int, timeout_s: float = 20.0) -> None:
         """Wait until a node has the right to vote."""
-        deadline_s = system.monotonic() + scaled(timeout_s)
+        deadline_s = system.monotonic() + on_this_loop(timeout_s)
         while not (await self.answers(node))["may_vote"]:
             assert system.monotonic() < deadline_s, f"node {node} may not vote yet"
             await asyncio.sleep(0.02)

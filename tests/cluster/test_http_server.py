@@ -10,7 +10,7 @@ import uvloop
 from cluster.server.http_library import web
 from cluster.server.http_server import HttpServer
 from cluster.settings import Address
-from harness.deadlines import scaled
+from harness.deadlines import scaled, strict
 
 REQUEST = "GET /page HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n"
 
@@ -89,7 +89,7 @@ def test_a_connection_that_asks_for_nothing_is_closed(monkeypatch: pytest.Monkey
     async def run() -> None:
         async with a_server() as server:
             reader, writer = await asyncio.open_connection(*server.address)
-            assert await asyncio.wait_for(reader.read(), scaled(10)) == b""
+            assert await asyncio.wait_for(reader.read(), strict(10)) == b""
             writer.close()
 
     monkeypatch.setattr("cluster.server.http_server.HTTP_IDLE_S", 0.05)

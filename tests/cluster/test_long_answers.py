@@ -8,6 +8,7 @@ from port_lab import port_lab
 from cluster import admin
 from cluster.clients.long_answers import SLICE_S, WAITING_MAX, LongAnswers
 from cluster.codec import pack, unpack
+from harness.deadlines import scaled
 
 
 class Loop:
@@ -84,7 +85,9 @@ async def test_a_port_answers_others_while_it_builds_a_long_answer():
     async with port_lab() as lab:
         node = lab.nodes[1]
         node.port.answer = lambda sink, asked: until_pinged() if asked == ("market",) else "pong"
-        asking = asyncio.create_task(admin.query(node.address, "node", ("market",), timeout_s=30))
+        asking = asyncio.create_task(
+            admin.query(node.address, "node", ("market",), timeout_s=scaled(30))
+        )
         await started.wait()
-        pings.append(await admin.query(node.address, "node", ("ping",), timeout_s=30))
+        pings.append(await admin.query(node.address, "node", ("ping",), timeout_s=scaled(30)))
         assert (pings, await asking) == (["pong"], tuple(range(2_000)))

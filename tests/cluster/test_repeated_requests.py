@@ -13,7 +13,7 @@ from cluster.server.http_library import web
 from cluster.server.http_server import HttpServer
 from cluster.server.repeated_requests import HEADS_MAX, REPEAT, Reply
 from cluster.settings import Address
-from harness.deadlines import scaled
+from harness.deadlines import scaled, strict
 
 
 class Echo:
@@ -85,7 +85,7 @@ class Client:
         return await self.answer()
 
     async def is_closed(self) -> bool:
-        return await asyncio.wait_for(self.reader.read(), scaled(10)) == b""
+        return await asyncio.wait_for(self.reader.read(), strict(10)) == b""
 
 
 @asynccontextmanager
@@ -241,7 +241,7 @@ def test_a_request_that_asks_to_close_is_followed_by_the_end():
 
 @pytest.mark.parametrize("last", [b"", b"POST /echo HTT"])
 def test_silence_ends_a_connection_and_a_request_in_progress_does_not(last: bytes):
-    idle_s = scaled(0.5)
+    idle_s = strict(0.5)
 
     async def run():
         async with connected(idle_s) as (client, echo, _):

@@ -187,6 +187,7 @@ def test_silent_connections_keep_no_member_out(
     certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tls, "HANDSHAKES_MAX", 8)
+    monkeypatch.setattr(tls, "HANDSHAKE_TIMEOUT_S", 10 * scaled(20))  # so no timeout makes room
 
     async def scenario() -> None:
         addresses = {node: free_address() for node in (1, 2, 3)}
@@ -197,7 +198,7 @@ def test_silent_connections_keep_no_member_out(
         assert one.network.listener.handshakes == 8
         assert await asyncio.wait_for(silent[0][0].read(), scaled(2)) == b""
         await two.network.start()
-        await until(lambda: one.network.connected == [2], "the member got in", 1.5)
+        await until(lambda: one.network.connected == [2], "the member got in")
         for _, writer in silent:
             writer.transport.abort()
         await two.network.close()

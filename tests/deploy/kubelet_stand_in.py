@@ -24,7 +24,7 @@ from typing import Any
 from kubernetes_lab import ROOT, TURN_S, ControlPlane
 
 from exchange.healthcheck import check
-from harness.deadlines import scaled
+from harness.deadlines import scaled, strict
 from harness.machines import Machines
 
 _CONTAINER = Path(__file__).with_name("pod_container.py")
@@ -193,7 +193,7 @@ class Pod(threading.Thread):
             done = self.execute(*hook["exec"]["command"])
             self.hook_output = done.stdout + done.stderr
         process.terminate()
-        process.wait(scaled(self.spec["terminationGracePeriodSeconds"]))
+        process.wait(strict(self.spec["terminationGracePeriodSeconds"]))
         self._kubelet.net.unplug(self.machine)
 
     def _report(self, is_ready: bool) -> None:

@@ -20,6 +20,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.deadlines import scaled
 from protocols import fix
 from replicated_exchange import CommandFailed, EmbeddedError, Exchange
 
@@ -89,7 +90,7 @@ def test_the_examples_of_the_manual_run(capsys):
 def test_it_works_inside_a_running_loop_and_several_run_at_once():
     def own_market(_):
         with Exchange() as exchange:
-            both_run.wait(60)
+            both_run.wait(scaled(60))
             return trades_once(exchange), len(exchange.trader("ACC2").fills()), exchange.web_url
 
     async def main():
@@ -259,7 +260,7 @@ def test_a_forked_child_holds_no_port_or_lock_and_ends_without_the_exchange():
             exchange.kill(name)
             exchange.restart(name)
         may_end.set()
-        worker.join(60)
+        worker.join(scaled(60))
         assert (worker.exitcode, trades_once(exchange)) == (0, 10)
 
 

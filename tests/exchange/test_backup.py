@@ -241,7 +241,7 @@ async def test_five_nodes_become_three_and_clients_go_on(tmp_path: Path) -> None
     data.rename(tmp_path / "data.before")
     restore(three, tmp_path / "backup")
     async with started(EmbeddedExchange(load(three))) as exchange:
-        await client.wait_logged_on(20)
+        await client.wait_logged_on(scaled(20))
         await trade(50)
         problems = await check_running(exchange, [ledger], None)
         assert not any(problems.values()), problems

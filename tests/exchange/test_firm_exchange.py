@@ -16,7 +16,7 @@ from exchange.config.differences import differences
 from exchange.config.file import load
 from exchange.config.settings import client_tls, node_addresses
 from exchange.stored_configuration import held_on_this_machine
-from harness.deadlines import scaled
+from harness.deadlines import strict
 from harness.local import wait_for
 from oms.events.users import TO_WEB_GATEWAYS
 from replicated_exchange.clients.fix_client import FixClient, FixClientError, new_order_single
@@ -58,13 +58,13 @@ class Members:
             address, name, lambda each, _: heard.append(each), reconnect=False, reset_numbers=True
         )
         self.clients.append(client)
-        await client.start(scaled(20))
+        await client.start(strict(20))
         return client
 
     async def ouch(self, gateway: int = 0) -> OuchClient:
         client = OuchClient([self.config.addresses.ouch[gateway]], "NOUCH", lambda *_: None)
         self.clients.append(client)
-        await client.start(scaled(20))
+        await client.start(strict(20))
         return client
 
     async def buy(self, client: FixClient, name: str) -> Any:

@@ -99,7 +99,7 @@ def play(story: Story, **options: Any) -> list[FixMessage]:
 
 
 async def logged_on(acceptor: Acceptor, client: FixClient) -> None:
-    starting = asyncio.create_task(client.start(20))
+    starting = asyncio.create_task(client.start(scaled(20)))
     await acceptor.log_on()
     await starting
 
@@ -162,7 +162,7 @@ def test_a_duplicate_is_dropped_and_a_low_number_without_poss_dup_ends_the_sessi
         acceptor.send("8", 2, *report("a"))
         await wait_for(lambda: not client.is_logged_on, "the end of the session", 20)
         with pytest.raises(FixClientError, match="expecting 4 but received 2"):
-            await client.wait_logged_on(5)
+            await client.wait_logged_on(scaled(5))
 
     assert [message.get(11) for message in play(story)] == ["a", "b"]
 
@@ -211,7 +211,7 @@ def test_after_a_lost_connection_the_numbers_go_on_and_nothing_sent_is_forgotten
 
 def test_a_refused_logon_is_an_error_with_the_text_of_the_logout() -> None:
     async def story(acceptor: Acceptor, client: FixClient, given: list[FixMessage]) -> None:
-        starting = asyncio.create_task(client.start(20))
+        starting = asyncio.create_task(client.start(scaled(20)))
         await acceptor.accept()
         await acceptor.receive()
         acceptor.send("5", 1, (58, "wrong password"))
@@ -223,7 +223,7 @@ def test_a_refused_logon_is_an_error_with_the_text_of_the_logout() -> None:
 
 def test_a_reset_starts_both_numbers_at_1() -> None:
     async def story(acceptor: Acceptor, client: FixClient, given: list[FixMessage]) -> None:
-        starting = asyncio.create_task(client.start(20))
+        starting = asyncio.create_task(client.start(scaled(20)))
         await acceptor.accept()
         logon = await acceptor.receive()
         assert (logon.get(34), logon.get(141)) == ("1", "Y")
@@ -236,7 +236,7 @@ def test_a_reset_starts_both_numbers_at_1() -> None:
 
 def test_a_logon_without_an_answer_is_sent_again_as_it_was() -> None:
     async def story(acceptor: Acceptor, client: FixClient, given: list[FixMessage]) -> None:
-        starting = asyncio.create_task(client.start(20))
+        starting = asyncio.create_task(client.start(scaled(20)))
         for _ in range(2):
             await acceptor.accept()
             logon = await acceptor.receive()

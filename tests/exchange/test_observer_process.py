@@ -25,6 +25,7 @@ from exchange.doctor.machine import Machine
 from exchange.http_client import get_text, is_ready
 from exchange.top import panels
 from exchange.top.monitor import Monitor
+from harness.deadlines import scaled
 from harness.local import WITH_OBSERVER, wait_for
 from harness.report import settle
 from harness.trading.ledger import Ledger
@@ -88,7 +89,7 @@ async def test_an_observer_follows_serves_and_delays_nobody(tmp_path: Path) -> N
         request = ("transfer", None)
         with pytest.raises(ValueError, match="node 4 is not the leader"):
             await admin.query(
-                lab.addresses[4], "node", request, timeout_s=20, node_id=4, tls=lab.tls
+                lab.addresses[4], "node", request, timeout_s=scaled(20), node_id=4, tls=lab.tls
             )
         assert "exchange_node_is_observer 1\n" in await get_text(
             exchange.node_http[4], "/metrics", 20

@@ -24,6 +24,7 @@ from exchange.config.settings import node_addresses
 from exchange.exchange_ids import configured_exchange, running_exchanges
 from exchange.http_client import get_json
 from exchange.stored_configuration import held_on_this_machine
+from harness.deadlines import scaled
 from harness.local import LocalExchange, wait_for
 from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
@@ -70,10 +71,12 @@ def test_a_folder_of_a_release_opens_whole(
 
     async def look() -> None:
         for symbol in ("AAPL", "MSFT"):
-            found = await get_json(config.addresses.marketdata_http[0], f"/book/{symbol}")
+            found = await get_json(
+                config.addresses.marketdata_http[0], f"/book/{symbol}", scaled(2)
+            )
             assert found == expected(exchange, symbol)
         (sessions,) = [
-            await get_json(address, "/sessions") for address in config.addresses.fix_http
+            await get_json(address, "/sessions", scaled(2)) for address in config.addresses.fix_http
         ]
         numbers = {one["comp_id"]: (one["next_in"], one["next_out"]) for one in sessions}
         known = {one["comp_id"]: one for one in expected(exchange, "sessions")}
@@ -96,7 +99,7 @@ def test_a_folder_of_a_release_opens_whole(
             one for one in expected(exchange, "sessions") if one["comp_id"] == client.comp_id
         )
         client.next_out, client.next_in = numbers["next_in"], numbers["next_out"]
-        await client.start(10)
+        await client.start(scaled(10))
         order = [(55, "AAPL"), (54, 1), (38, 1), (40, 2), (44, "90.00"), (59, 0)]
         client.send("D", [(11, "after the upgrade"), *order, (60, "20260101-00:00:00")])
         await wait_for(lambda: reports, "the order is answered", 10)
@@ -111,7 +114,7 @@ def test_a_folder_of_a_release_opens_whole(
         await wait_for(lambda: len(reports) >= sent, "all orders are answered", 10)
         assert [report.get(39) for report in reports] == ["0"] * sent
         (address,) = config.addresses.fix_http
-        rows = {row["comp_id"]: row for row in await get_json(address, "/sessions")}
+        rows = {row["comp_id"]: row for row in await get_json(address, "/sessions", scaled(2))}
         assert rows["CLIENT1"]["next_in"] == numbers["next_in"] + 1 + sent, "one Logon"
         await client.stop()
 

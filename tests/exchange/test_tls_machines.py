@@ -11,6 +11,7 @@ import pytest
 
 from exchange.config.file import load
 from exchange.config.keys import toml_text
+from harness.deadlines import scaled
 from harness.machines import EDGE, SpreadExchange, machines, missing, write_spread_folder
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
@@ -41,7 +42,7 @@ async def log_in(exchange: SpreadExchange, folder: Path) -> None:
         server_hostname="localhost",
     )
     for client in (fix, ouch):
-        await client.start(60)
+        await client.start(scaled(60))
         await client.stop()
 
 

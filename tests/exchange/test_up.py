@@ -171,12 +171,12 @@ async def test_market_data_that_starts_again_has_the_books_of_the_nodes(tmp_path
             ledger.enter(f"buy {number}", "AAPL", "1", 100, f"{95 + number % 3}.00")
         ledger.enter("sell", "AAPL", "2", 250, "97.00")
         await settle([ledger], 5)
-        before = await get_json(where, "/book/AAPL")
+        before = await get_json(where, "/book/AAPL", scaled(2))
         assert before["last_price"] == "97.00"
         await exchange.kill("marketdata")
         await exchange.restart("marketdata")
         await wait_for(lambda: is_ready(where), "market data is ready", 20)
-        assert await get_json(where, "/book/AAPL") == before
+        assert await get_json(where, "/book/AAPL", scaled(2)) == before
         output = await exchange.output("tape", "--from-start", "--count", "5", "--json")
         assert json.loads(output.splitlines()[0])["sequence"] == 1
         await client.stop()

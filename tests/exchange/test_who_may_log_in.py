@@ -342,7 +342,7 @@ async def owners_of_events(config: Config, password: str) -> dict[int, set[str]]
         node_addresses(config),
         lambda _, event: found.setdefault(event[0], set()).add(event[1]),
         tls=client_tls(config),
-        timeout_s=60,
+        timeout_s=scaled(60),
     )
     return found
 

@@ -21,7 +21,7 @@ from cluster.server.admission.tls import ListenerTls
 from cluster.server.tls import TlsError
 from gateway.fix.server import FixGateway
 from gateway.fix.session_layer.session import _MESSAGES_PER_PIECE
-from harness.deadlines import scaled
+from harness.deadlines import scaled, strict
 from protocols.fix import FixDecoder, FixEncoder, encode_body, format_utc_timestamp
 
 ORDERS = 2_000
@@ -77,7 +77,7 @@ async def hears_nothing(address, context) -> bool:
     try:
         client = await Client.connect(address, context)
         client.send("A", [(98, 0), (108, 30)])
-        async with asyncio.timeout(scaled(10)):
+        async with asyncio.timeout(strict(10)):
             return await client.reader.read() == b""
     except (ssl.SSLError, ConnectionError):
         return True
@@ -183,7 +183,7 @@ async def test_whoever_does_not_speak_tls_gets_nothing_and_harms_nobody(
         gone.transport.abort()
         client = await Client.connect(gateway.address, lab.client())
         await client.log_on()
-        async with asyncio.timeout(scaled(5)):
+        async with asyncio.timeout(strict(5)):
             assert await silent.read() == b""  # the handshake has a time limit
         await until(lambda: gateway._listener.handshakes == 0, "all handshakes are over")
         assert gateway._listener.refused == 3

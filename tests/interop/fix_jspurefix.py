@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster.settings import Address
-from harness.deadlines import scaled
+from harness.deadlines import scaled, strict
 from harness.local import wait_for
 
 PREFIX = Path(sys.prefix, "npm")
@@ -120,7 +120,7 @@ class JsPureFix:
         assert self._reader is not None
         self._write({"logout": True})
         try:
-            await asyncio.wait_for(self._process.wait(), scaled(10))
+            await asyncio.wait_for(self._process.wait(), strict(10))
         except TimeoutError:
             self._process.kill()
         await self._reader

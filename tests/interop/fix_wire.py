@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from simplefix import FixParser
 
 from cluster.settings import Address
-from harness.deadlines import scaled
+from harness.deadlines import strict
 from harness.local import wait_for
 
 TLS_NAME = "node-gateway"
@@ -119,7 +119,7 @@ class Wire:
         self._server.close()
         self.cut()
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._server.wait_closed(), scaled(5.0))
+            await asyncio.wait_for(self._server.wait_closed(), strict(5.0))
 
     def cut(self) -> None:
         """Break every connection, at both ends and without a word; the next one is let through."""

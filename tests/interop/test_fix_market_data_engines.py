@@ -15,6 +15,7 @@ from bench.peers.jvm import java_line
 from bench.peers.replicator import NotInstalled
 from exchange.config.settings import line_settings
 from exchange.http_client import get_json
+from harness.deadlines import scaled
 from harness.fix_subscriber import Replicas
 from harness.local import WITH_FIX_MARKET_DATA, local_exchange, wait_for
 from harness.trading.traders import Trader
@@ -131,7 +132,7 @@ async def trade_and_compare(local, books_of_engine):
         await feed.close()
     assert feed.failure is None
     assert len(book.bids()) + len(book.asks()) > 6
-    rows = await get_json(addresses.fix_market_data_http[0], "/sessions")
+    rows = await get_json(addresses.fix_market_data_http[0], "/sessions", scaled(2))
     assert {row["comp_id"]: row["version"] for row in rows} == NAMES
     assert "rejected" not in (local.config.data_dir / "log/gateway-market-data.log").read_text()
 

@@ -7,6 +7,7 @@ import sys
 import pytest
 
 import native
+from harness.deadlines import scaled
 from matching.types import BUY, SELL, TimeInForce
 from oms.accounts.fee_rates import STANDARD
 from oms.accounts.limits import AccountType
@@ -156,7 +157,9 @@ def test_a_seed_gives_the_same_bytes_in_every_interpreter():
             "for seed in (7, 8): print(run(0.02, 2, 1.0, seed)['events_sha256'])"
         )
         line = [sys.executable, "-c", program]
-        return subprocess.check_output(line, env=os.environ | variables, timeout=120).split()
+        return subprocess.check_output(
+            line, env=os.environ | variables, timeout=scaled(120)
+        ).split()
 
     first, second = checksums(PYTHONHASHSEED="1")
     assert first != second

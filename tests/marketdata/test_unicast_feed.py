@@ -236,6 +236,6 @@ async def test_every_reader_follows_an_exchange_without_multicast(tmp_path: Path
         assert feed.findings() == []
 
         listen = "--listen", addresses.feed_receivers[1]
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(scaled(30)):
             summary = await exchange.verb("tape", *listen, "--validate", "--count", count)
         assert (summary["summary"]["messages"], summary["summary"]["findings"]) == (count, 0)

@@ -10,6 +10,7 @@ import pytest
 from cluster.build import run_module
 from exchange.http_client import get_text
 from gateway.relay.problems import relay_problems
+from harness.deadlines import scaled
 from harness.local import local_exchange, new_local_exchange
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from tests.support.embedded import embedded_exchange, verb
@@ -51,10 +52,10 @@ async def test_the_commands_show_all_partitions_and_name_the_one_that_is_away(tm
         failed = {each["name"]: each["found"] for each in doctor.json()["checks"] if not each["ok"]}
         assert failed["peers.quorum"].startswith("partition 1: ")
         assert "partition 0: The relay is" in failed["peers.processes"]
-        metrics = await get_text(exchange.config.addresses.relay[0], "/metrics")
+        metrics = await get_text(exchange.config.addresses.relay[0], "/metrics", scaled(2))
         assert "exchange_relay_behind_seconds 0.0" not in metrics
         assert "exchange_relay_behind_seconds " in metrics
-        of_node = await get_text(exchange.config.addresses.node_http[0], "/metrics")
+        of_node = await get_text(exchange.config.addresses.node_http[0], "/metrics", scaled(2))
         assert "exchange_node_uncompared_partitions 0" in of_node
 
 

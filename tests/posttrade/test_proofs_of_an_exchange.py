@@ -21,6 +21,7 @@ from cluster import admin
 from exchange.cli import cli
 from exchange.commands.options import ExitWith
 from exchange.config.settings import client_tls, node_addresses
+from harness.deadlines import scaled
 from harness.local import wait_for
 from harness.report import settle
 from harness.trading.ledger import Ledger
@@ -125,7 +126,9 @@ async def test_a_trade_is_proved_and_checked_offline(tmp_path, monkeypatch):
 
         address, tls = node_addresses(local.config)[1], client_tls(local.config, "gateway-fix")
         with pytest.raises(ValueError, match="that is for operators"):
-            await admin.query(address, "node", ("tree", "trees"), node_id=1, tls=tls, timeout_s=30)
+            await admin.query(
+                address, "node", ("tree", "trees"), node_id=1, tls=tls, timeout_s=scaled(30)
+            )
 
         os.kill(signer_of(local, 2), signal.SIGKILL)
         await verb("market", "end-day", *config)

@@ -14,6 +14,7 @@ from support.embedded import EmbeddedExchange, new_embedded_exchange
 
 from cluster import system
 from exchange.http_client import get_json
+from harness.deadlines import scaled
 from harness.local import new_local_exchange, wait_for
 from harness.whole.store_rows import contents
 from oms.settlement_dates import Calendar, date_text
@@ -75,7 +76,7 @@ async def catches_up(operator):
     async def last_event():
         end = (await operator.types("archive", "flush", "--timeout", 60))["event_seq"]
         await asyncio.sleep(1)  # the ledger may still state its fails
-        status = await get_json(operator.config.addresses.posttrade, "/status")
+        status = await get_json(operator.config.addresses.posttrade, "/status", scaled(2))
         parts = status["parts"].values() if status else ()
         reached = {part["event_seq"] for part in parts if "event_seq" in part}
         return reached == {end, (await operator.types("events", "range"))["last"]} == {end} and end
@@ -106,7 +107,7 @@ async def records(operator, period):
     for day in found["history list"]["days"]:
         del day["files"]  # they are written later
     for path in "/v1/history/AAPL?interval=1m", "/v1/history/MSFT?interval=1d", "/trades/AAPL":
-        found[path] = await get_json(operator.config.addresses.marketdata_http[0], path)
+        found[path] = await get_json(operator.config.addresses.marketdata_http[0], path, scaled(2))
         assert found[path], path
     for table, *row in contents(operator.location):
         found.setdefault(table, []).append(row)

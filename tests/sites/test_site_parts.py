@@ -35,6 +35,7 @@ from exchange.http_client import get_json
 from exchange.supervisor import Supervisor
 from gateway.fix.restores import is_acceptable, mark_as_moved, must_reset, restore_news
 from gateway.fix.session_layer.store import SessionStore
+from harness.deadlines import scaled
 from oms.events import EventKind
 from replicated_exchange.embedded.ports import free_base_port
 
@@ -95,7 +96,7 @@ def test_the_witness_gives_leases_to_nodes_and_is_sealed_by_operators(tmp_path):
 
         async def ask(name, question):
             context = name and client_context(tls(name))
-            links = Links(lambda _: server.listener.address, context, timeout_s=60)
+            links = Links(lambda _: server.listener.address, context, timeout_s=scaled(60))
             try:
                 return await links.ask(WITNESS, question)
             finally:

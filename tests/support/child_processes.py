@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from exchange.command_index import with_new_name
-from harness.deadlines import scaled
+from harness.deadlines import strict
 
 OWNER = "EXCHANGE_TEST_OWNER"
 """A variable that all descendants of one pytest process inherit, also after their parent's end."""
@@ -59,7 +59,7 @@ def descendants(owner: str) -> list[Leftover]:
 
 def end_leftovers(owner: str, ending_s: float = ENDING_S) -> list[Leftover]:
     """Kill the descendants that do not end by themselves in time, and return them."""
-    deadline_s = time.monotonic() + scaled(ending_s)
+    deadline_s = time.monotonic() + strict(ending_s)
     while (found := descendants(owner)) and time.monotonic() < deadline_s:
         time.sleep(0.05)
     for leftover in found:

@@ -8,11 +8,12 @@ from typing import Any
 
 from cluster.settings import Address
 from exchange.http_client import CONNECT_ERRORS, get_json
+from harness.deadlines import scaled
 from harness.local import wait_for
 
 
 async def books(address: Address, depth: int = 50) -> dict[str, dict[str, Any]]:
-    page = await get_json(address, f"/v1/book?depth={depth}", timeout_s=10.0)
+    page = await get_json(address, f"/v1/book?depth={depth}", timeout_s=scaled(10.0))
     return {book["symbol"]: book for book in page["books"]}
 
 

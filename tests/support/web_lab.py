@@ -125,7 +125,7 @@ class WebLab:
         command = [sys.executable, "-m", "exchange", *arguments, "--json"]
         command += ["--config", str(self.exchange.config.source)]
         done = await asyncio.to_thread(
-            subprocess.run, command, capture_output=True, text=True, timeout=60
+            subprocess.run, command, capture_output=True, text=True, timeout=scaled(60)
         )
         assert done.returncode == 0, done.stderr
         return json.loads(done.stdout)

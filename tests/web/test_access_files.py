@@ -19,6 +19,7 @@ from gateway.http.access_files import OTHERS, USERS, AccessLogSettings, Series, 
 from gateway.http.access_log import AccessLog, Line
 from gateway.http.counters import Counters
 from gateway.http.proxy import Proxy
+from harness.deadlines import scaled
 from harness.local import wait_for
 
 DAY_NS = 86_400 * 10**9
@@ -94,7 +95,7 @@ async def test_a_bad_disk_stops_nothing_and_each_lost_line_is_counted(
             if fault == "full":
                 real_write(descriptor, data[:9])
                 raise OSError(errno.ENOSPC, "No space left on device")
-            is_mended.wait(30)
+            is_mended.wait(scaled(30))
         return real_write(descriptor, data)
 
     def has_failed():

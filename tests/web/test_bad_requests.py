@@ -12,10 +12,10 @@ from support.web_lab import Reply, Site, next_answer
 
 from cluster import system
 from cluster.server.http_library import aiohttp
-from harness.deadlines import scaled
+from harness.deadlines import strict
 
 GOOD: dict[str, Any] = {"symbol": "AAPL", "side": "BUY", "quantity": 10, "price": "90.05"}
-QUICK_S = scaled(2.0)
+QUICK_S = strict(2.0)
 """On a machine that does other work, too."""
 
 
@@ -173,7 +173,7 @@ async def test_slow_clients_are_given_up_and_delay_nobody(site: Site) -> None:
     answer = await site.lab.ask(site.ann, "POST", "/v1/orders", GOOD)
     assert (answer.status, system.monotonic() - begun_s < QUICK_S) == (201, True)
     for reader, writer in slow:
-        text = await asyncio.wait_for(reader.read(), scaled(15))
+        text = await asyncio.wait_for(reader.read(), strict(15))
         assert text.startswith(b"HTTP/1.1 408"), text[:80]
         writer.close()
     await site.lab.ask(site.ann, "DELETE", "/v1/orders")

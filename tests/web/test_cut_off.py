@@ -16,7 +16,7 @@ from cluster.codec import GRANT
 from exchange.http_client import get_text, is_ready
 from gateway.cut_off import CutOffMonitor
 from gateway.http.errors import Code
-from harness.deadlines import scaled
+from harness.deadlines import scaled, strict
 from harness.local import wait_for
 from oms.commands import CommandKind, RevokeUser
 from replicated_exchange.clients.fix_client import FixClient
@@ -70,7 +70,7 @@ async def all_say_cut_off(lab: OperationsLab) -> bool:
 async def is_closed_at_once(address) -> bool:
     reader, writer = await asyncio.open_connection(*address)
     try:
-        return await asyncio.wait_for(reader.read(), scaled(1)) == b""
+        return await asyncio.wait_for(reader.read(), strict(1)) == b""
     finally:
         writer.close()
 

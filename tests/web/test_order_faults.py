@@ -10,7 +10,7 @@ from support.web_lab import Site
 
 from cluster import system
 from exchange.http_client import is_ready
-from harness.deadlines import scaled
+from harness.deadlines import strict
 from harness.local import wait_for
 
 BID = {"symbol": "AAPL", "side": "BUY", "quantity": 10, "price": "95.00"}
@@ -147,7 +147,7 @@ async def test_without_a_majority_every_request_is_answered_in_time(site: Site) 
             ("GET", "/v2/orders:by_client_order_id?client_order_id=in doubt"),
         ):
             assert (await lab.ask(ann, *request, gateway=2)).body["code"] == 50310004
-        assert system.monotonic() - since_s < 10 + scaled(12)
+        assert system.monotonic() - since_s < 10 + strict(12)
     finally:
         for name in followers:
             lab.exchange.signal(name, signal.SIGCONT)

@@ -13,7 +13,7 @@ from typing import Any
 from support.web_lab import Key, Site, WebLab, next_answer
 
 from cluster.server.http_library import aiohttp
-from harness.deadlines import scaled
+from harness.deadlines import scaled, strict
 
 
 @asynccontextmanager
@@ -157,7 +157,7 @@ async def test_who_is_revoked_loses_the_stream_and_the_key_everywhere(site: Site
     async with stream(lab, tom, {"orders": {}}, gateway=2) as socket:
         await next_of(socket, "SUBSCRIBED")
         await lab.verb("users", "revoke", "tom")
-        async with asyncio.timeout(scaled(10)):
+        async with asyncio.timeout(strict(10)):
             while (message := await socket.receive()).type == aiohttp.WSMsgType.TEXT:
                 pass
         assert message.data == 4401
