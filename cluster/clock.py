@@ -12,6 +12,9 @@ for two hours. Three rules prevent this:
   must lead anyway, it writes the cluster's time.
 * Log time advances at nearly its usual speed, even when the log is ahead of all clocks.
 
+Nodes on one machine would confirm each other's wrong time. Their wall clock is therefore that of
+guarded_clock.py, which passes a jump on only once it has lasted.
+
 A log that has no time yet gives nothing to continue from. So its first time needs clocks that
 agree, or a third clock that decides between them (`knows_time`).
 
@@ -25,6 +28,7 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 import native
+from cluster.guarded_clock import duration_text
 from cluster.runtime import Network, Runtime, Timer
 
 MESSAGES: Final = ("clock_request", "clock")
@@ -194,6 +198,11 @@ class NodeClock:
         """The present in the time of the log. Unlike `now_ns`, it changes nothing."""
         return self._last_ns + self._steady_clock_ns() - self._last_steady_ns
 
+    @property
+    def cluster_time_ns(self) -> int:
+        """The time on which the clocks agree. The log may be ahead of it."""
+        return self._steady_clock_ns() + self._offset_ns
+
     def log_reached(self, time_ns: int) -> None:
         """An entry of this time was applied, or a snapshot with it was loaded."""
         if time_ns > self._last_ns:
@@ -338,7 +347,7 @@ class NodeClock:
 
     def _about(self, node_id: int, error_ns: int) -> str:
         which = "behind" if error_ns < 0 else "ahead"
-        text = f"the clock of node {node_id} is {_duration(error_ns)} {which}"
+        text = f"the clock of node {node_id} is {duration_text(error_ns)} {which}"
         if len(self._others.nodes) == 1:
             text += ", or the other clock is wrong (with only two clocks, the earlier one is used)"
         return f"{text}. Node {node_id} will be the leader only if no other node can"
@@ -346,18 +355,9 @@ class NodeClock:
 
 def _about_log(ahead_ns: int) -> str:
     return (
-        f"the time of the log is {_duration(ahead_ns)} ahead of the clocks: it is slowed by "
+        f"the time of the log is {duration_text(ahead_ns)} ahead of the clocks: it is slowed by "
         f"1/{_SLOWER} until they agree"
     )
-
-
-def _duration(ns: int) -> str:
-    """A length of time in the unit that suits it."""
-    seconds = abs(ns) / 1e9
-    for unit, length_s in (("days", 86_400), ("hours", 3_600)):
-        if seconds >= 1.5 * length_s:
-            return f"{seconds / length_s:.1f} {unit}"
-    return f"{seconds:.3f} s"
 
 
 class LeaderClock:

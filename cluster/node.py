@@ -22,6 +22,7 @@ from cluster.directory import Learned, keep_in_background
 from cluster.disk_space import DiskSpace
 from cluster.errors import NodeRemoved, Superseded
 from cluster.garbage import IncrementalGc, no_collection
+from cluster.guarded_clock import current_guard
 from cluster.http import NodeHttp
 from cluster.interface import EventSink, LeaderTask, NodeRole
 from cluster.observer_status import observer_facts
@@ -267,6 +268,8 @@ class Node:
     def _carry_out(self, request: tuple[Any, ...]) -> int | str:
         if request == ("bootstrap",):
             return self.core.founding.waive()
+        if request == ("accept_clock",):
+            return 0 if (guard := current_guard()) is None else guard.accept()
         if request == ("snapshot",):
             return self.core.snapshots.take()
         if request == ("check",):
@@ -349,7 +352,8 @@ class Node:
         """Collect the slowly changing part of the status."""
         core, raft, journal = self.core, self.core.raft, self.core.raft.journal
         replica, clock, peers = core.replica, core.clock, raft.network.connected
-        mark, keeper = core.hashes.latest, self._keeper
+        mark, keeper, guard = core.hashes.latest, self._keeper, current_guard()
+        jump_ns, wait_ns = (0, None) if guard is None else guard.report()
         status = {
             "node_id": self.node_id,
             "journal_bytes": journal.bytes_on_disk,
@@ -392,6 +396,10 @@ class Node:
             "clients_with_spare": self._port.claims.names_with_spare,
             "batches": core.sequencer.batches,
             "clock_error_ms": clock.error_ms,
+            "cluster_time_ns": clock.cluster_time_ns,
+            "clock_jump_ns": jump_ns,
+            "clock_wait_ns": wait_ns,
+            "clock_warning": "" if guard is None else guard.warning,
             "monitoring_answers": self._http.answers,
             "monitoring_s": round(self._http.used_s, 6),
             "waits_for": core.waits_for,
@@ -424,7 +432,7 @@ def _site_member(storage: NodeStorage, runtime: LiveRuntime, core: NodeCore) -> 
     return SiteMember(core, storage, runtime, links_of(core))
 
 
-_REQUESTS: Final = (("snapshot",), ("check",), ("transfer",), ("bootstrap",))
+_REQUESTS: Final = (("snapshot",), ("check",), ("transfer",), ("bootstrap",), ("accept_clock",))
 """Queries that start something."""
 
 

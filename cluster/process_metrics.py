@@ -1,5 +1,5 @@
 """Metrics that end the /metrics page of every process: its build, the expiry of the certificates
-that it has loaded, and its internal errors."""
+that it has loaded, its internal errors, and a jump of its clock."""
 
 from __future__ import annotations
 
@@ -7,8 +7,10 @@ from collections.abc import Mapping
 from typing import Final
 
 from cluster import bugs
+from cluster.guarded_clock import current_guard
 
 _EXPIRY: Final = "exchange_certificate_expiry_timestamp_seconds"
+_JUMP: Final = "exchange_clock_jump_seconds"
 _lines: list[str] = []
 
 
@@ -32,7 +34,11 @@ def is_described() -> bool:
 
 def page() -> bytes:
     """The metrics in the text format of Prometheus."""
-    return "".join((*_lines, bugs.metrics())).encode(errors="replace")
+    text = "".join((*_lines, bugs.metrics()))
+    if (guard := current_guard()) is not None:
+        text += f"# HELP {_JUMP} Jump of the machine's clock that this process has not followed\n"
+        text += f"# TYPE {_JUMP} gauge\n{_JUMP} {guard.state.jump_ns / 1e9:.3f}\n"
+    return text.encode(errors="replace")
 
 
 def _labels(values: Mapping[str, str]) -> str:

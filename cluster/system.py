@@ -19,6 +19,7 @@ from concurrent.futures import Executor, ThreadPoolExecutor
 from contextvars import ContextVar
 from datetime import datetime, tzinfo
 from functools import partial
+from pathlib import Path
 from random import Random, SystemRandom
 from typing import Any, Final, Protocol, TypeVar
 
@@ -43,14 +44,24 @@ class System:
     """The operating system, for a service that has a process to itself."""
 
     owns_process = True
+    is_killed = False
+    """Only an embedded service runs on after its kill."""
 
     def __init__(self) -> None:
+        self.machine_time_ns: Callable[[], int] = real.time_ns
         self.time_ns: Callable[[], int] = real.time_ns
         self.monotonic: Callable[[], float] = real.monotonic
         self.monotonic_ns: Callable[[], int] = real.monotonic_ns
         self.steady_ns: Callable[[], int] = partial(real.clock_gettime_ns, _STEADY)
         self.thread_time_ns: Callable[[], int] = real.thread_time_ns
         self.chance: Random = SystemRandom()
+
+    def boot_id(self) -> str:
+        """Changes whenever the steady clock starts again; empty if it is not known."""
+        try:
+            return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+        except OSError:
+            return ""
 
     def run(self, work: Coroutine[Any, Any, T], is_busy: bool = False) -> T:
         if is_busy:
@@ -116,14 +127,14 @@ def owns_process() -> bool:
 
 
 def direct(clock: Callable[[], T]) -> Callable[[], T]:
-    """Return a clock of this module as the function of the operating system that it calls, if the
-    service owns its process. The compiled core then reads it without running Python code."""
+    """Return a clock of this module as the function that it calls, if the service owns its
+    process. The compiled core then reads it without a detour through the context."""
     is_here = getattr(clock, "__module__", None) == __name__
     return getattr(_current(), clock.__name__) if is_here and owns_process() else clock
 
 
 def time_ns() -> int:
-    """The wall clock."""
+    """The wall clock. In a service it ignores a jump that has not lasted (guarded_clock.py)."""
     return _current().time_ns()
 
 

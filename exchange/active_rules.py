@@ -18,6 +18,7 @@ from exchange.config.partitions import check_against_node
 from exchange.config.process_table import Process
 from exchange.config.settings import client_tls, node_addresses
 from exchange.exchange_ids import configured_exchange
+from exchange.machine_clock import hear_leader
 from oms.version import RULES_VERSION
 
 _ANSWER_S: Final = 0.5
@@ -82,6 +83,7 @@ class RulesCheck:
                 status = await self._status(node, address)
             if status.get("ready") and self._cluster_id in ("", status.get("cluster_id")):
                 check_against_node(self._config, status)
+                hear_leader(status)
                 return int(status.get("active_rules", 0))
         return None
 

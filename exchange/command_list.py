@@ -62,6 +62,7 @@ COMMANDS = {
     "clearing status": ("exchange.commands.clearing", "Show what is due, the last runs, and what netting saved."),
     "clearing transfers": ("exchange.commands.clearing", "List an account's transfers in the ledger, the oldest first."),
     "cluster": ("exchange.command_tree", "Change, upgrade and inspect the nodes."),
+    "cluster accept-clock": ("exchange.commands.accept_clock", "Follow a jump of the machine's clock at once."),
     "cluster access": ("exchange.commands.access", "Show or change what each client certificate permits."),
     "cluster access add": ("exchange.commands.access", "Make NAME an operator with a personal certificate."),
     "cluster access grant": ("exchange.commands.access", "Give NAME a role, replacing its current one."),

@@ -153,6 +153,14 @@ groups:
     annotations:
       summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The clock of {{ $labels.process }} is {{ $value | humanizeDuration }} off.'
       runbook_url: docs/operate/runbooks.md#a-clock-is-wrong
+  - alert: ExchangeClockJumped
+    expr: max by (exchange, partition) (abs(exchange_clock_jump_seconds)) > 0
+    for: 0s
+    labels:
+      severity: page
+    annotations:
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}A clock has jumped by {{ $value | humanizeDuration }}. If it is wrong, correct it now.'
+      runbook_url: docs/operate/runbooks.md#the-clock-has-jumped
   - alert: ExchangeSnapshotDoesNotLoad
     expr: exchange_node_snapshot_unloadable == 1
     for: 0s

@@ -25,6 +25,7 @@ from exchange.config.keys import ConfigError
 from exchange.config.partitions import check_against_folder
 from exchange.config.settings import node_addresses
 from exchange.config.text_file import first_line
+from exchange.machine_clock import guard_command
 from exchange.output import LONGEST_LIST, joined, say
 from oms.calendar import Calendar
 
@@ -141,6 +142,7 @@ class _PartitionOption(click.Option):
 def _chosen(path: Path | None) -> Config:
     check_against_folder(whole := load(path))
     config = whole.of_partition(named_partition() or 0)
+    guard_command(config)
     if path is None and config.source and config.source.parent != Path.cwd():
         say(f"using {config.source}")
     if context := click.get_current_context(silent=True):

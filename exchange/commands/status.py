@@ -106,7 +106,9 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
     ]
     answering.sort(key=lambda node: node["node_id"] != facts["leader"])
     for node in answering:
-        for sentence in filter(None, map(node.get, ("disk_warning", "snapshot_problem"))):
+        for sentence in filter(
+            None, map(node.get, ("clock_warning", "disk_warning", "snapshot_problem"))
+        ):
             lines.append(f"WARNING: node {node['node_id']}: {sentence}")
     for node in answering[:1]:  # all have the same warnings; the leader knows most about the others
         waits = [each["waits_for"] for each in answering if each.get("waits_for")]

@@ -187,6 +187,12 @@ ALERTS: Final = (
         "abs(exchange_node_clock_error_seconds) > 0.001",
     ),
     Alert(
+        "ExchangeClockJumped", PAGE, "0s", "the-clock-has-jumped",
+        "a machine's clock has jumped, and a process keeps its own time",
+        "A clock has jumped by {{ $value | humanizeDuration }}. If it is wrong, correct it now.",
+        "max by (exchange) (abs(exchange_clock_jump_seconds)) > 0",
+    ),
+    Alert(
         "ExchangeSnapshotDoesNotLoad", PAGE, "0s", "a-snapshot-does-not-load",
         "a snapshot of a node did not load, and the node has made no good one since",
         "A snapshot of {{ $labels.process }} does not load, so its journal grows.",

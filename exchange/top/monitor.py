@@ -249,6 +249,8 @@ def _warnings(nodes: Mapping[int, Facts], leader: Facts | None) -> list[str]:
     of_each = [
         f"node {node_id}: {sentence}"
         for node_id, status in nodes.items()
-        for sentence in filter(None, map(status.get, ("disk_warning", "snapshot_problem")))
+        for sentence in filter(
+            None, map(status.get, ("clock_warning", "disk_warning", "snapshot_problem"))
+        )
     ]
     return [*of_each, *(leader or next(iter(nodes.values()), {})).get("warnings", ())]

@@ -36,10 +36,11 @@ from exchange.config.exposure import check_exposure
 from exchange.config.file import FILE_NAME, Config
 from exchange.config.keys import ConfigError
 from exchange.config.partitions import check_none_removed
-from exchange.config.process_table import FIX, NODE, OPERATIONS, OUCH, POST_TRADE, Process
+from exchange.config.process_table import FIX, NODE, OPERATIONS, OUCH, POST_TRADE, WITNESS, Process
 from exchange.config.sites import check_here
 from exchange.config.warnings import exchange_warnings
 from exchange.loading import loading
+from exchange.machine_clock import guarding_process
 from exchange.node_queries import configuration
 from exchange.partition_remedies import with_partition
 from exchange.wiring.services import Factory
@@ -207,9 +208,11 @@ async def serve(config: Config, process: Process, make: Factory) -> None:
         loop.add_signal_handler(number, stop.set)
     for number in _REOPEN:
         loop.add_signal_handler(number, log.reopen)
-    async with _under_known_rules(config, process, stop):
-        while await _serve_once(config, process, make, stop):
-            logger.info("starting again")
+    is_guarded = process.kind is not WITNESS  # its leases are durations
+    with guarding_process(config, process.name) if is_guarded else contextlib.nullcontext():
+        async with _under_known_rules(config, process, stop):
+            while await _serve_once(config, process, make, stop):
+                logger.info("starting again")
 
 
 @contextlib.asynccontextmanager

@@ -452,7 +452,13 @@ def _node(node_id: int, status: Any, leader: Any) -> dict[str, Any]:
         "uptimeS": int(status["uptime_s"]),
         "warnings": [
             *status["warnings"],
-            *filter(None, map(status.get, ("disk_warning", "snapshot_problem", "signer_warning"))),
+            *filter(
+                None,
+                map(
+                    status.get,
+                    ("clock_warning", "disk_warning", "snapshot_problem", "signer_warning"),
+                ),
+            ),
         ],
     }
 

@@ -23,6 +23,7 @@ class VirtualClock:
         self._monotonic_ns = _BOOTED_NS
         self._slept_ns = self._busy_ns = 0
         self._boot_ns = start_ns - _BOOTED_NS
+        self.boot_id = str(start_ns)
 
     def monotonic_ns(self) -> int:
         return self._monotonic_ns
@@ -47,6 +48,10 @@ class VirtualClock:
     def wait(self, seconds: float) -> None:
         """Let time pass for all clocks and timers."""
         self._monotonic_ns += round(seconds * 1e9)
+
+    def step(self, by_ns: int) -> None:
+        """Set the wall clock alone, as a time service does."""
+        self._boot_ns += by_ns
 
     def suspend(self, duration_ns: int) -> None:
         """Let time pass as it does while all machines sleep: no timer notices it."""

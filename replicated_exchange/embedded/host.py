@@ -52,6 +52,7 @@ class Host(system.System):
             self.time_ns, self.steady_ns = clock.time_ns, clock.steady_ns
             self.monotonic, self.monotonic_ns = clock.monotonic, clock.monotonic_ns
             self.thread_time_ns = clock.thread_time_ns
+        self.machine_time_ns, self._clock = self.time_ns, clock
         self.chance = chance or self.chance
         self.is_killed = False
         """Nothing that it does reaches others any more."""
@@ -83,6 +84,9 @@ class Host(system.System):
         self.monotonic = partial(next, itertools.count(self.monotonic(), 1.0))
 
     # --- System ---
+
+    def boot_id(self) -> str:
+        return super().boot_id() if self._clock is None else self._clock.boot_id
 
     def run(self, work: Coroutine[Any, Any, T], is_busy: bool = False) -> T:
         if self._is_on_loop():

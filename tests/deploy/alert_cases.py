@@ -75,7 +75,7 @@ FREE = "node_disk_free_bytes"
 # fmt: off
 HEALTHY = {
     **of((*NODES, FIX, OUCH, DATA, POST),
-         {"up": ONE, BUILD: ONE, CERTIFICATE: steady(365 * DAY_S)}),
+         {"up": ONE, BUILD: ONE, CERTIFICATE: steady(365 * DAY_S), "clock_jump_seconds": ZERO}),
     **of(NODES, {
         "node_has_leader": ONE, "node_may_vote": ONE, "node_event_seq": steady(9_000, 6_000),
         "node_voters": steady(3), "node_epoch": ZERO, "node_is_observer": ZERO,
@@ -231,6 +231,8 @@ CASES = (
          {9: "", 10: "FollowerLags"}),
     Case("a clock is behind", of("node-2", {"node_clock_error_seconds": from_5m(0, -0.002)}),
          {9: "", 10: "ClockWrong"}),
+    Case("a clock jumps back", of(FIX, {"clock_jump_seconds": from_5m(0, -7_200)}),
+         {4: "", 5: "ClockJumped"}),
     Case("a snapshot fails", of("node-2", {"node_snapshot_failures_total": from_5m(0, 1)}),
          {5: "SnapshotsFail"}),
     Case("a snapshot does not load", of("node-2", {"node_snapshot_unloadable": from_5m(0, 1)}),

@@ -1,4 +1,4 @@
-"""A clock is wrong for some seconds: the leader's, in an exchange that clients trade on."""
+"""A clock is wrong while clients trade: the leader's, or that of the only machine."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from cluster import admin, system
 from cluster.admin import state_hash
 from exchange.config.settings import node_addresses
 from exchange.http_client import get_text
+from exchange.machine_clock import guard_command
 from harness.local import wait_for
 from harness.trading.ledger import Ledger
 from protocols.fix import FixMessage, format_utc_timestamp
@@ -103,3 +104,119 @@ async def test_no_order_expires_and_no_time_is_wrong_while_the_clock_of_the_lead
         assert after | {"time_ns": 0} == day | {"time_ns": 0}
         assert len(set((await state_hash(node_addresses(exchange.config))).values())) == 1
         await trader.client.stop()
+
+
+# --- the clock of the only machine ---
+
+YEAR = 365 * DAY
+
+
+def step(exchange: EmbeddedExchange, seconds: int) -> None:
+    """Set the clock of all services. The test and its clients keep theirs."""
+    exchange.loop.clock.step(seconds * 10**9)
+    own = system.current().time_ns
+    system.current().time_ns = lambda: own() - seconds * 10**9
+
+
+async def seconds_ahead(exchange: EmbeddedExchange) -> set[int]:
+    """How far the log and each service are ahead of the test's clock."""
+    await exchange.leader()
+    await exchange.verb("accounts", "deposit", "ACC1", "1")
+    state = exchange.service(f"node-{await exchange.leader()}").service.state
+    times = [each.host.time_ns() for each in exchange.running.values() if each.runs]
+    return {round((each - system.time_ns()) / 1e9) for each in (state.last_time_ns, *times)}
+
+
+async def start_again(exchange: EmbeddedExchange, name: str) -> None:
+    await exchange.restart(name)
+    await exchange.until_ready(name)
+
+
+@pytest.mark.embedded
+@pytest.mark.parametrize("jump_s", [YEAR, -9 * HOUR])
+async def test_a_jump_of_all_clocks_does_no_harm_although_processes_restart(tmp_path, jump_s):
+    changes = {"trading_day.enabled": "true"}
+    async with embedded_exchange(tmp_path, changes, with_pages=True) as exchange:
+        trader = Trader(exchange)
+        await trader.client.start()
+        trader.enter_until("an hour", timedelta(hours=1))
+        step(exchange, jump_s)
+        await trader.trade(2.5, "during")
+        assert "the machine's clock has jumped" in await exchange.output("status")
+        metrics = await get_text(exchange.config.addresses.posttrade, "/metrics")
+        assert f"exchange_clock_jump_seconds {jump_s}.000" in metrics
+        await exchange.kill(leader := f"node-{await exchange.leader()}")
+        await start_again(exchange, leader)
+        await trader.trade(0.1, "with a new leader")
+        assert await seconds_ahead(exchange) == {0}
+        await exchange.stop()
+        await exchange.start()
+        assert await seconds_ahead(exchange) == {0}
+
+        step(exchange, -jump_s)
+        await asyncio.sleep(2.5)
+        await trader.client.wait_logged_on()
+        await trader.trade(0.1, "after")
+        assert (trader.reports("C"), trader.reports("8")) == ([], [])
+        assert await seconds_ahead(exchange) == {0}
+        assert "clock" not in await exchange.output("status")
+        await trader.client.stop()
+
+
+@pytest.mark.embedded
+async def test_a_night_in_a_paused_machine_and_a_stop_of_a_month_need_no_operator(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setattr("cluster.guarded_clock.WAIT_NS", 7 * 10**9)
+    async with embedded_exchange(tmp_path) as exchange:
+        step(exchange, 9 * HOUR)
+        await asyncio.sleep(15)
+        assert await seconds_ahead(exchange) == {9 * HOUR}
+        await exchange.kill("node-2")
+        await exchange.stop()
+        step(exchange, 30 * DAY)
+        await exchange.start()
+        assert await seconds_ahead(exchange) == {9 * HOUR + 30 * DAY}
+
+        for name in [*exchange.running]:
+            await exchange.kill(name)
+        (exchange.config.data_dir / "run" / "node-1.clock").write_bytes(b"")
+        exchange.loop.clock.boot_id = "after a power failure"
+        step(exchange, 30 * DAY)
+        await exchange.start()
+        assert await seconds_ahead(exchange) == {9 * HOUR + 60 * DAY}
+
+
+@pytest.mark.embedded(start="now")  # for the certificates
+async def test_gateways_and_commands_keep_the_time_until_an_operator_accepts_the_clock(tmp_path):
+    async with embedded_exchange(tmp_path, tls=True) as exchange:
+        assert "nothing to do" in await exchange.refusal("cluster", "accept-clock", "--yes")
+        await exchange.kill("gateway-fix")
+        step(exchange, 30 * DAY)
+        await asyncio.sleep(2)
+        command = exchange.loop.new_host("command")
+        command.context().run(guard_command, exchange.config)
+        assert command.time_ns() == system.time_ns()
+        for note in exchange.config.data_dir.glob("run/*.clock"):
+            note.unlink()  # as in a container, which has a folder of its own
+        await start_again(exchange, "gateway-fix")
+        assert await seconds_ahead(exchange) == {0}
+
+        assert "`exchange cluster accept-clock`" in await exchange.output("status")
+        accepted = await exchange.verb("cluster", "accept-clock", "--yes")
+        assert accepted["jumps_ns"] == {f"node-{n}": 30 * DAY * 10**9 for n in (1, 2, 3)}
+        await asyncio.sleep(7)
+        assert await seconds_ahead(exchange) == {30 * DAY}
+
+
+@pytest.mark.embedded(start="now")
+async def test_a_node_follows_the_correction_of_its_own_machine(tmp_path):
+    async with embedded_exchange(tmp_path, tls=True) as exchange:
+        await exchange.kill("node-2")
+        host, true_ns = exchange.spawn("node-2").host, exchange.loop.clock.time_ns
+        host.machine_time_ns, host.boot_id = lambda: true_ns() - YEAR * 10**9, lambda: "another"
+        await exchange.until_ready("node-2")
+        assert await seconds_ahead(exchange) == {0, -YEAR}
+        host.machine_time_ns = true_ns
+        await asyncio.sleep(2)
+        assert await seconds_ahead(exchange) == {0}
