@@ -73,7 +73,8 @@ VOLUME /data
 STOPSIGNAL SIGTERM
 # Docker itself spends some 20 ms on each check, which sets the interval.
 # A process has 2 s for its answer. The rest of the timeout is for starting Python on a busy host.
-HEALTHCHECK --interval=30s --timeout=20s --retries=2 --start-period=20s \
+# `docker compose up --wait` fails at the first unhealthy container, so a slow start must not count.
+HEALTHCHECK --interval=30s --timeout=20s --retries=2 --start-period=2m \
   CMD ["/usr/local/bin/healthcheck"]
 
 ENTRYPOINT ["/usr/local/bin/entrypoint"]

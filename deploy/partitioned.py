@@ -27,6 +27,7 @@ from oms.commands.partitions import PARTITIONS_MAX
 
 FOLDER: Final = USUAL_PATH.with_name("partitions")
 _USUAL_COMPOSE: Final = USUAL_PATH.parent.with_name("docker-compose.yml")
+_TOOLS: Final = USUAL_PATH.with_name("compose") / "tools.yml"
 _KINDS: Final = {
     **{key: kind for kind in PROCESSES for key in (*kind.ports, *kind.optional_ports)},
     "rerequest": MARKET_DATA,
@@ -36,7 +37,7 @@ _HEADER: Final = """\
 # Adds further partitions and their relays to docker-compose.yml. In the root of the checkout:
 #
 #   echo COMPOSE_FILE=docker-compose.yml:deploy/partitions/docker-compose.yml >>.env
-#   docker compose up -d --build
+#   docker compose up -d --build --wait
 #
 # All containers then read deploy/partitions/exchange.toml. `python -m deploy.partitioned` writes
 # this file from that one, and replaces your changes. docs/operate/partitions.md has the steps.
@@ -76,8 +77,8 @@ def _table(of_home: Config, number: int, symbols: str) -> PartitionSection:
 def compose_text(config: Config) -> str:
     """The services of all processes that docker-compose.yml lacks."""
     usual = _USUAL_COMPOSE.read_text()
-    anchors = usual[usual.index("x-stay:") : usual.index("x-monitor:")]
-    names = re.findall(r"(?m)^  ([\w-]+):.*\n    <<: \*process", usual)
+    anchors = usual[usual.index("x-process:") : usual.index("services:")]
+    names = [*re.findall(r"(?m)^  ([\w-]+):.*\n    <<: ", usual), "traders"]
     added = {
         name: (each, process)
         for each in config.all_partitions()
@@ -87,7 +88,7 @@ def compose_text(config: Config) -> str:
     own = [name for name, (_, process) in added.items() if _data_volume(name, process) == name]
     archives = [_archive_of(each) for each in config.all_partitions()[1:]]
     archives = [each for each in archives if each]
-    included = re.findall(r"(?m)^ +- [\w-]+:(/volumes/\S+)", usual)
+    included = re.findall(r"(?m)^ +- [\w-]+:(/volumes/\S+)", _TOOLS.read_text())
     included += [f"/volumes/{name}" for name in own]
     lines = [
         "services:",
@@ -133,11 +134,10 @@ def _mounts(*mounts: str) -> list[str]:
 
 def _service(name: str, config: Config, process: Process) -> Iterator[str]:
     words = ["run", *process.verb, "--partition", str(config.partition)]
-    yield from ("", f"  {name}:", "    <<: *process", f"    command: {json.dumps(words)}")
-    if process.kind is NODE:
-        yield from ('    mem_limit: "${NODE_MEMORY:-3g}"', "    environment: *huge-pages")
+    anchor = "node" if process.kind is NODE else "process"
+    yield from ("", f"  {name}:", f"    <<: *{anchor}", f"    command: {json.dumps(words)}")
     if process.kind is POST_TRADE:
-        yield '    environment: {<<: *stay, PGPASSWORD: "${POSTGRES_PASSWORD:-password}"}'
+        yield '    environment: {PGPASSWORD: "${POSTGRES_PASSWORD:-password}"}'
     yield from _mounts(
         f"{_data_volume(name, process)}:/data",
         f"{name}-tls:/etc/exchange/tls:ro",

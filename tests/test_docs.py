@@ -6,16 +6,10 @@ import re
 from dataclasses import fields
 
 import pytest
-from support.markdown import ROOT, anchors, prose
+from support.markdown import PAGES, ROOT, anchors, prose
 
 from exchange.config.file import TABLES
 
-BUILT = {"build", "dist"}
-PAGES = sorted(
-    page
-    for page in (*ROOT.glob("*.md"), *ROOT.glob("[!.]*/**/*.md"))
-    if page.relative_to(ROOT).parts[0] not in BUILT
-)
 INTERFACES = ("fix.md", "market-data.md", "ouch.md", "rest.md")
 _CODE = re.compile(r"`[^`\n]+`")
 _LINK = re.compile(r"\]\(([^)\s]+)\)")

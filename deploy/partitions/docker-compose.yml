@@ -1,40 +1,19 @@
 # Adds further partitions and their relays to docker-compose.yml. In the root of the checkout:
 #
 #   echo COMPOSE_FILE=docker-compose.yml:deploy/partitions/docker-compose.yml >>.env
-#   docker compose up -d --build
+#   docker compose up -d --build --wait
 #
 # All containers then read deploy/partitions/exchange.toml. `python -m deploy.partitioned` writes
 # this file from that one, and replaces your changes. docs/operate/partitions.md has the steps.
 
 x-configuration: &configuration ./deploy/partitions/exchange.toml:/etc/exchange/exchange.toml:ro
 
-x-stay: &stay {EXCHANGE_STAY: "1"}  # a refusal makes a container unhealthy, and no crash loop: deploy/entrypoint
-
-x-huge-pages: &huge-pages
-  <<: *stay
-  GLIBC_TUNABLES: glibc.malloc.hugetlb=1  # shortens the forks of a node
-
-x-container: &container
-  image: replicated-exchange
-  pull_policy: never  # node1 builds it for all
-  read_only: true  # written are volumes and /tmp
-  tmpfs: ["/tmp:size=256m"]
-  cap_drop: [ALL]
-  security_opt: ["no-new-privileges:true"]
-  pids_limit: 512
-  mem_limit: 1g
-  logging:
-    driver: json-file
-    options: {max-size: 20m, max-file: "3"}
-
 x-process: &process
-  <<: *container
-  networks: [exchange]
-  restart: unless-stopped  # not after `docker compose kill`
-  environment: *stay
-  stop_grace_period: 15s
-  depends_on:
-    certificates: {condition: service_completed_successfully}
+  extends: {file: ./deploy/compose/common.yml, service: process}
+  depends_on: {certificates: {condition: service_completed_successfully}}
+x-node: &node
+  <<: *process
+  extends: {file: ./deploy/compose/common.yml, service: node}
 
 services:
   certificates:
@@ -81,10 +60,8 @@ services:
       - relay-2-tls:/etc/exchange/tls:ro
 
   p1-node1:
-    <<: *process
+    <<: *node
     command: ["run", "node", "--id", "1", "--partition", "1"]
-    mem_limit: "${NODE_MEMORY:-3g}"
-    environment: *huge-pages
     volumes:
       - *configuration
       - p1-node1:/data
@@ -92,10 +69,8 @@ services:
     ports: ["127.0.0.1:6121:6121"]
 
   p1-node2:
-    <<: *process
+    <<: *node
     command: ["run", "node", "--id", "2", "--partition", "1"]
-    mem_limit: "${NODE_MEMORY:-3g}"
-    environment: *huge-pages
     volumes:
       - *configuration
       - p1-node2:/data
@@ -103,10 +78,8 @@ services:
     ports: ["127.0.0.1:6122:6122"]
 
   p1-node3:
-    <<: *process
+    <<: *node
     command: ["run", "node", "--id", "3", "--partition", "1"]
-    mem_limit: "${NODE_MEMORY:-3g}"
-    environment: *huge-pages
     volumes:
       - *configuration
       - p1-node3:/data
@@ -159,7 +132,7 @@ services:
   p1-posttrade:
     <<: *process
     command: ["run", "posttrade", "--partition", "1"]
-    environment: {<<: *stay, PGPASSWORD: "${POSTGRES_PASSWORD:-password}"}
+    environment: {PGPASSWORD: "${POSTGRES_PASSWORD:-password}"}
     volumes:
       - *configuration
       - posttrade:/data

@@ -1,12 +1,12 @@
 # Adds a spare or a second process for every kind of client to docker-compose.yml. In the root of the checkout:
 #
 #   echo COMPOSE_FILE=docker-compose.yml:deploy/spares/docker-compose.yml >>.env
-#   docker compose up -d --build
+#   docker compose up -d --build --wait
 #
-# All containers then read deploy/spares/exchange.toml. docs/reference/containers.md has the ports.
+# All containers then read deploy/spares/exchange.toml. docs/operate/docker-compose.md has the ports.
 #
 # The label exchange.machine divides the containers into three groups, any one of which may be lost:
-#   docker kill $(docker ps -q --filter label=exchange.machine=2)
+#   docker ps -q --filter label=exchange.machine=2 | xargs -r docker kill
 # Compose itself runs all of them on one host.
 
 x-configuration: &configuration ./deploy/spares/exchange.toml:/etc/exchange/exchange.toml:ro
@@ -16,28 +16,9 @@ x-machines:
   - &machine-2 {labels: {exchange.machine: "2"}, volumes: [*configuration]}
   - &machine-3 {labels: {exchange.machine: "3"}, volumes: [*configuration]}
 
-# These two repeat docker-compose.yml, because an anchor reaches only through its own file.
-x-container: &container
-  image: replicated-exchange
-  pull_policy: never
-  read_only: true
-  tmpfs: ["/tmp:size=256m"]
-  cap_drop: [ALL]
-  security_opt: ["no-new-privileges:true"]
-  pids_limit: 512
-  mem_limit: 1g
-  logging:
-    driver: json-file
-    options: {max-size: 20m, max-file: "3"}
-
 x-process: &process
-  <<: *container
-  networks: [exchange]
-  restart: unless-stopped
-  environment: {EXCHANGE_STAY: "1"}
-  stop_grace_period: 15s
-  depends_on:
-    certificates: {condition: service_completed_successfully}
+  extends: {file: ./deploy/compose/common.yml, service: process}
+  depends_on: {certificates: {condition: service_completed_successfully}}
 
 x-page: &page
   depends_on:
@@ -59,9 +40,8 @@ services:
       - operations-2-tls:/tls/operations-2
 
   keys:  # gives both containers of a page the same keys of logins and second factors, and ends
-    <<: *container
+    extends: {file: ./deploy/compose/common.yml, service: job}
     entrypoint: [python, -m, exchange.container_keys, /keys]
-    network_mode: none
     volumes:  # the image has these folders, so that a new volume belongs to its user
       - gateway-web:/keys/web/1
       - gateway-web-2:/keys/web/2
@@ -120,7 +100,7 @@ services:
   posttrade-spare:
     <<: [*process, *machine-2]
     command: [posttrade, --spare]
-    environment: {EXCHANGE_STAY: "1", PGPASSWORD: "${POSTGRES_PASSWORD:-password}"}
+    environment: {PGPASSWORD: "${POSTGRES_PASSWORD:-password}"}
     volumes: ["posttrade-spare:/data", "archive:/archive", "posttrade-spare-tls:/etc/exchange/tls:ro", *configuration]
     ports: ["127.0.0.1:8097:8097"]
 

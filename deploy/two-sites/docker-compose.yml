@@ -1,6 +1,6 @@
 # Two sites and a witness on one machine, for the drill of docs/operate/disaster-recovery.md.
 #
-#   docker compose -f deploy/two-sites/docker-compose.yml up -d --build
+#   docker compose -f deploy/two-sites/docker-compose.yml up -d --build --wait
 #   FIX client to 127.0.0.1:9001 (east) or 127.0.0.1:9011 (west), SenderCompID CLIENT1, TargetCompID EXCH
 #   OUCH client to 127.0.0.1:9101 (east) or 127.0.0.1:9111 (west), user OUCH1, password "password"
 #

@@ -7,6 +7,7 @@ import re
 from pathlib import Path
 
 import pytest
+from support.compose_files import services_of
 
 from deploy.configuration import PATH
 from exchange.config.file import load
@@ -23,19 +24,12 @@ WITH_DATA = {
 
 
 def section(page, title):
-    return (
-        (ROOT / "docs/reference" / page).read_text().split(f"\n## {title}\n")[1].split("\n## ")[0]
-    )
+    return (ROOT / "docs" / page).read_text().split(f"\n## {title}\n")[1].split("\n## ")[0]
 
 
 @pytest.fixture
 def services():
-    """The text of each service."""
-    text = (
-        (ROOT / "docker-compose.yml").read_text().split("\nservices:\n")[1].split("\nvolumes:")[0]
-    )
-    _, *pieces = re.split(r"(?m)^  ([\w-]+):", text)
-    return dict(zip(pieces[::2], pieces[1::2], strict=True))
+    return services_of()
 
 
 def service_of(name, services):
@@ -44,17 +38,16 @@ def service_of(name, services):
 
 
 def test_the_container_for_commands_has_each_volume_with_data(services):
-    mounts = dict(re.findall(r"(?m)^ +- ([\w-]+):(/\S+)", services["cli"]))
-    included = re.search(r'EXCHANGE_BACKUP_INCLUDE: "([^"]*)"', services["cli"])[1]
-    read = ["/data", *re.findall(r"/[\w/-]+", included)]
+    mounts = dict(mount.split(":")[:2] for mount in services["cli"]["volumes"])
+    read = ["/data", *services["cli"]["environment"]["EXCHANGE_BACKUP_INCLUDE"].split(":")]
     assert {"posttrade", "node-1", "marketdata"} < WITH_DATA
     for name in WITH_DATA:
-        (volume,) = re.findall(r"([\w-]+):/data\b", services[service_of(name, services)])
+        (volume,) = re.findall(r"([\w-]+):/data\b", str(services[service_of(name, services)]))
         assert mounts.get(volume) in read, f"a backup lacks {name}"
 
 
 def test_the_recipe_for_containers_resets_and_restores_each_of_them(services):
-    recipe = section("containers.md", "Restore a backup")
+    recipe = section("operate/docker-compose.md", "Restore a backup")
     reset = re.search(r"(?s)for service in (.*?); do", recipe)[1].split()
     assert {service_of(each.name, services) for each in PROCESSES} <= set(reset)
     for name in (name for name in WITH_DATA if not name.startswith("node-")):
@@ -63,7 +56,7 @@ def test_the_recipe_for_containers_resets_and_restores_each_of_them(services):
 
 
 def test_the_recipe_for_kubernetes_makes_a_part_in_each_pod_with_data():
-    recipe = section("kubernetes.md", "Back up and restore")
+    recipe = section("reference/kubernetes.md", "Back up and restore")
     pods = re.search(r"for pod in (.*?); do", recipe)[1].replace("{1,2}", "1").split()
     wanted = {f"{name.removesuffix('-1')}-1" for name in WITH_DATA if not name.startswith("node-")}
     assert set(pods) == wanted
@@ -75,8 +68,8 @@ def test_both_recipes_name_the_folders_that_commands_write():
     others = {top for top in tops if "*" not in top and process_of(top) not in WITH_DATA}
     assert "short-codes" in others
     for name in others:
-        assert name.replace("-", " ") in section("kubernetes.md", "Back up and restore").replace(
-            "-", " "
-        )
+        assert name.replace("-", " ") in section(
+            "reference/kubernetes.md", "Back up and restore"
+        ).replace("-", " ")
         if not name.startswith("gateway-"):  # the containers have no drop copy
-            assert f"--process {name}" in section("containers.md", "Restore a backup")
+            assert f"--process {name}" in section("operate/docker-compose.md", "Restore a backup")

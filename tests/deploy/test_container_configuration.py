@@ -7,8 +7,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-import yaml
 from click.testing import CliRunner
+from support.compose_files import services_of
 
 from deploy import partitioned
 from deploy.configuration import (
@@ -33,25 +33,30 @@ def test_the_file_has_what_its_generator_writes() -> None:
 
 
 def test_with_spares_each_kind_of_process_is_on_two_machines() -> None:
-    files = PATH.parent.parent, WITH_SPARES.parent
-    usual, added = (yaml.safe_load((each / "docker-compose.yml").read_text()) for each in files)
+    usual, added = services_of(), services_of(WITH_SPARES.parent / "docker-compose.yml")
     config, machines = load(WITH_SPARES), {}
     mounts = [
-        *usual["services"]["certificates"]["volumes"],
-        *added["services"]["certificates"]["volumes"],
+        *usual["certificates"]["volumes"],
+        *added["certificates"]["volumes"],
     ]
     for process in config.processes():
         name = service_of(process)
-        own = added["services"][name]
+        own = added[name]
         machines.setdefault(process.kind, set()).add(own["labels"]["exchange.machine"])
-        assert added["x-configuration"] in own["volumes"]
+        assert "./deploy/spares/exchange.toml:/etc/exchange/exchange.toml:ro" in own["volumes"]
         assert f"{name}-tls:/tls/{process.name}" in mounts
-        if name not in usual["services"]:
+        if name not in usual:
             assert own["command"] == list(process.verb)
             assert f"127.0.0.1:{process.http.port}:{process.http.port}" in own["ports"]
     assert min(map(len, machines.values())) == 2
-    for anchor in ("x-container", "x-process"):
-        assert added[anchor] == usual[anchor]
+
+
+@pytest.mark.parametrize("folder", ["..", "spares", "partitions", "two-sites"])
+def test_each_container_suits_up_with_wait_and_leaves_no_anonymous_volume(folder: str) -> None:
+    for name, service in services_of(PATH.parent / folder / "docker-compose.yml").items():
+        assert "disable" not in service.get("healthcheck", ()), name
+        if service.get("image") == "replicated-exchange":
+            assert any(x.endswith("/data") for x in service["volumes"] + service["tmpfs"]), name
 
 
 def test_the_files_for_partitions_have_what_their_generator_writes(tmp_path: Path) -> None:
@@ -68,27 +73,26 @@ def test_each_process_of_each_partition_gets_a_container_and_a_certificate(tmp_p
         file.read_text().replace("number = 2\n", 'number = 2\nsessions = ["CLIENT2"]\n')
     )
     partitioned.write(tmp_path, None)
-    files = PATH.parent.parent, tmp_path
-    usual, added = (yaml.safe_load((each / "docker-compose.yml").read_text()) for each in files)
+    usual, added = services_of(), services_of(tmp_path / "docker-compose.yml")
     mounts = {
         name: dict(
             reversed(mount.split(":")[:2])
             for each in (usual, added)
-            for mount in each["services"].get(name, {}).get("volumes", ())
+            for mount in each.get(name, {}).get("volumes", ())
         )
-        for name in usual["services"] | added["services"]
+        for name in usual | added
     }
     folders = {volume: at for at, volume in mounts["certificates"].items() if "/tls/" in at}
     for at in folders.values():
         (tmp_path / at[1:]).mkdir(parents=True)
     fill(config := load(file), tmp_path / "tls")
-    included = added["services"]["cli"]["environment"]["EXCHANGE_BACKUP_INCLUDE"].split(":")
+    included = added["cli"]["environment"]["EXCHANGE_BACKUP_INCLUDE"].split(":")
     backed_up = {mounts["cli"][at] for at in ("/data", *included)}
     hosts = []
     for each in config.all_partitions():
         for process in each.processes():
             hosts.append(host := process.http.host)
-            own, service = mounts[host], usual["services"].get(host) or added["services"][host]
+            own, service = mounts[host], usual.get(host) or added[host]
             assert own["/etc/exchange/exchange.toml"] == "./deploy/partitions/exchange.toml"
             assert own["/data"] in backed_up
             certificates = tmp_path / folders[own["/etc/exchange/tls"]][1:]
@@ -97,7 +101,7 @@ def test_each_process_of_each_partition_gets_a_container_and_a_certificate(tmp_p
                 assert service["command"][1:] == [*process.verb, "--partition", str(each.partition)]
     assert {"relay-2", "p2-relay-2", "p2-gateway-fix"} < set(hosts)
     assert "p1-gateway-fix" not in mounts
-    services = (*usual["services"].values(), *added["services"].values())
+    services = (*usual.values(), *added.values())
     published = [port for service in services for port in service.get("ports", ())]
     assert len(published) == len(set(published))
 

@@ -8,6 +8,8 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
+from services.installation import COMPOSE, installed
+
 from harness.deadlines import scaled
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -31,9 +33,11 @@ def engine_is_there() -> bool:
 
 
 def compose_command() -> list[str]:
-    """Compose v2 where it is installed, else docker-compose 1.29."""
+    """The machine's Compose, else that of `make services`. Debian 12 has one without --wait."""
     v2 = subprocess.run(["docker", "compose", "version"], capture_output=True, check=False)
-    return ["docker", "compose"] if v2.returncode == 0 else ["docker-compose"]
+    if v2.returncode == 0:
+        return ["docker", "compose"]
+    return [str(installed(COMPOSE) / "bin" / "docker-compose")]
 
 
 class Containers:
@@ -44,14 +48,13 @@ class Containers:
         self._project = project
 
     def up(self) -> None:
-        """Build the image and start every service."""
-        run(*self.compose, "build", timeout_s=600.0)
-        run(*self.compose, "up", "-d", timeout_s=120.0)
+        """Build the image and start every service, as the README does."""
+        run(*self.compose, "up", "-d", "--build", "--wait", timeout_s=1_200.0)
 
     def start_traders(self) -> None:
         """Add the profile `traders`. All later commands include it."""
         self.compose += ["--profile", "traders"]
-        run(*self.compose, "up", "-d", timeout_s=120.0)
+        run(*self.compose, "up", "-d", "--wait", timeout_s=240.0)
 
     def of_machine(self, machine: str) -> list[str]:
         """Ids of the running containers of one of the three machines."""

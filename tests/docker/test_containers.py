@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 import socket
 import time
 from bisect import bisect_left
@@ -29,6 +30,7 @@ from support.guide_reader import GUIDES, ROOT, Reader
 from cluster import admin
 from cluster.admin import Unreachable
 from cluster.settings import Address
+from exchange.healthcheck import check
 from exchange.http_client import get_json, is_ready, leader_of, node_statuses
 from exchange.journals import read_journals
 from exchange.new_folder import SAMPLE_PRICES
@@ -176,6 +178,25 @@ async def run_story(containers: Containers) -> tuple[list[Trader], dict[str, flo
     except LocalExchangeError as error:
         raise AssertionError(f"{error}\n{containers.logs()}") from error
     return traders, gaps_s, status
+
+
+def test_the_exchange_takes_orders_as_soon_as_up_returns(containers: Containers) -> None:
+    """It comes first, and waits for nothing."""
+    containers.exchange("cli", "status")
+    check("http://127.0.0.1:9201/readyz", scaled(2))
+
+
+def test_no_container_has_an_anonymous_volume(containers: Containers) -> None:
+    ids = run(*containers.compose, "ps", "--all", "--quiet").split()
+    names = run("docker", "inspect", "-f", "{{range .Mounts}}{{.Name}} {{end}}", *ids).split()
+    assert {name.partition("_")[0] for name in names} == {f"exchange-test-{os.getpid()}"}
+
+
+@pytest.mark.skipif(not shutil.which("docker-compose"), reason="docker-compose is not installed")
+@pytest.mark.parametrize("added", ["spares", "partitions"])
+def test_the_older_command_reads_the_files(added: str) -> None:
+    files = "-f", "docker-compose.yml", "-f", f"deploy/{added}/docker-compose.yml"
+    run("docker-compose", *files, "config", "--quiet")
 
 
 @pytest.mark.parametrize("service", SERVICES)
@@ -360,7 +381,6 @@ def test_the_guide(containers: Containers, request: pytest.FixtureRequest) -> No
     """It comes last, because it adds traders and removes the containers."""
     reader = Reader(ROOT, rewrites=request.config.getoption("--rewrite"), timeout_s=300.0)
     compose = " ".join(containers.compose)
-    # Without -T, docker-compose 1.29 demands a terminal.
-    reader.replacements = {"docker compose exec": f"{compose} exec -T", "docker compose": compose}
+    reader.replacements = {"docker compose": compose}
     with closing(reader):
         reader.follow(GUIDES / "operate/docker-compose.md")

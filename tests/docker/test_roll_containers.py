@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import re
 import subprocess
 import time
 from collections.abc import Iterator
@@ -14,7 +13,7 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from containers import NODES, ROOT, Containers, engine_is_there, run
+from containers import NODES, ROOT, Containers, compose_command, engine_is_there, run
 from support.next_release import NEXT_RULES
 
 from cluster.build import run_module
@@ -39,11 +38,16 @@ PRICES = {symbol: price * 10_000 for symbol, price in SAMPLE_PRICES.items()}
 
 @pytest.fixture
 def containers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Containers]:
-    text = (ROOT / "docker-compose.yml").read_text().replace("replicated-exchange", NAME)
-    text = text.replace(" ./", f" {ROOT}/").replace('"./', f'"{ROOT}/')
-    text = text.replace("context: .", f"context: {ROOT}")
+    compose = compose_command()
+    project = json.loads(run(*compose, "-p", NAME, "config", "--format", "json"))
+    for service in project["services"].values():
+        service["image"] = NAME
+        for port in service.get("ports", ()):
+            del port["published"]  # any free one
     file = tmp_path / "docker-compose.yml"
-    file.write_text(re.sub(r'"127\.0\.0\.1:\d+:', '"127.0.0.1::', text))  # any free ports
+    file.write_text(json.dumps(project))
+    if folder := os.path.dirname(compose[0]):  # the roll must find the same Compose
+        monkeypatch.setenv("PATH", folder, prepend=os.pathsep)
     monkeypatch.setenv("COMPOSE_FILE", str(file))
     monkeypatch.setenv("COMPOSE_PROJECT_NAME", NAME)
     running = Containers(NAME)

@@ -19,13 +19,7 @@ pytestmark = [
 def test_the_guide(request: pytest.FixtureRequest) -> None:
     reader = Reader(ROOT, rewrites=request.config.getoption("--rewrite"), timeout_s=600.0)
     words = [*compose_command(), "-p", f"two-sites-{os.getpid()}"]
-    compose = " ".join(words)
-    # Without -T, docker-compose 1.29 demands a terminal.
-    reader.replacements = {
-        "docker compose exec": f"{compose} exec -T",
-        "docker compose run": f"{compose} run -T",
-        "docker compose": compose,
-    }
+    reader.replacements = {"docker compose": " ".join(words)}
     try:
         with closing(reader):
             reader.follow(GUIDES / "operate/disaster-recovery.md")

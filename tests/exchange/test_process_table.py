@@ -8,6 +8,7 @@ from pathlib import Path
 from pkgutil import resolve_name
 
 import pytest
+from support.compose_files import services_of
 
 from exchange.config.file import LISTS, Config, load
 from exchange.config.process_table import PROCESSES, ProcessKind
@@ -32,11 +33,9 @@ def test_an_entry_names_keys_and_functions_that_exist(kind: ProcessKind) -> None
 
 def test_compose_runs_each_process_with_a_certificate_of_its_own() -> None:
     config = load(ROOT / "deploy" / "exchange.toml")
-    text = (ROOT / "docker-compose.yml").read_text()
-    started = {
-        tuple(re.findall(r"[\w-]+", words)) for words in re.findall(r"command: \[(.*)\]", text)
-    }
+    services = services_of()
+    started = {tuple(each["command"]) for each in services.values() if "command" in each}
     assert len(traders := {words for words in started if words[0] == "traders"}) == 1
     assert started - traders == {process.verb for process in config.processes()}
-    folders = set(re.findall(r":/tls/([\w-]+)", text)) - {"authority"}
+    folders = set(re.findall(r":/tls/([\w-]+)", str(services["certificates"]))) - {"authority"}
     assert folders == set(certificate_names(config))  # the traders have the operator's

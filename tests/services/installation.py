@@ -23,6 +23,7 @@ KAFKA_VERSION = ElementTree.parse(POM).findtext("{*}properties/{*}kafka.version"
 CONDA_PACKAGES = ("minio-server=2025.01.20.14.49.07", "mailpit=1.30.1")
 OPENTOFU_PACKAGES = ("opentofu=1.11.5", "terraform-provider-aws=6.46.0")
 JAEGER_PACKAGE = "jaeger-all-in-one=1.31.0"
+COMPOSE_PACKAGE = "docker-compose=2.40.1"
 SQLITE_PACKAGE = "sqlite=3.34.0"
 NODE_PACKAGE = "nodejs=22.22.3"
 PROVIDER_PACKAGE = "oidc-provider@9.16.1"
@@ -57,6 +58,7 @@ KUBERNETES = cache() / "+".join(KUBERNETES_PACKAGES).replace("=", "-").replace("
 PROMETHEUS = cache() / "prometheus"
 SQLITE = cache() / SQLITE_PACKAGE.replace("=", "-")
 PGBOUNCER = cache() / "pgbouncer"
+COMPOSE = cache() / COMPOSE_PACKAGE.replace("=", "-")
 JAEGER = cache() / JAEGER_PACKAGE.replace("=", "-")
 
 
@@ -247,6 +249,9 @@ def main() -> int:
             "oidc-provider": threads.submit(_once, PROVIDER, _install_provider),
             "Jaeger": threads.submit(
                 _once, JAEGER, partial(_install_from_conda_forge, packages=(JAEGER_PACKAGE,))
+            ),
+            "Docker Compose": threads.submit(
+                _once, COMPOSE, partial(_install_from_conda_forge, packages=(COMPOSE_PACKAGE,))
             ),
             "oathtool": threads.submit(_install_oathtool),
             "Kubernetes and Helm": threads.submit(

@@ -4,6 +4,12 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
+BUILT = {"build", "dist"}
+PAGES = sorted(
+    page
+    for page in (*ROOT.glob("*.md"), *ROOT.glob("[!.]*/**/*.md"))
+    if page.relative_to(ROOT).parts[0] not in BUILT
+)
 _BLOCK = re.compile(r"^```.*?^```$", re.DOTALL | re.MULTILINE)
 _HEADING = re.compile(r"^#+ +(.+?) *$", re.MULTILINE)
 
