@@ -7,7 +7,6 @@ itself changes no order of requests, so one number still says which of them a cl
 
 from __future__ import annotations
 
-from collections.abc import Hashable
 from typing import Final
 
 SESSION_MAX = 10_000
@@ -21,20 +20,20 @@ class ReadAhead:
     """Gives the sessions of one gateway room beyond their usual limit, in steps."""
 
     def __init__(self) -> None:
-        self._granted: dict[Hashable, int] = {}
+        self._granted: dict[object, int] = {}
         self._total = 0
 
-    def granted(self, session: Hashable) -> int:
+    def granted(self, session: object) -> int:
         """The further room of a session."""
         return self._granted.get(session, 0)
 
-    def extend(self, session: Hashable) -> int:
+    def extend(self, session: object) -> int:
         """Add to the room of a session, and return the addition. It is 0 at either bound."""
         more = min(_STEP, SESSION_MAX - self.granted(session), GATEWAY_MAX - self._total)
         self._granted[session] = self.granted(session) + more
         self._total += more
         return more
 
-    def end(self, session: Hashable) -> None:
+    def end(self, session: object) -> None:
         """No command of the session waits any more."""
         self._total -= self._granted.pop(session, 0)

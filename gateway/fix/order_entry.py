@@ -651,6 +651,16 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self._report_held(session, now_ns)
 
     def _accept_logon(self, session: ClientSession, opened: TimedEvent, now_ns: int) -> None:
+        """The Logon's fields are read again here, in the turn of the cluster's answer."""
+        connection = session.connection
+        try:
+            self._answer_logon(session, opened, now_ns)
+        except Exception as error:
+            if connection is None:
+                raise
+            self.connection_failed(connection, error)
+
+    def _answer_logon(self, session: ClientSession, opened: TimedEvent, now_ns: int) -> None:
         self.counters.logons += 1
         session.news_logon_seq = 0
         if (connection := session.connection) is not None:

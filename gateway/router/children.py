@@ -198,8 +198,9 @@ class VenueChildren:
 
     def submit_reports(self, count: int) -> None:
         for _ in range(count):
-            report = self._reports.popleft()
+            report = self._reports[0]  # it stays if this raises; a repeated fill is dropped
             self._unanswered.extend((self._submit(each), report.seq) for each in report.commands)
+            self._reports.popleft()
 
     def _command(self, kind: CommandKind, child_id: int, *values: int | str) -> Command:
         return int(kind), OF_THE_ROUTER, self._venue.name, child_id, *values

@@ -98,6 +98,15 @@ def test_a_bug_in_the_session_layer_ends_the_connection_and_loses_nothing(
     assert "|150=0|" in accepted
 
 
+def test_a_bug_in_the_answer_to_a_logon_costs_that_attempt(fix, bug):
+    bug.into(FixSession, "logon_answer", lambda _, logon, next_in: logon.get(383))
+    assert not [
+        line for line in answers(fix, "drop", f"-> {LOGON}|34=2|383=9999") if "35=A" in line
+    ]
+    assert bug.reported == ["CLIENT1 is disconnected"]
+    assert "35=A" in answers(fix, f"-> {LOGON}|34=3")[0]
+
+
 @pytest.mark.embedded
 async def test_a_report_that_fails_is_the_same_news_at_the_spare_and_the_drop_copy(
     tmp_path, bug, monkeypatch
