@@ -26,6 +26,7 @@ class Rules:
         since_4 = version >= 4
         since_5 = version >= 5
         since_6 = version >= 6
+        since_7 = version >= 7
 
         # Orders
         self.replace_can_fill = since_4
@@ -90,6 +91,9 @@ class Rules:
         self.guards_payments = since_6
         """The state keeps recent payments and the sums over all accounts, which have a bound. A
         correction has its note, and can be reversed."""
+        self.bounds_all_bookings = since_7
+        """That bound also holds for corporate actions, exercises and close-outs, and for the shares
+        of each account. A balance beyond it may shrink."""
         self.keeps_kyc_findings = since_6
         """An adverse result of the KYC provider takes effect whatever its time, and is recorded.
         The provider's other results continue during a review."""

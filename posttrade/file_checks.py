@@ -46,9 +46,10 @@ def store_span(db: sqlite3.Connection) -> Span:
 def check_store(db: sqlite3.Connection) -> int:
     """Check that the books of each asset sum to 0, and return the last event."""
     last, sums = store_span(db).last, Counter[str]()
-    if _has_table(db, ledger.POSITION.name):
-        for asset, amount in db.execute(f"SELECT asset, amount FROM {ledger.BALANCES.name}"):
-            sums[asset] += amount
+    for name in (ledger.BALANCES.name, ledger.EXCESS.name):
+        if _has_table(db, name):
+            for asset, amount in db.execute(f"SELECT asset, amount FROM {name}"):
+                sums[asset] += int(amount)
     for asset, total in sums.items():
         if total:
             raise sqlite3.DatabaseError(f"the ledger's books of {asset or 'cash'} sum to {total}")

@@ -18,6 +18,11 @@ def clamped(value: int) -> int:
     return max(min(value, 2**63 - 1), -(2**63))
 
 
+def outgrows(balance: int, amount: int) -> bool:
+    """Whether adding an amount leads beyond HIGHEST_VALUE, or further beyond it."""
+    return abs(balance + amount) > max(HIGHEST_VALUE, abs(balance))
+
+
 def stored(value: int) -> int | str:
     """Return a sum as a snapshot carries it: as text if it is beyond 63 bits."""
     return value if abs(value) < 2**63 else str(value)

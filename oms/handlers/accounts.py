@@ -190,7 +190,7 @@ def check_payment(state: ExchangeState, command: Command) -> AccountState:
     _, name, amount, *_ = command
     account = _account(state, name)
     check_reference(state, command)
-    if abs(account.cash + amount) > HIGHEST_VALUE:
+    if payments.lacks_room(state, account, "", amount):
         raise RefusedError(f"{format_amount(amount)} is more than can be counted")
     refuse_if(payments.refusal_by_total(state, "", amount))
     if amount < 0 and (problem := refusal_of_cash_out(state, account, -amount)):
@@ -205,7 +205,7 @@ def adjust_cash(state: ExchangeState, command: Command) -> list[Event]:
     payments.remember(state, command)
     reason = BookingReason.DEPOSIT if amount > 0 else BookingReason.WITHDRAWAL
     booked = book_reversibly(state, account, reason, amount, note=payments.reference_in(command))
-    return [(int(EventKind.CASH_ADJUSTED), "", name, amount, account.cash), *booked]
+    return [(int(EventKind.CASH_ADJUSTED), "", name, amount, clamped(account.cash)), *booked]
 
 
 def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
@@ -214,6 +214,7 @@ def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
         ledger_of(state)  # refuses a command without rows, too
     changes: list[tuple[Position, int, int]] = []
     totals: Counter[str] = Counter()
+    added: Counter[tuple[str, str]] = Counter()
     for name, symbol, quantity, cost in rows:
         account, security = _account(state, name), _security(state, symbol)
         if max(abs(quantity) * security.mark, abs(cost)) > HIGHEST_TRANSFER:
@@ -221,6 +222,8 @@ def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
             raise RefusedError(
                 f"{name} in {symbol}: {quantity:,} shares are worth more than {most}"
             )
+        added[name, symbol] += quantity
+        refuse_if(payments.refusal_by_balance(state, account, symbol, added[name, symbol]))
         changes.append((account.position_in(security), quantity, cost))
         totals[symbol] += quantity
     for symbol, quantity in totals.items():

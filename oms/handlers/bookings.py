@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from oms.accounts.cost import share
 from oms.accounts.ledger import AccountState
-from oms.accounts.limits import HIGHEST_VALUE
 from oms.commands import Command, TransferAssets
 from oms.events import BookingReason, Event, EventKind
 from oms.handlers.accounts import RefusedError, check_reference, find, ledger_of, refuse_if
@@ -21,8 +20,10 @@ from oms.trading.account_descriptions import report_positions
 from oms.trading.bookings import book, book_reversibly, report_booking
 from oms.trading.credit import refusal_of_payout, refusal_of_removal
 from oms.trading.payments import (
+    lacks_room,
     note_problem,
     reference_in,
+    refusal_by_balance,
     refusal_by_limit,
     refusal_by_total,
     remember,
@@ -30,8 +31,8 @@ from oms.trading.payments import (
 from oms.trading.payouts import refusal_by_block, refusal_of_cash_out
 
 
-def _check_room(account: AccountState, amount: int) -> None:
-    if abs(account.cash + amount) > HIGHEST_VALUE:
+def _check_room(state: ExchangeState, account: AccountState, amount: int) -> None:
+    if lacks_room(state, account, "", amount):
         raise RefusedError(f"{account.name} cannot count {format_amount(amount)} more")
 
 
@@ -44,11 +45,12 @@ def check_transfer(state: ExchangeState, command: Command) -> None:
     check_reference(state, command)
     if asked.amount > 0 and not (asked.symbol or asked.quantity):
         refuse_if(refusal_of_cash_out(state, source, asked.amount))
-        _check_room(target, asked.amount)
+        _check_room(state, target, asked.amount)
     elif asked.quantity > 0 and not asked.amount:
         find("instrument", asked.symbol, ledger.securities)
         refuse_if(refusal_by_block(state, source.name))
         refuse_if(refusal_of_removal(state, source, asked.symbol, asked.quantity))
+        refuse_if(refusal_by_balance(state, target, asked.symbol, asked.quantity))
     else:
         raise RefusedError("a transfer moves an amount above 0, or else at least one share")
     refuse_if(refusal_by_limit(state, command))
@@ -105,7 +107,8 @@ def check_reversal(state: ExchangeState, command: Command) -> None:
     ledger = ledger_of(state)
     for half in halves_of(state, number):
         account = ledger.accounts[half.account]
-        _check_room(account, -half.amount)
+        _check_room(state, account, -half.amount)
+        refuse_if(refusal_by_balance(state, account, half.symbol, -half.quantity))
         if not half.other_half:
             refuse_if(refusal_by_total(state, half.symbol, -(half.quantity or half.amount)))
         if half.symbol and len(state.adjustments.of(half.symbol)) != half.adjustments:

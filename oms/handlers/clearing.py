@@ -14,7 +14,6 @@ from functools import partial
 from typing import Final
 
 from oms.accounts.ledger import AccountState
-from oms.accounts.limits import HIGHEST_VALUE
 from oms.commands import BuyIn, Command, CommandKind, LendShares, NoteClearing, SetClearingRules
 from oms.events import BookingReason, Event, EventKind
 from oms.handlers.accounts import (
@@ -40,7 +39,15 @@ from oms.trading.account_descriptions import report_positions
 from oms.trading.bookings import book, book_like_a_trade, book_reversibly
 from oms.trading.dates import current_date, next_run_date, refusal_of_dates, refusal_of_run
 from oms.trading.fails import note_buy_in
-from oms.trading.payments import digest_of, note_problem, refusal_by_total, remember_correction
+from oms.trading.payments import (
+    digest_of,
+    lacks_room,
+    note_problem,
+    refusal_by_balance,
+    refusal_by_bounds,
+    refusal_by_total,
+    remember_correction,
+)
 from oms.trading.payouts import refusal_by_block, refusal_of_deliveries
 from oms.trading.settled_cash import note_loan
 
@@ -53,8 +60,8 @@ LONGEST_SUBJECT: Final = 200
 _NOTE_OF_A_BREAK: Final = re.compile(r'"note":("(?:[ !#-\[\]-~]|\\["\\]|\\u[0-9a-f]{4})*+")}$')
 
 
-def _check_room(account: AccountState, amount: int) -> None:
-    if abs(amount) > HIGHEST_TRANSFER or abs(account.cash + amount) > HIGHEST_VALUE:
+def _check_room(state: ExchangeState, account: AccountState, amount: int) -> None:
+    if abs(amount) > HIGHEST_TRANSFER or lacks_room(state, account, "", amount):
         raise RefusedError(f"{account.name} cannot count {format_amount(amount)} more")
 
 
@@ -272,7 +279,8 @@ def check_close_out(state: ExchangeState, command: Command, what: str) -> None:
         highest = format_price(HIGHEST_PRICE)
         raise RefusedError(f"a {what} needs at least 1 share, and a price above 0 up to {highest}")
     sign = -1 if command[0] == CommandKind.BUY_IN else 1
-    _check_room(account, sign * quantity * max(price, security.mark))
+    _check_room(state, account, sign * quantity * max(price, security.mark))
+    refuse_if(refusal_by_bounds(state, account, sign * quantity * price, symbol, -sign * quantity))
     _check_new(state, command)
 
 
@@ -317,9 +325,10 @@ def check_penalties(state: ExchangeState, command: Command) -> None:
         raise RefusedError(f"one command collects from 1 to {ROWS_TOGETHER:,} accounts")
     _check_once("account", (name for name, _ in rows))
     for name, amount in rows:
-        _check_room(find("account", name, ledger.accounts), amount)
+        _check_room(state, find("account", name, ledger.accounts), amount)
         if not amount:
             raise RefusedError(f"the amount of {name} is 0: leave the account out")
+    refuse_if(refusal_by_bounds(state, None, sum(amount for _, amount in rows)))
     _check_new(state, command)
 
 
@@ -344,10 +353,13 @@ def check_note(state: ExchangeState, command: Command) -> None:
     account = find("account", note.account, ledger.accounts)
     _check_new(state, _transfer_of(note))
     if note.asset:
-        _check_room(account, note.amount * find("instrument", note.asset, ledger.securities).mark)
+        _check_room(
+            state, account, note.amount * find("instrument", note.asset, ledger.securities).mark
+        )
         refuse_if(refusal_of_deliveries(state, [(note.account, note.asset, note.amount)]))
     else:
-        _check_room(account, note.amount)
+        _check_room(state, account, note.amount)
+    refuse_if(refusal_by_balance(state, account, note.asset, note.amount))
     refuse_if(refusal_by_total(state, note.asset, note.amount))
 
 

@@ -22,12 +22,13 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.recent_actions import AppliedAction
 from oms.state.tasks import Findings
 from oms.state.work import JobKind
-from oms.trading.action_checks import price_after, problem_of_state
+from oms.trading.action_checks import TOO_MUCH_FOR_A_HOLDER, price_after, problem_of_state
 from oms.trading.action_sweep import change_securities
 from oms.trading.dates import current_date, refusal_of_dates
 from oms.trading.dividend_orders import adjust_orders
 from oms.trading.dividends import difference_for, doubts_about_dates
 from oms.trading.indices import follow_action
+from oms.trading.payments import refusal_by_balance, refusal_by_bounds
 from oms.trading.price_changes import change_prices
 from oms.trading.work import begin_job
 
@@ -147,6 +148,8 @@ def _price_after(state: ExchangeState, dividend: Dividend) -> int:
 
 def check_correction(state: ExchangeState, command: Command) -> None:
     old, new = old_and_new(state, command)
+    _, _, paid, *overflows = map(int, state.findings or (0, 0, 0))
+    refuse_if(TOO_MUCH_FOR_A_HOLDER if overflows else refusal_by_bounds(state, None, paid))
     if moves_prices(state, old, new) and (problem := problem_of_state(state.listings[old.symbol])):
         raise RefusedError(f"the correction changes the prices, so {problem}")
     if not CorrectDividend(*command).force and (doubts := doubts_about(state, command)):
@@ -158,14 +161,19 @@ def check_correction(state: ExchangeState, command: Command) -> None:
 def survey_differences(
     state: ExchangeState, command: Command, findings: Findings, room: int
 ) -> tuple[Findings, int, bool]:
-    """The findings are the next holder, the holders so far, and the sum of their differences."""
+    """The findings are the next holder, the holders so far, and the sum of their differences. A 1
+    follows if a holder has no room for its difference."""
     (old, new), accounts = old_and_new(state, command), ledger_of(state).accounts
-    first, positions, paid = map(int, findings or (0, 0, 0))
+    first, positions, paid, *overflows = map(int, findings or (0, 0, 0))
     end = min(first + max(room // _ACCOUNT_UNITS, 1), len(old.shares))
     for name, shares in islice(old.shares.items(), first, end):
         if shares and name in accounts:  # which wakes an idle customer for the sweep
-            positions, paid = positions + 1, paid + difference_for(shares, old.cash, new.cash)
-    return (end, positions, stored(paid)), _ACCOUNT_UNITS * (end - first), end == len(old.shares)
+            difference = difference_for(shares, old.cash, new.cash)
+            if refusal_by_balance(state, accounts[name], "", difference):
+                overflows = [1]
+            positions, paid = positions + 1, paid + difference
+    found = end, positions, stored(paid), *overflows
+    return found, _ACCOUNT_UNITS * (end - first), end == len(old.shares)
 
 
 def correct_dividend(state: ExchangeState, command: Command) -> list[Event]:

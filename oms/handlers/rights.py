@@ -16,6 +16,7 @@ from oms.trading.account_descriptions import report_positions
 from oms.trading.assignment import assign
 from oms.trading.bookings import book
 from oms.trading.credit import settled_part
+from oms.trading.payments import refusal_by_bounds
 from oms.trading.receivables import follows_ledger
 from oms.trading.unsettled import refusal_of_cash, refusal_of_shares, unsettled_cash
 
@@ -46,6 +47,7 @@ def check_exercise(state: ExchangeState, command: Command) -> tuple[Ledger, str,
     price = -(-shares * rights.price // CASH_PER_UNIT)
     if max(shares, price) > HIGHEST_VALUE:
         raise RefusedError(f"{shares:,} shares or their price are more than can be counted")
+    refuse_if(refusal_by_bounds(state, account, -price, rights.symbol, shares))
     if account.account_type != AccountType.HOUSE and price > available_cash(account):
         raise RefusedError(
             f"{shares:,} {rights.symbol} cost {format_due(price)}, and {name} has "

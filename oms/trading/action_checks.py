@@ -23,6 +23,7 @@ from oms.state import work
 from oms.state.exchange_state import ExchangeState
 from oms.state.trading_state import CLOSED_STATES, Listing
 from oms.trading.action_survey import Holders, Totals, count_holders
+from oms.trading.payments import refusal_by_bounds
 
 HIGHEST_RATIO_TERM: Final = 10**13
 """The maximum on either side of a ratio: 10,000 with nine decimals."""
@@ -30,6 +31,10 @@ MOST_SHARES: Final = 10_000
 """The most new shares for an old one, and the most old shares for a new one."""
 MOST_RECENT_ACTIONS: Final = 100
 """Of one instrument in two trading days. Each is kept for that time, and each bust reads it."""
+TOO_MUCH_FOR_A_HOLDER: Final = (
+    "the cash or the shares of a holder would become more than can be counted: check that the "
+    "terms are those of one share"
+)
 
 _LONGEST_PROGRESS: Final = 1_000
 _PLAUSIBLE_SPLIT: Final = 100
@@ -127,7 +132,10 @@ def _problem_of_value(state: ExchangeState, terms: ActionTerms, holders: Holders
         return f"a position of {most:,} shares would become more than can be counted"
     if state.rules.guards_payments and holders.long.shares_before * new // old > HIGHEST_VALUE:
         return "the shares of all holders would become more than can be counted: check the ratio"
-    return ""
+    if holders.overflows:
+        return TOO_MUCH_FOR_A_HOLDER
+    received = holders.long.shares_received + holders.short.shares_received
+    return refusal_by_bounds(state, None, holders.paid, terms.into, received)
 
 
 def _problem_of_rights(state: ExchangeState, terms: ActionTerms, holders: Holders) -> str:

@@ -8,6 +8,7 @@ from oms.accounts.entitlements import ActionKind, ActionPrices, ActionTerms, ent
 from oms.accounts.limits import stored
 from oms.state.exchange_state import ExchangeState
 from oms.state.tasks import Findings
+from oms.trading.payments import lacks_room
 
 _HOLDER_UNITS: Final = 5
 _ACCOUNTS_PER_UNIT: Final = 3
@@ -34,20 +35,22 @@ class Holders(NamedTuple):
     held_into: int = 0  # the sum of the positions in the instrument that a rights issue gives
     long: Totals = Totals()
     short: Totals = Totals()
+    overflows: bool = False  # an account has no room for what it gets or pays
 
     @classmethod
     def of(cls, findings: Findings) -> Holders:
         """The inverse of `findings`."""
         numbers = list(map(int, findings))
-        prices, counts, long, short = numbers[:3], numbers[3:7], numbers[7:13], numbers[13:]
+        prices, counts, long, short = numbers[:3], numbers[3:7], numbers[7:13], numbers[13:19]
         trade_count, next_account, largest, held_into = counts
-        totals = Totals(*long), Totals(*short)
+        totals = Totals(*long), Totals(*short), any(numbers[19:])
         return cls(ActionPrices(*prices), trade_count, next_account, largest, held_into, *totals)
 
     @property
     def findings(self) -> Findings:
         counts = self.trade_count, self.next_account, self.largest, self.held_into
-        return tuple(map(stored, (*self.prices, *counts, *self.long, *self.short)))
+        totals = *self.long, *self.short, *[1] * self.overflows  # rules 6 lack the last one
+        return tuple(map(stored, (*self.prices, *counts, *totals)))
 
     @property
     def positions(self) -> int:
@@ -71,7 +74,7 @@ def count_holders(
     rights = securities[terms.into].positions if terms.action == ActionKind.RIGHTS else {}
     sums, largest, held_into = (list(found.long), list(found.short)), found.largest, found.held_into
     first = place = found.next_account
-    units = 0
+    units, overflows = 0, found.overflows
     while place < len(roster) and units + (place - first) // _ACCOUNTS_PER_UNIT < room:
         name = roster[place].name
         place += 1
@@ -81,9 +84,12 @@ def count_holders(
             units += _HOLDER_UNITS
             largest = max(largest, abs(quantity))
             kept, _, new, _, cash, in_lieu = entitlement(terms, found.prices, quantity, 0)
+            if state.rules.bounds_all_bookings:
+                overflows |= lacks_room(state, held[name].account, "", cash + in_lieu)
+                overflows |= bool(new) and lacks_room(state, held[name].account, terms.into, new)
             side = sums[quantity < 0]
             for at, more in enumerate((1, quantity, kept, new, cash, in_lieu)):
                 side[at] += more
-    totals = Totals(*sums[0]), Totals(*sums[1])
+    totals = Totals(*sums[0]), Totals(*sums[1]), overflows
     found = Holders(found.prices, found.trade_count, place, largest, held_into, *totals)
     return found, units + (place - first) // _ACCOUNTS_PER_UNIT, place >= len(roster)

@@ -8,7 +8,8 @@ import json
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
-from oms.accounts.limits import HIGHEST_VALUE
+from oms.accounts.ledger import AccountState
+from oms.accounts.limits import HIGHEST_VALUE, outgrows
 from oms.commands import Command, CommandKind
 from oms.price import format_exactly
 from oms.state.exchange_state import ExchangeState
@@ -192,13 +193,39 @@ def refusal_by_total(state: ExchangeState, asset: str, amount: int) -> str:
     """The ledger has one book for all that has come from outside, and it has 63 bits."""
     if not (amount and state.rules.guards_payments):
         return ""
-    total = total_of(state, asset)
-    if abs(total + amount) <= max(HIGHEST_VALUE, abs(total)):
-        return ""
+    is_too_much = outgrows(total_of(state, asset), amount)
+    return _too_much("all accounts together", asset) if is_too_much else ""
+
+
+def lacks_room(state: ExchangeState, account: AccountState, asset: str, amount: int) -> bool:
+    """Whether the booking, or the account's cash ("") or shares after it, would be too large."""
+    if not state.rules.bounds_all_bookings:
+        return not asset and abs(account.cash + amount) > HIGHEST_VALUE
+    shares = account.positions[asset].quantity if asset in account.positions else 0
+    return abs(amount) > HIGHEST_VALUE or outgrows(shares if asset else account.cash, amount)
+
+
+def refusal_by_balance(state: ExchangeState, account: AccountState, asset: str, amount: int) -> str:
+    is_too_much = state.rules.bounds_all_bookings and lacks_room(state, account, asset, amount)
+    return _too_much(account.name, asset) if is_too_much else ""
+
+
+def refusal_by_bounds(
+    state: ExchangeState, account: AccountState | None, cash: int, symbol: str = "", shares: int = 0
+) -> str:
+    """Both checks for cash and shares that come from outside. None stands for several accounts."""
+    for asset, amount in (("", cash), (symbol, shares)) if state.rules.bounds_all_bookings else ():
+        of_one = "" if account is None else refusal_by_balance(state, account, asset, amount)
+        if problem := of_one or refusal_by_total(state, asset, amount):
+            return problem
+    return ""
+
+
+def _too_much(who: str, asset: str) -> str:
     most = f"{HIGHEST_VALUE:,} {asset}" if asset else f"{format_exactly(HIGHEST_VALUE)} in cash"
     return (
-        f"all accounts together would have more than {most}, which the ledger cannot hold: check "
-        "the amount, and reverse earlier bookings that are wrong"
+        f"{who} would have more than {most}, which the ledger cannot hold: check the amount, and "
+        "reverse earlier bookings that are wrong"
     )
 
 

@@ -33,6 +33,11 @@ _OF_AN_ACTION: Final = frozenset(
 _FROM_AN_ACCOUNT: Final = BookingReason.BUST_ADJUSTMENT, BookingReason.RIGHTS_ASSIGNMENT
 
 
+def _are_cut(*numbers: int) -> bool:
+    """Events carry a number beyond 64 bits as the nearest that fits."""
+    return max(map(abs, numbers)) >= 2**63 - 1
+
+
 def take_booking(state: State, booked: AccountBooked) -> None:
     ledger, reason = state.ledger, booked.reason
     account, symbol = intern(booked.account), intern(booked.symbol)
@@ -47,6 +52,8 @@ def take_booking(state: State, booked: AccountBooked) -> None:
         return
     if reason == BookingReason.OPENING_CASH:
         state.members.put(state.member(account)._replace(is_opened=True))
+    if _are_cut(booked.amount, booked.quantity):  # the next whole statement supplies the rest
+        state.members.put(state.member(account)._replace(is_opened=False))
     payer = Kind.BANK if reason in _WITH_THE_BANK else Kind.ISSUER
     source = ledger.book(Kind.FEES if reason == BookingReason.FEE else payer, CASH)
     claims, cash = claims_for(state, booked), ledger.book(Kind.HELD, CASH)
@@ -89,14 +96,15 @@ def take_balances(state: State, event_seq: int, event: BalancesStated) -> None:
     for asset in state.differing.pop(account, ()):
         state.differences.drop(account, asset)
     member = state.member(account)
+    opens = not (member.is_opened or _are_cut(*stated.values()))
     for asset in sorted(stated.keys() | ours.keys()) if ours != stated else ():
         in_ledger, true = ours.get(asset, 0), stated.get(asset, 0)
-        if not member.is_opened:
+        if opens:
             source = ledger.book(Kind.ISSUER if asset else Kind.BANK, asset)
             ledger.move_held(Code.OPENING, account, source, true - in_ledger)
         elif in_ledger != true:
             found = Difference(account, asset, event.date, event_seq, in_ledger, true)
             state.differences.put(found)
             state.differing.setdefault(account, []).append(asset)
-    if not member.is_opened:
+    if opens:
         state.members.put(member._replace(is_opened=True))

@@ -157,7 +157,7 @@ def balances(
         chosen += " AND asset IN ('', ?) AND (asset <> '' OR symbol IN ('', ?))"
         values += [storable(symbol)] * 2
     chosen += condition and f" AND {condition}"
-    changes: Counter[tuple[Any, ...]] = Counter()
+    changes: Counter[tuple[Any, ...]] = Counter(excess(database, chosen, *values))
 
     def add(sign: int, page: int, first: tuple[int, int]) -> None:
         pages, names = _pages(f"page >= {page}", account)
@@ -178,6 +178,14 @@ def balances(
         else:
             changes[row[:5]] += row[5]
     yield from (Balance._make((*key, amount)) for key, amount in changes.items() if amount)
+
+
+def excess(database: Database, chosen: str = "1 = 1", *values: str) -> dict[tuple[Any, ...], int]:
+    """By book and account, the amounts that saved balances lack because they have only 64 bits."""
+    if not database.has_table(schema.EXCESS.name):
+        return {}
+    rows = database.rows(f"SELECT * FROM {schema.EXCESS.name} WHERE {chosen}", values)
+    return {row[:5]: int(row[5]) for row in rows}
 
 
 def unsaved_keys(database: Database) -> Iterator[Any]:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from operator import itemgetter
 from typing import Any, Final
 
+from oms.accounts.limits import clamped
 from oms.calendar import Calendar
 from posttrade.clearing.ledger import BookChanges, Transfer, TransferRow
 from posttrade.clearing.state import Changes
@@ -21,6 +22,8 @@ CHECKPOINTS_KEPT: Final = 60
 MEMBERS_COPIED_MAX = 10_000
 """With more members, a checkpoint has no copy of them, and each change keeps the former row."""
 _NAMES_PER_QUERY: Final = 500
+_MOST: Final = 2**63 - 1
+_AMOUNT: Final = itemgetter(Transfer._fields.index("amount"))
 _ACCOUNT, _TIME = (itemgetter(Transfer._fields.index(name)) for name in ("account", "time_ns"))
 
 
@@ -54,6 +57,11 @@ def save_position(database: Database, position: LedgerPosition) -> None:
     database.execute(f"INSERT INTO {schema.POSITION.name} VALUES ({places})", position)
 
 
+def are_too_large(transfers: Sequence[TransferRow]) -> bool:
+    """Whether an amount does not fit into its row, so that no balance may depend on the rows."""
+    return bool(max(map(_AMOUNT, transfers), default=0) > _MOST)
+
+
 def save_transfers(
     database: Database,
     position: LedgerPosition,
@@ -72,7 +80,8 @@ def save_transfers(
         full = min(start + schema.PAGE_TRANSFERS - count, len(transfers))
         end = bisect_left(transfers, midnight_ns, start + 1, full, key=_TIME)
         rows = sorted(transfers[start:end], key=_ACCOUNT)
-        database.insert(schema.TRANSFERS, map((page,).__add__, rows))
+        fitting: Sequence[Row] = _plain(rows) if are_too_large(rows) else rows
+        database.insert(schema.TRANSFERS, map((page,).__add__, fitting))
         count, start = count + end - start, end
     return position._replace(page=page, page_day=day, page_transfers=count)
 
@@ -110,8 +119,11 @@ def _members_at(database: Database, event_seq: int) -> list[Any]:
 
 
 def _plain(rows: Iterable[Iterable[Any]]) -> list[Row]:
-    """Without flags and enumerations, which each database would store in its own way."""
-    return [tuple(each if isinstance(each, str) else int(each) for each in row) for row in rows]
+    """Without flags and enumerations, which each database would store in its own way. A number
+    beyond 64 bits becomes the nearest that fits."""
+    return [
+        tuple(each if isinstance(each, str) else clamped(int(each)) for each in row) for row in rows
+    ]
 
 
 def _merge(database: Database, table: Table, rows: Iterable[Row]) -> None:
@@ -125,13 +137,33 @@ def save_books(database: Database, books: Sequence[BookChanges]) -> None:
     gone = [(*key, name) for key, _, amounts in books for name, n in amounts.items() if not n]
     database.delete(table, gone)
     if books:
+        outdated = [
+            old
+            for old in reading.excess(database)
+            for key, is_whole, amounts in books
+            if old[:4] == key and (is_whole or old[4] in amounts)
+        ]
+        database.delete(schema.EXCESS, outdated)
         rows = (
             (kind, asset, symbol, serial, account, amounts[account])
             for (kind, asset, symbol, serial), _, amounts in sorted(books, key=itemgetter(0))
             for account in sorted(amounts)
             if amounts[account]
         )
-        _merge(database, table, rows)
+        _save_balances(database, rows)
+
+
+def _save_balances(database: Database, balances: Iterable[tuple[Any, ...]]) -> None:
+    """Trades and the sums of years have no bound, so any balance may pass 64 bits."""
+    excess: list[Row] = []
+
+    def divided(row: tuple[Any, ...]) -> Row:
+        excess.append((*row[:5], str(row[5] - clamped(row[5]))))
+        return *row[:5], clamped(row[5])
+
+    rows = (row if abs(row[5]) <= _MOST else divided(row) for row in balances)
+    _merge(database, schema.BALANCES, rows)
+    _merge(database, schema.EXCESS, excess)
 
 
 def save_checkpoint(database: Database, position: LedgerPosition, *, with_members: bool) -> None:
@@ -154,7 +186,13 @@ def remove_transfers(database: Database, page: int, last_seq: int, stays: str) -
     book, journal = ", ".join(sums.key), schema.TRANSFERS.name
     of_page = f"SELECT {book}, {schema.EXACT_SUM} FROM ({schema.halves(goes)}) AS h GROUP BY {book}"
     rows = [(*row[:-2], schema.whole_sum(*row[-2:])) for row in database.rows(of_page)]
-    database.merge(sums, rows, f"amount = {sums.name}.amount + excluded.amount")
+    old, more = f"{sums.name}.amount", "excluded.amount"
+    nearest = (
+        f"CASE WHEN {old} > {_MOST} - CASE WHEN {more} > 0 THEN {more} ELSE 0 END THEN {_MOST} "
+        f"WHEN {old} < -{_MOST} - CASE WHEN {more} < 0 THEN {more} ELSE 0 END THEN -{_MOST} "
+        f"ELSE {old} + {more} END"
+    )
+    database.merge(sums, _plain(rows), f"amount = {nearest}")
     is_zero = f"DELETE FROM {sums.name} WHERE amount = 0 AND kind = ? AND asset = ? AND symbol = ?"
     for key in sorted({row[:4] for row in rows if row[3]}):  # the book of a day, or of a dividend
         database.execute(f"{is_zero} AND serial = ?", key)
@@ -170,7 +208,8 @@ def cut_back(database: Database, latest: int) -> int:
     query = f"SELECT * FROM {schema.CHECKPOINTS.name} WHERE event_seq <= ? ORDER BY event_seq DESC"
     found = database.one(f"{query} LIMIT 1", (latest,))
     growing = schema.TRANSFERS, schema.PAGES, *schema.OF_HISTORY.values()
-    whole = schema.POSITION, schema.BALANCES, schema.REMOVED, *schema.OF_STATE.values()
+    sums = schema.BALANCES, schema.EXCESS, schema.REMOVED
+    whole = schema.POSITION, *sums, *schema.OF_STATE.values()
     later = f"event_seq > {found[0] if found else 0}"
     set_aside(database, [*((one, later) for one in growing), *((one, "1 = 1") for one in whole)])
     if found is None:
@@ -189,9 +228,10 @@ def cut_back(database: Database, latest: int) -> int:
     for table in (schema.PAGES, *of_checkpoints, *schema.OF_HISTORY.values()):
         database.execute(f"DELETE FROM {table.name} WHERE event_seq > ?", (kept,))
     replaced = {table: tables.get(name, []) for name, table in schema.OF_STATE.items()}
-    for table, rows in (replaced | {schema.BALANCES: balances}).items():
+    for table, rows in (*replaced.items(), (schema.BALANCES, ()), (schema.EXCESS, ())):
         database.execute(f"DELETE FROM {table.name}")
         database.insert(table, rows)
+    _save_balances(database, balances)
     all_saved = {"saved_page": position.page, "saved_seq": kept + 1, "saved_number": 0}
     save_position(database, position._replace(**all_saved))
     return kept

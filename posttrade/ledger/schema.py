@@ -65,6 +65,17 @@ class FormerMember(NamedTuple):
     member: str
 
 
+class Excess(NamedTuple):
+    """The part of a balance beyond the 64 bits of its saved row, in decimal digits."""
+
+    kind: int
+    asset: str
+    symbol: str
+    serial: int
+    account: str
+    amount: str
+
+
 @dataclass(frozen=True, eq=False)
 class _Table(Table):
     texts: frozenset[str]
@@ -88,6 +99,7 @@ POSITION: Final = _table("position", LedgerPosition, 1)
 PAGES: Final = _table("pages", Page, 1, "day", "event_seq")
 TRANSFERS: Final = _table("journal", Transfer, "page account event_seq number", before="page")
 BALANCES: Final = _table("saved_balances", Balance, 5)
+EXCESS: Final = _table("excess", Excess, 5)
 REMOVED: Final = _table("removed_sums", Balance, 5)
 """The sums of the transfers that the retention has removed."""
 CHECKPOINTS: Final = _table("checkpoints", Checkpoint, 1)
@@ -97,11 +109,11 @@ OF_HISTORY: Final = {
     name: _table(name, *layout, *_INDEXES.get(name, ())) for name, layout in RECORDS.items()
 }
 TABLES: Final = (
-    *(POSITION, PAGES, TRANSFERS, BALANCES, REMOVED, CHECKPOINTS, FORMER_MEMBERS),
+    *(POSITION, PAGES, TRANSFERS, BALANCES, EXCESS, REMOVED, CHECKPOINTS, FORMER_MEMBERS),
     *OF_STATE.values(),
     *OF_HISTORY.values(),
 )
-ADDED: Final = REMOVED, FORMER_MEMBERS, OF_STATE["called"], OF_STATE["debtors"]
+ADDED: Final = EXCESS, REMOVED, FORMER_MEMBERS, OF_STATE["called"], OF_STATE["debtors"]
 """The tables that the ledger of an earlier release lacks."""
 
 KIND_NAMES: Final = {int(kind): kind.name.lower() for kind in Kind}

@@ -222,6 +222,7 @@ class LedgerWriter(SkippingConsumer):
             saving.save_former_members(database, changes, position.event_seq)
         saving.save_tables(database, changes)
         self._unsaved += len(changes.transfers)
+        with_books = with_books or saving.are_too_large(changes.transfers)
         if with_books or self._unsaved > UNSAVED_TRANSFERS_MAX:
             saving.save_books(database, ledger.take_books())
             self._unsaved = 0
@@ -272,16 +273,10 @@ class LedgerWriter(SkippingConsumer):
         """Events that the ledger cannot take stop this part, and not the whole process."""
         try:
             yield
-        except (ValueError, OverflowError) as error:
-            cause = str(error)
-            if isinstance(error, OverflowError):
-                cause = (
-                    "a balance does not fit into 63 bits; reverse the bookings that are far too "
-                    "large"
-                )
+        except ValueError as error:
             raise Unavailable(
                 f"the ledger cannot book the events up to {self._house.state.ledger.event_seq} "
-                f"({cause}): see docs/reference/clearing.md, Failures"
+                f"({error}): see docs/reference/clearing.md, Failures"
             ) from error
 
     def _note_facts(self) -> None:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
 from support.driver import Check, Driver
 
 from cluster.codec import pack
-from oms.accounts.limits import Limits, Scope, Setter
+from oms.accounts.entitlements import ActionKind
+from oms.accounts.limits import HIGHEST_VALUE, Limits, Scope, Setter
 from oms.commands import CommandKind, ExecutedSide
 from oms.events import (
     AccountReported,
@@ -140,3 +142,113 @@ def test_busts_of_more_shares_than_an_order_can_have():
         )
         events = exchange.do(CommandKind.BUST_TRADES, sides, (), "")
         assert events == [(EventKind.BUST_REFUSED, "", number, BustRefusal.UNKNOWN_TRADE)]
+
+
+def action(kind, cash=0, into="", new=0, symbol="X"):
+    """`cash` is in 1/10,000 for each share."""
+    return CommandKind.APPLY_CORPORATE_ACTION, symbol, kind, into, new, 1, cash * 10_000, True
+
+
+def delivery(name, quantity, symbol="X"):
+    return CommandKind.ADJUST_POSITIONS, ((name, symbol, quantity, 0),)
+
+
+def nearly_full(name):
+    """The account has room for 1,000 more."""
+    return CommandKind.ADJUST_CASH, name, HIGHEST_VALUE - 1_000
+
+
+def nearly_full_of(symbol, name, sign=1):
+    """The same for shares: about 10**12 more, which a split has made of fewer."""
+    shares = sign * (HIGHEST_VALUE - 10**12) // 10_000 // 500
+    return CommandKind.ADJUST_POSITIONS, ((name, symbol, shares, 0),) * 500
+
+
+SPLIT_OF_Y = action(ActionKind.SPLIT, new=10_000, symbol="Y")
+FULL_OF_Y = nearly_full_of("Y", "B"), SPLIT_OF_Y
+LONG_AND_SHORT_OF_Y = nearly_full_of("Y", "C", -1), *FULL_OF_Y
+TOO_MUCH = {
+    "takeover": (
+        [delivery("A", 5 * 10**9)],
+        lambda n: action(ActionKind.EXPIRY, n * 900_000_000),
+    ),
+    "dividend of all holders": (
+        [delivery("A", 500), delivery("B", 500), nearly_full("C")],
+        lambda n: action(ActionKind.DIVIDEND, n),
+    ),
+    "second takeover that a short position pays": (
+        [
+            *(delivery("A", 10**10, symbol) for symbol in "XY"),
+            *(delivery("B", -(10**10), symbol) for symbol in "XY"),
+            action(ActionKind.EXPIRY, 3 * 10**8, symbol="Y"),
+        ],
+        lambda n: action(ActionKind.EXPIRY, n * 10**8),
+    ),
+    "corrected dividend": (
+        [delivery("A", 500), nearly_full("C"), action(ActionKind.DIVIDEND, 1)],
+        lambda n: (CommandKind.CORRECT_DIVIDEND, "X", 1, (1 + n) * 10_000, 0, 0, True),
+    ),
+    "corrected dividend that a short position pays": (
+        [delivery("A", 500), delivery("B", -500), nearly_full("A"), action(ActionKind.DIVIDEND, 1)],
+        lambda n: (CommandKind.CORRECT_DIVIDEND, "X", 1, (1 + n) * 10_000, 0, 0, True),
+    ),
+    "merger": (
+        [*FULL_OF_Y, delivery("A", 10**12)],
+        lambda n: action(ActionKind.MERGER, into="Y", new=n),
+    ),
+    "merger for one holder": (
+        [*LONG_AND_SHORT_OF_Y, delivery("B", 10**12)],
+        lambda n: action(ActionKind.MERGER, into="Y", new=n),
+    ),
+    "import": (LONG_AND_SHORT_OF_Y, lambda n: delivery("B", n * 10**12, "Y")),
+    "transfer": (
+        [*LONG_AND_SHORT_OF_Y, delivery("A", 10**13, "Y")],
+        lambda n: (CommandKind.TRANSFER_ASSETS, "A", "B", 0, "Y", n * 10**12, ""),
+    ),
+    "exercise": (
+        [
+            delivery("A", 10**12),
+            (CommandKind.SET_MARK, "Y", 1, True),
+            action(ActionKind.RIGHTS, 1, "Y", 1),
+            nearly_full_of("X", "B"),
+            delivery("A", -(10**12)),
+            action(ActionKind.SPLIT, new=9_999),
+        ],
+        lambda n: (CommandKind.EXERCISE_RIGHTS, "A", "Y", n * 4 * 10**10),
+    ),
+    "buy-in": (FULL_OF_Y, lambda n: (CommandKind.BUY_IN, "A", "Y", n * 10**12, 1, "R")),
+    "penalty": (
+        [nearly_full("C")],
+        lambda n: (CommandKind.COLLECT_PENALTIES, (("A", n * 1_000),), "R"),
+    ),
+}
+"""The commands before, and one that fits with 1 and is too large with 2."""
+
+
+def refusal_in(events) -> str:
+    return "".join(each[2] for each in events if each[0] == EventKind.COMMAND_REFUSED)
+
+
+@pytest.mark.parametrize("case", TOO_MUCH)
+def test_a_booking_beyond_the_bound_is_refused_and_half_of_it_is_booked(case):
+    exchange, (before, command) = LargeSums(1_0000), TOO_MUCH[case]
+    for each in before:
+        assert refusal_in(exchange.do(*each)) == ""
+    refusal = refusal_in(exchange.do(*command(2)))
+    assert "more than can be counted" in refusal or "the ledger cannot hold" in refusal
+    assert refusal_in(exchange.do(*command(1))) == ""
+
+
+def test_cash_that_earlier_rules_have_allowed_can_only_shrink():
+    exchange = LargeSums(1_0000)
+    exchange.machine.state.rules = RULES[6]
+    exchange.do(*delivery("A", 10**11))
+    exchange.do(*action(ActionKind.EXPIRY, 10**9))
+    assert refusal_in(exchange.do(CommandKind.ADJUST_CASH, "A", -1))
+    exchange.machine.state.rules = RULES[7]
+    assert refusal_in(exchange.do(CommandKind.ADJUST_CASH, "A", 1))
+    exchange.put(TradingState.TRADING)
+    exchange.do(CommandKind.END_DAY)
+    for _ in range(25):
+        assert refusal_in(exchange.do(CommandKind.ADJUST_CASH, "A", -4 * 10**18)) == ""
+    assert exchange.machine.state.ledger.accounts["A"].cash == 0
