@@ -238,7 +238,7 @@ def open_short_codes(path: Path, *, writes: bool = False) -> Iterator[ShortCodes
             path.parent.mkdir(mode=0o700, exist_ok=True)
             os.close(os.open(path, os.O_CREAT | os.O_RDWR, 0o600))
         name = path if path.exists() else ":memory:"
-        database = sqlite3.connect(name, _LOCK_WAIT_S)
+        database = sqlite3.connect(name, timeout=_LOCK_WAIT_S)
     except (OSError, sqlite3.Error) as error:
         raise Unavailable(f"{path} cannot be opened ({error}): check its permissions") from error
     try:

@@ -51,7 +51,7 @@ def _connect(address: str, *, writes: bool) -> tuple[sqlite3.Connection, bool]:
     connect = partial(
         sqlite3.connect,
         address,
-        LOCK_WAIT_S,
+        timeout=LOCK_WAIT_S,
         isolation_level=None,
         check_same_thread=False,
         uri=True,
