@@ -19,11 +19,11 @@ from typing import Any, Final, TypeAlias
 
 from cluster import codec, system
 from cluster.client import ClientRefused, ClusterClient, ConnectionState, EventBatch
-from cluster.codec import MARK_STATE, NO_HASH, NO_ROOM, OPERATE, CodecError, FrameKind
+from cluster.codec import MARK_STATE, NO_HASH, NO_ROOM, OPERATE, CodecError, FrameKind, Refusal
 from cluster.directory import NodeDirectory, note_members, voters_among
+from cluster.errors import InvalidCommand, no_node_answers
 from cluster.errors import NoQuorum as NoQuorum  # noqa: PLC0414
 from cluster.errors import Unreachable as Unreachable  # noqa: PLC0414
-from cluster.errors import no_node_answers
 from cluster.server.tls import dial_options, reason
 from cluster.service import Command, Event
 from cluster.settings import Address
@@ -328,11 +328,16 @@ async def submit(
             await client.start()
             for command in commands:
                 seen, answered = [], loop.create_future()
-                number = client.submit(command)
+                try:
+                    number = client.submit(command)
+                except (OverflowError, ValueError) as error:
+                    raise InvalidCommand(f"invalid command: {error}") from ValueError(error)
                 await answered
                 on_answer(seen)
                 limit.reschedule(loop.time() + timeout_s)
     except ClientRefused as error:
+        if number and client.refusal_code is Refusal.BAD_REQUEST:
+            raise InvalidCommand(str(error)) from ValueError(error)
         raise Unreachable(f"the cluster refuses this tool: {error}") from error
     except TimeoutError as error:
         reached = ", ".join(str(node) for node in await _statuses(addresses, tls))

@@ -12,17 +12,18 @@ import contextlib
 import logging
 import ssl
 from collections import deque
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 import native
-from cluster import system
+from cluster import bugs, system
 from cluster.codec import (
     CLAIMED,
     FROM_OLDEST_EVENT,
+    MAX_CLIENT_FRAME_BYTES,
     MAX_FRAME_BYTES,
     OLDER_PROGRAM,
     PROTOCOL_VERSION,
@@ -38,11 +39,14 @@ from cluster.codec import (
     pack,
     pack_commands,
     refusal_of,
+    split_array,
     unpack,  # noqa: F401  for the twin of NodeLink.data_received
     unpack_commands,
 )
+from cluster.codec import COMMANDS_PER_FRAME as COMMANDS_PER_FRAME  # noqa: PLC0414
 from cluster.directory import NodeDirectory, note_members, voters_among
 from cluster.errors import ClientRefused as ClientRefused  # noqa: PLC0414
+from cluster.errors import InvalidCommand
 from cluster.identity import listed
 from cluster.reader import EventReader, Position
 from cluster.resolver import Resolver
@@ -55,7 +59,8 @@ from cluster.timings import Timings
 from cluster.traces import ClientTrace
 from native.events import NumberedEvents
 
-COMMANDS_PER_FRAME: Final = 1000
+_COMMAND_BYTES_MAX: Final = MAX_CLIENT_FRAME_BYTES - 32
+"""Of the commands in one frame, which also has a few bytes of its own."""
 _SUBMIT, _EVENTS = int(FrameKind.SUBMIT), int(FrameKind.EVENTS)
 """Plain integers are found and packed faster than members of an enumeration."""
 _PING_EVERY_S: Final = 0.5
@@ -116,6 +121,22 @@ class SubmitFrame:
     """When it was last sent."""
 
 
+def _packed(command: Command) -> bytes:
+    if len(packed := pack(command)) > _COMMAND_BYTES_MAX:
+        raise ValueError(f"it has {len(packed):,} bytes, and {_COMMAND_BYTES_MAX:,} are allowed")
+    return packed
+
+
+def _submissions(first_number: int, commands: bytes) -> Iterator[tuple[int, int, bytes]]:
+    """The frames for packed commands. A node closes the connection at a frame that is too long."""
+    if len(commands) <= _COMMAND_BYTES_MAX or len(items := split_array(commands)) == 1:
+        yield _SUBMIT, first_number, commands
+    else:
+        half = len(items) // 2
+        yield from _submissions(first_number, pack(items[:half]))
+        yield from _submissions(first_number + half, pack(items[half:]))
+
+
 class ClientQueue:
     """Numbers commands from 1, packs them, and keeps the unanswered ones for resending.
 
@@ -140,8 +161,8 @@ class ClientQueue:
 
     def add(self, commands: Sequence[Command]) -> int:
         """Append commands and return the number of the last one."""
-        for command in commands:
-            self.add_packed(pack(command), 1)
+        for packed in [*map(_packed, commands)]:  # all or none
+            self.add_packed(packed, 1)
         return self.answered + self.pending
 
     def add_packed(self, commands: bytes, count: int) -> int:
@@ -261,6 +282,9 @@ class ClusterClient:
     the replicated state drops the duplicate. A command is therefore pending or answered, never
     failed. On start the client announces a new incarnation through the log; after that, no command
     of an earlier incarnation of the same client_id takes effect.
+
+    A session's command that the leader calls invalid is answered without any event, and reported
+    as a bug of this process. Any other invalid command, and each one of a tool, is a refusal.
     """
 
     __slots__ = (
@@ -316,6 +340,9 @@ class ClusterClient:
         name. The pair is greater than that of every earlier holder."""
         self._on_batch = on_batch
         self._on_state = on_state
+        self.on_invalid: Callable[[int, str], None] | None = None
+        """Gets the number of an invalid command and its problem, once and before its answer."""
+        self._last_invalid = 0
         self._owners = None if owners is None else tuple(owners)
         self._owners_at: dict[int, tuple[str, ...] | None] = {}
         """By node, those of the latest HELLO."""
@@ -550,9 +577,10 @@ class ClusterClient:
     def submit(self, command: Command) -> int:
         """Send a command; returns its number, to be compared with EventBatch.answered.
 
-        Raises QueueFull beyond max_pending, ClientRefused after a permanent refusal.
+        Raises QueueFull beyond max_pending, ClientRefused after a permanent refusal, and ValueError
+        for a command that no frame can hold.
         """
-        return self.submit_packed(pack(command), 1)
+        return self.submit_packed(_packed(command), 1)
 
     def submit_all(self, commands: Sequence[Command]) -> int:
         """Send commands, at least one, in this order; returns the number of the last one.
@@ -694,10 +722,10 @@ class ClusterClient:
         """Send all frames in one write. Frames that arrive together form one log entry, so after a
         failover no command waits for a second entry."""
         if frames:
-            sent_s, values = self._clock_s(), []
+            sent_s, values = self._clock_s(), list[tuple[int, int, bytes]]()
             for made in frames:
                 made.sent_s = sent_s
-                values.append((_SUBMIT, made.first_number, made.commands))
+                values += _submissions(made.first_number, made.commands)
             leader.write(*values)
             if self.trace.under_way:
                 self.trace.sent(frames[0].first_number, sent_s)
@@ -762,12 +790,22 @@ class ClusterClient:
             self._node_refused(link, refusal_of(value[1], *value[3:]), value[1], value[2])
         elif kind == FrameKind.UNKNOWN:
             self._unknown(link, value[1])
+        elif kind == FrameKind.INVALID:
+            self._invalid(*value[1:])
         elif kind == FrameKind.MEMBERS:
             note_members(self._nodes, link.node_id, *value[1:])
         elif kind == FrameKind.STANDS_BY:
             self._verdicts[link] = value[1]
             if value[1] and self.claim is Claim.DEFERS:
                 self.claim = Claim.IF_FREE  # the next leader must not wait for another claimant
+
+    def _invalid(self, number: int, problem: str) -> None:
+        if number > max(self._last_invalid, self._queue.answered):  # each leader reports it
+            self._last_invalid = number
+            cost = f"command {number} of {self._client_id} has no effect ({problem})"
+            bugs.report(InvalidCommand(problem), cost)
+            if self.on_invalid is not None:
+                self.on_invalid(number, problem)
 
     def _not_leader(self, link: NodeLink, leader_id: int | None) -> None:
         self._verdicts.pop(link, None)

@@ -26,6 +26,7 @@ PROTOCOL_VERSION: Final = 1
 BATCH_VERSION: Final = 2
 MAX_FRAME_BYTES: Final = 64 << 20
 MAX_CLIENT_FRAME_BYTES: Final = 1 << 20
+COMMANDS_PER_FRAME: Final = 1000
 MAX_NAME_LENGTH: Final = 64
 MAX_OWNERS: Final = 10_000
 """Bounds the time that a node takes to subscribe or unsubscribe one connection."""
@@ -100,6 +101,7 @@ class FrameKind(IntEnum):
     PIECE = 17
     MEMBERS = 18
     STANDS_BY = 19
+    INVALID = 20
 
 
 def pack(value: Any) -> bytes:
@@ -610,6 +612,7 @@ _NODE_FIELDS: Final[dict[int, tuple[int, tuple[Any, ...]]]] = {
     FrameKind.PIECE: (3, (int, int, tuple)),
     FrameKind.MEMBERS: (2, (str, tuple)),
     FrameKind.STANDS_BY: (1, (bool,)),
+    FrameKind.INVALID: (2, (int, str)),
 }
 """By the kind of a node's frame: how many fields it must have, and the types of all known ones."""
 

@@ -15,6 +15,11 @@ class Unreachable(Exception):
     """A node, or every node, does not answer."""
 
 
+class InvalidCommand(Unreachable):
+    """No node takes a command, because a value has the wrong type or size. Nothing has changed.
+    Its cause is a ValueError, as for the other refusals among the exceptions of its base class."""
+
+
 class NoQuorum(Exception):
     """Nodes answer, but there is no leader that can commit."""
 

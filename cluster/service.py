@@ -157,6 +157,9 @@ class Service(ABC):
     without unknown fields or fields of type Any. A command with a field `session` is for that
     session's gateway, one without it for operators. A field `request_id` marks a query, which
     changes nothing."""
+    void_command: ClassVar[Command] = ()
+    """A command without any effect under all shared rules. In the log it takes the number of a
+    session's invalid command. Without one, such a command ends its client."""
     operator_commands: ClassVar[Sequence[type]] = ()
     """Those of `commands` that are recorded with the name of the operator and the reason."""
     queries: ClassVar[Mapping[str, Callable[..., Any]]] = {}

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import functools
 import operator
+import re
+from contextlib import suppress
 from typing import Annotated, Any, Final, Literal
 
 import msgspec
@@ -11,6 +13,7 @@ from msgspec import inspect
 
 import native
 from cluster.codec import (
+    COMMANDS_PER_FRAME,
     GRANT,
     MARK_STATE,
     MAX_NAME_LENGTH,
@@ -18,6 +21,10 @@ from cluster.codec import (
     OPERATE,
     REASON_LENGTH,
     CodecError,
+    Packed,
+    pack,
+    split_array,
+    unpack,
 )
 from cluster.service import Service
 
@@ -25,6 +32,8 @@ from cluster.service import Service
 _NUMBER, _STR, _BIN, _NIL, _NUMBERS, _NIL_ITEMS, _SESSION = (1 << bit for bit in range(7))
 _LONGEST: Final = 0xFFFF
 _KINDS: Final = 0x80
+_UNREADABLE: Final = (msgspec.MsgspecError, ValueError, TypeError, RecursionError)
+"""Older versions of msgspec raise plain errors for a string that is not UTF-8."""
 
 _Name = Annotated[str, msgspec.Meta(min_length=1, max_length=MAX_NAME_LENGTH)]
 _Text = Annotated[str, msgspec.Meta(max_length=REASON_LENGTH)]
@@ -63,6 +72,9 @@ class SubmissionReader:
         described: Any = inspect.multi_type_info(service.commands)
         shapes = {each.tag: _shape_of(each) for each in described}
         self._shapes = tuple(map(shapes.get, range(_KINDS)))
+        structs: Any = (*self._own, *service.commands)
+        self._structs = {each.__struct_config__.tag: each for each in structs}
+        self._void = service.void_command
 
     def sessions(self, blob: Any, *, is_tool: bool = False) -> set[str]:
         """Validate a client's blob as a call does, and return the sessions of its commands; ""
@@ -80,14 +92,53 @@ class SubmissionReader:
             raise CodecError("the commands of a submission must be bytes")
         try:
             commands: list[Any] = self._decode(blob)
-        except (msgspec.MsgspecError, ValueError, TypeError, RecursionError) as error:
-            # Older versions of msgspec raise plain errors for a string that is not UTF-8.
-            raise CodecError(f"invalid command in a submission: {error}") from error
+        except _UNREADABLE as error:
+            raise CodecError(f"invalid command: {self._explained(blob, str(error))}") from error
         if not self._own.isdisjoint(map(type, commands)) and not (is_tool and len(commands) == 1):
             raise CodecError(
                 "only tools may submit state marks and operator actions, one at a time"
             )
         return commands
+
+    def _explained(self, blob: bytes, problem: str) -> str:
+        """Replace the place in a text of msgspec, such as `$[0][3][1]`, by a field's name."""
+        text, _, path = problem.partition(" - at `$")
+        with suppress(*_UNREADABLE, CodecError, LookupError):
+            first, *places = map(int, re.findall(r"\d+", path))
+            struct, fields = self._opened(split_array(blob)[first])
+            if struct.__struct_config__.tag == OPERATE and places[1:]:
+                struct, fields = self._opened(fields[places.pop(0)])
+            name = ("kind", *struct.__struct_fields__)[places[0]]
+            if longest := re.fullmatch(r"Expected `str` of length <= (\d+)", text):
+                return f"`{name}` may have at most {int(longest[1]):,} characters"
+            return f"`{name}` of {struct.__name__} has a wrong value ({text})"
+        return problem
+
+    def _opened(self, command: Packed) -> tuple[Any, list[Packed]]:
+        """The type of a command, and its kind and fields."""
+        fields = split_array(bytes(command))
+        return self._structs[unpack(bytes(fields[0]))], fields
+
+    def without_invalid(self, blob: bytes) -> tuple[bytes, set[str], dict[int, str]] | None:
+        """Replace each invalid command by the void one, so that the others keep their numbers.
+        Return them, all their sessions, and the problems by place. Return None unless each command
+        names a session, because no member's input leads to such a frame."""
+        sessions, problems = set(), {}
+        try:
+            commands = split_array(blob)
+            if not (self._void and 0 < len(commands) <= COMMANDS_PER_FRAME):
+                return None
+            for place, command in enumerate(commands):
+                struct, fields = self._opened(command)
+                session = fields[1 + struct.__struct_fields__.index("session")]
+                sessions.add(msgspec.msgpack.decode(session, type=str))
+                try:
+                    self(pack([command]))
+                except CodecError as error:
+                    commands[place], problems[place] = Packed(pack(self._void)), str(error)
+        except (*_UNREADABLE, CodecError, LookupError):
+            return None
+        return None if "" in sessions else (pack(commands), sessions, problems)
 
 
 reader_of = functools.cache(SubmissionReader)

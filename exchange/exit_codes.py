@@ -39,7 +39,7 @@ def _explain(error: BaseException) -> int:
 
     from cluster import system
     from cluster.admin import NoQuorum, Unreachable
-    from cluster.errors import NO_NODE_ANSWERS
+    from cluster.errors import NO_NODE_ANSWERS, InvalidCommand
     from exchange.commands import options
     from exchange.config.exposure import Unsafe
     from exchange.config.keys import ConfigError
@@ -61,6 +61,8 @@ def _explain(error: BaseException) -> int:
             return _EXIT_USAGE
         case ConfigError():
             return end(f"configuration: {error}", _EXIT_USAGE)
+        case InvalidCommand():
+            return end(str(error), _EXIT_USAGE)
         case Unreachable() | OutOfReach() | options.ExitWith(__cause__=OutOfReach()):
             return end(str(error), options.EXIT_UNREACHABLE)
         case NoQuorum():

@@ -90,6 +90,7 @@ _WRITE_BUFFER_BYTES: Final = 4 << 20
 _REFUSALS_MAX: Final = 100
 
 logger = logging.getLogger(__name__)
+_invalid_log = LimitedLog(logger)
 _unidentified_log = LimitedLog(logger)
 
 
@@ -456,11 +457,21 @@ class ClientConnection(TcpConnection):
             return  # the client resends it after the next WELCOME
         client_id = self.hello.client_id
         is_tool = client_id.startswith(TOOL_PREFIX)
-        sessions = self._port.read_commands.sessions(request.commands, is_tool=is_tool)
-        if not self._may_submit(request.commands, sessions):
-            return
+        read, packed, problems = self._port.read_commands, request.commands, dict[int, str]()
         try:
-            packed = self._host.admitted(request.commands)
+            sessions = read.sessions(packed, is_tool=is_tool)
+        except CodecError as error:
+            _invalid_log.warning("client port: %s: %s", client_id, error)
+            if is_tool or (rest := read.without_invalid(packed)) is None:
+                self._refuse(Refusal.BAD_REQUEST, str(error))
+                return
+            packed, sessions, problems = rest
+        if not self._may_submit(packed, sessions):
+            return
+        for place, problem in problems.items():
+            self.write((FrameKind.INVALID, request.first_number + place, problem))
+        try:
+            packed = self._host.admitted(packed)
         except TooNew as refusal:
             self._refuse(Refusal.DENIED, str(refusal))
             return

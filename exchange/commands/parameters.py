@@ -15,6 +15,8 @@ from click.types import FloatParamType, IntParamType
 
 from exchange.typed_numbers import is_identifier, ungrouped
 
+_NO_UTF_8: Final = re.compile(r"[\ud800-\udfff]")
+"""Python gives an argument these characters for the bytes that it cannot decode."""
 _SELECTS: Final = re.compile(r"^Only |^\w+ only th(?!is archive)|instrument only|default: all\b")
 """The help of an option without which a command applies to all."""
 
@@ -72,7 +74,8 @@ emptiable_option = partial(click.option, cls=Option, may_be_empty=True)
 
 
 class Command(click.Command):
-    """The class of all commands. It refuses empty values, and reads numbers with separators."""
+    """The class of all commands. It refuses values that are empty or not UTF-8, and reads numbers
+    with separators."""
 
     def invoke(self, ctx: click.Context) -> Any:
         """On an exchange with several partitions, partition_scope.py runs the command."""
@@ -105,6 +108,11 @@ def _checked(param: click.Parameter, value: Any) -> Any:
         return value
     if not value.strip() and not getattr(param, "may_be_empty", False):
         raise ValueError(f"it is empty, perhaps because a variable is not set. {_remedy(param)}")
+    if _NO_UTF_8.search(value) and not isinstance(param.type, click.Path | click.File):
+        shown = _NO_UTF_8.sub("?", value)
+        raise ValueError(
+            f"{shown!r} is not UTF-8. Convert the script, or set the terminal to UTF-8"
+        )
     if takes_separators(param):
         return ungrouped(value, has_fractions=isinstance(param.type, FloatParamType))
     return value

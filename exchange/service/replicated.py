@@ -128,6 +128,7 @@ class ExchangeService(Service):
         int(CommandKind.SET_LIMIT_SHARES): NewCommand(6),
     }
     commands = SUBMITTED_COMMANDS
+    void_command = int(CommandKind.QUERY_ACCOUNT), "", 0, ""  # no session has this name
     operator_commands = OPERATOR_COMMANDS
     queries = QUERIES
     operator_queries = OPERATOR_QUERIES

@@ -47,6 +47,17 @@ def test_no_value_may_be_empty_unless_its_help_says_what_that_means(text):
             assert refusal.value.param is parameter, name
 
 
+@pytest.mark.parametrize("typed", [b"St\xf6rung", b"half of \xe2\x82"])
+def test_only_the_name_of_a_file_may_have_bytes_that_are_not_utf_8(typed):
+    text = typed.decode(errors="surrogateescape")
+    for name, command, parameter in with_values():
+        if isinstance(parameter.type, click.Path | click.File):
+            assert repr(text) in repr(parsed(command, parameter, text)), name
+        else:
+            with pytest.raises(click.BadParameter, match="is not UTF-8"):
+                parsed(command, parameter, text)
+
+
 def test_the_refusal_of_an_empty_value_says_where_none_means_all():
     remedies = {}
     for name, command, parameter in with_values():
