@@ -92,9 +92,9 @@ class Applier:
         self.recent_commits.append((batch.time_ns, committed_s or begun_s))
         if batch.first_event_seq != events.next_event_seq and replica.gaps.rows():
             events.skip_to(replica.gaps.number_after(events.next_event_seq - 1))
-        events.append(batch)
         for sink in self.sinks.values():
             sink.on_batch(batch)
+        events.append(batch)  # after the sinks: no reader may get the events of a failed entry
         if sampled and trace:
             trace.published(sampled, (index, term), proposed_s, committed_s, begun_s)
         if self._keeper is not None:

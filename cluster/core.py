@@ -113,9 +113,10 @@ class NodeCore:
             self._set_voter(True)
         elif marker is not None and votes:
             logger.warning(
-                "%s is a copy: this node votes once every other member has answered and it has all "
+                "%s %s: this node votes once every other member has answered and it has all "
                 "their entries",
                 self._wal_dir.parent,
+                "has a quarantined command" if marker.is_suspended else "is a copy",
             )
         self.membership = Introductions(
             settings.identity,

@@ -9,6 +9,7 @@ from cluster.codec import Refusal
 
 NOT_LISTENING: Final = "nothing listens at this address"
 NO_NODE_ANSWERS: Final = "no node answers: is the exchange up?"
+RUNBOOK: Final = "docs/operate/runbooks.md, A command stops all nodes"
 
 
 class Unreachable(Exception):
@@ -30,6 +31,10 @@ class ClientRefused(Exception):
     def __init__(self, text: str, code: Refusal = Refusal.OTHER) -> None:
         super().__init__(text)
         self.code = code
+
+
+class EntryFailed(Exception):
+    """A node has stopped, because it cannot apply a log entry. The text names its commands."""
 
 
 class NodeRemoved(Exception):

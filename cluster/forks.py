@@ -10,9 +10,11 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import faulthandler
 import gc
 import logging
 import os
+import resource
 import select
 import signal
 import sys
@@ -29,6 +31,7 @@ from cluster.cores import move_helper
 
 TIME_LIMIT_S: Final = 600.0
 """A child that runs longer is killed. Python alone writes a million orders in a few seconds."""
+CRASHES: Final = (signal.SIGSEGV, signal.SIGBUS, signal.SIGABRT, signal.SIGFPE, signal.SIGILL)
 _NICENESS: Final = 5
 _PR_SET_PDEATHSIG: Final = 1
 _RESULT: Final = 3
@@ -44,6 +47,10 @@ Background = Callable[[Callable[[], Any], Done], None]
 
 class ChildFailed(Exception):
     """A child did not start or gave no result; the text says why."""
+
+
+class ChildCrashed(ChildFailed):
+    """A child was ended by a fault of its own code; the text is the name of the signal."""
 
 
 class Forks:
@@ -97,6 +104,27 @@ class Forks:
         done(result, error)
 
 
+def in_child(work: Callable[[], Any]) -> Any:
+    """Return the result of `work` on a copy of the memory, however long it takes. The child keeps
+    its priority, because somebody waits for it. Raises ChildFailed."""
+
+    def quietly() -> Any:
+        faulthandler.disable()
+        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+        return work()
+
+    try:
+        pid, pipe = _fork(quietly, gives_way=False)
+    except OSError as error:
+        _refuse(error)
+    with open(pipe, "rb") as result:
+        data = result.read()
+    code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+    if -code in CRASHES:
+        raise ChildCrashed(signal.Signals(-code).name)
+    return _result_of(data, code)
+
+
 def give_way() -> None:
     """In a helper process: leave processors and memory to matching, also to that of other nodes on
     this machine."""
@@ -117,7 +145,7 @@ def _refuse(error: OSError) -> NoReturn:
     )
 
 
-def _fork(work: Callable[[], Any]) -> tuple[int, int]:
+def _fork(work: Callable[[], Any], *, gives_way: bool = True) -> tuple[int, int]:
     """Start a child; return its id and the pipe of its result. Raises OSError."""
     node, (reading, writing) = os.getpid(), os.pipe()
     # Until the child has dropped the handlers, a signal to it would reach the node's event loop.
@@ -130,7 +158,7 @@ def _fork(work: Callable[[], Any]) -> tuple[int, int]:
             warnings.simplefilter("ignore", DeprecationWarning)
             pid = os.fork()
         if pid == 0:
-            _be_child(node, writing, work)
+            _be_child(node, writing, work, gives_way)
     except OSError:
         os.close(reading)
         raise
@@ -142,10 +170,12 @@ def _fork(work: Callable[[], Any]) -> tuple[int, int]:
     return pid, reading
 
 
-def _be_child(node: int, pipe: int, work: Callable[[], Any]) -> NoReturn:
+def _be_child(node: int, pipe: int, work: Callable[[], Any], gives_way: bool) -> NoReturn:
     code = 1
     try:
         _leave_node(node, pipe)
+        if gives_way:
+            give_way()
         try:
             answer = pack((True, work()))
         except Exception as error:
@@ -171,7 +201,6 @@ def _leave_node(node: int, pipe: int) -> None:
     if os.getppid() != node:
         os._exit(1)
     logging.disable()
-    give_way()
     for number in _SIGNALS:
         if callable(signal.getsignal(number)):
             signal.signal(number, signal.SIG_DFL if number in _ENDING else signal.SIG_IGN)

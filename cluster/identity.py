@@ -224,7 +224,8 @@ class Introductions:
                 f"it has a different log entry {index} than this node (term {term} there, term "
                 f"{our_term} here): one of the two folders belongs to another exchange, or is a "
                 "copy that was traded on. `exchange recovery verify` on both shows where they "
-                "diverge"
+                "diverge. If only one of them has had `exchange recovery quarantine`, run it for "
+                "the other too"
             )
 
     def has_other_history(self, peer_id: int) -> bool:

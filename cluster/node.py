@@ -20,7 +20,8 @@ from cluster.confirmed_losses import losses_of
 from cluster.core import NodeCore, SitePart
 from cluster.directory import Learned, keep_in_background
 from cluster.disk_space import DiskSpace
-from cluster.errors import NodeRemoved, Superseded
+from cluster.errors import EntryFailed, NodeRemoved, Superseded
+from cluster.failed_entry import OF_THE_MACHINE, cause_of, failed_entry
 from cluster.garbage import IncrementalGc, no_collection
 from cluster.guarded_clock import current_guard
 from cluster.http import NodeHttp
@@ -166,7 +167,12 @@ class Node:
             await sink.start()
         await self._http.start()
         begun_s, loaded_commands = system.monotonic(), storage.replica.applied_commands
-        await self.core.start(self._port)
+        try:
+            await self.core.start(self._port)
+        except Exception as error:
+            if failure := self._entry_failure(error):
+                raise failure from error
+            raise
         self._has_replayed = True
         self._keep_members()
         self._space.start()
@@ -197,7 +203,7 @@ class Node:
 
     async def run(self) -> None:
         """Serve until stop() is called, or until the node must be recreated on a snapshot that it
-        received. Raises NodeFailed on a fatal error."""
+        received. Raises EntryFailed or NodeFailed on a fatal error."""
         await asyncio.shield(self._stopped)
 
     def stop(self) -> None:
@@ -235,10 +241,26 @@ class Node:
         if not self._stopped.done():
             self._stopped.set_exception(NodeRemoved(why))
 
+    def _entry_failure(self, error: BaseException) -> EntryFailed | None:
+        """Log the trace, and name the entry, if the error has interrupted one."""
+        if isinstance(error, OF_THE_MACHINE) or not hasattr(self, "core"):
+            return None
+        raft, index = self.core.raft, self.core.replica.log_index
+        if index != raft.applied_index + 1:
+            return None
+        logger.critical("log entry %d has failed", index, exc_info=error)
+        failed = failed_entry(self._service, raft.journal.entry(index), cause_of(error))
+        return EntryFailed(failed.with_advice())
+
     def _fatal(self, error: BaseException) -> None:
         if isinstance(error, Superseded):
             if not self._stopped.done():
                 self._stopped.set_exception(error)
+            return
+        if of_entry := self._entry_failure(error):
+            if not self._stopped.done():
+                self._stopped.set_exception(of_entry)
+            self.core.raft.fail(error)  # a second attempt would take its commands for duplicates
             return
         index = self.core.raft.applied_index if hasattr(self, "core") else 0
         wal = Path(self.settings.data_dir) / "wal"

@@ -32,6 +32,7 @@ from pathlib import Path
 from typing import Final
 
 from cluster.codec import batch_payload
+from cluster.failed_entry import Rehearsal
 from cluster.identity import Identity
 from cluster.new_history import term_after_rescue
 from cluster.service import Service
@@ -83,6 +84,8 @@ class Survivor:
     time_ns: int = 0
     """The time of its last entry."""
     gaps: tuple[tuple[int, int], ...] = ()
+    failure: str = ""
+    """Names an entry that cannot be applied. Events and state are then those before it."""
 
 
 @contextmanager
@@ -144,14 +147,17 @@ def log_end(folder: Path) -> tuple[int, int]:
 
 def _replayed(service: type[Service], folder: Path, folders: NodeFolders) -> Survivor:
     log = recover(_DISK, folders.wal).replay
-    rebuilt = rebuild(service, _DISK, folders.wal, SnapshotStore(_DISK, folders.snapshots))
+    failed = Rehearsal(service, folder).first_failure()
+    end = log.next_index if failed is None else failed.log_index
+    snapshots = SnapshotStore(_DISK, folders.snapshots)
+    rebuilt = rebuild(service, _DISK, folders.wal, snapshots, before_index=end)
     replica = rebuilt.replica
     _, committed_index, _ = last = rebuilt.entry
     committed_event_seq = replica.next_event_seq - 1
     voters = replica.membership.voter_ids if replica.membership else replica.identity.members
     tail: list[Entry] = [entry for entry in log.entries if entry[1] > committed_index]
     for command, index, term in tail:
-        if (payload := batch_payload(command)) is not None:
+        if index < end and (payload := batch_payload(command)) is not None:
             replica.apply(index, term, payload)
     _, last_index, last_term = tail[-1] if tail else last
     if not last_index:
@@ -173,6 +179,7 @@ def _replayed(service: type[Service], folder: Path, folders: NodeFolders) -> Sur
         voters=voters,
         time_ns=replica.last_time_ns,
         gaps=replica.gaps.rows(),
+        failure="" if failed is None else failed.describe(),
     )
 
 

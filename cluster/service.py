@@ -182,6 +182,11 @@ class Service(ABC):
         """Return the oldest version under which a leader with this program proposes."""
         return cls.shared_rules_version or cls.rules_version
 
+    @classmethod
+    def describe(cls, command: Command) -> str:
+        """Name a command and its session for a log, without secrets."""
+        return f"a command of kind {command[0]}"
+
     # --- the replicated state ---
 
     state: Any

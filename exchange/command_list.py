@@ -259,6 +259,8 @@ COMMANDS = {
     "records store status": ("exchange.commands.store", "Show where the store is, and which events and days it has."),
     "recovery": ("exchange.command_tree", "Check stored data, and recover from a loss."),
     "recovery confirm-restore": ("exchange.commands.confirm_restore", "Confirm the loss of later events after a restore or a rescue."),
+    "recovery end-quarantine": ("exchange.commands.quarantine", "Carry out quarantined commands again from now on."),
+    "recovery quarantine": ("exchange.commands.quarantine", "Let the nodes reject a command that stops them all."),
     "recovery replay": ("exchange.commands.observe", "Rebuild a state from the folder of a node, or from an archive."),
     "recovery rescue": ("exchange.commands.operate", "Create another node from a surviving node's folder."),
     "recovery set-aside": ("exchange.commands.set_aside", "Show what a folder holds, and move it to DATA/aside."),

@@ -7,7 +7,7 @@ import re
 from typing import Final
 
 _VERBS: Final = (
-    *("reset", "restore", "recovery (?:confirm-restore|rescue|set-aside)"),
+    *("reset", "restore", "recovery (?:confirm-restore|(?:end-)?quarantine|rescue|set-aside)"),
     *("cluster (?:bootstrap|nodes|snapshot)", "clearing (?:accept-gap|rebuild)"),
     "records store rebuild",
 )

@@ -11,7 +11,7 @@ from itertools import islice
 from pathlib import Path
 
 from cluster import admin, system
-from cluster.codec import CodecError, batch_payload, decode_batch, given_command, unpack_commands
+from cluster.codec import batch_payload, decode_batch, given_command, unpack_commands
 from cluster.snapshots.rebuild import read_journal
 from cluster.snapshots.store import SnapshotStore
 from cluster.storage.disk import RealDisk
@@ -56,7 +56,9 @@ def stored_configuration(folder: Path) -> ReplicatedConfiguration | None:
                 commands = map(given_command, unpack_commands(frame.commands))
                 changes = [each for each in commands if each[0] in CONFIGURATION_COMMANDS]
                 machine.apply_all(changes, batch.time_ns)
-    except (AssertionError, CodecError, ValueError) as error:
+    except (JournalError, OSError):
+        raise
+    except Exception as error:  # also that of a command which stops the nodes
         raise JournalError(f"{folder}: {error}") from error
     return replicated_configuration(machine.state)
 

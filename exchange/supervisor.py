@@ -14,6 +14,7 @@ from functools import partial
 
 from cluster.admin import Unreachable, ask_follower
 from cluster.build import run_module
+from cluster.forks import CRASHES
 from cluster.server.tls import is_node_name
 from cluster.sites import losses
 from exchange import pairs
@@ -25,6 +26,7 @@ from exchange.config.process_table import FIX, NODE, PROCESSES, RELAY, WEB, Proc
 from exchange.config.settings import client_tls, node_addresses
 from exchange.config.shared_keys import with_present_gateways
 from exchange.config.sites import check_here
+from exchange.failed_nodes import IF_ALL_STOP
 from exchange.http_client import leader_of, node_statuses
 from exchange.node_queries import configuration
 from exchange.partition_remedies import with_partition
@@ -315,6 +317,8 @@ class Supervisor:
                 return
             self._ended_early = self._ended_early or (name, code)
             self._emit({"event": "exited", "process": name, "pid": child.pid, "code": code})
+            if is_node_name(name) and -code in CRASHES:
+                self._say(f"{name} has crashed. {IF_ALL_STOP}")
             pause_s = next_pause_s(pause_s, time.monotonic() - started_s)
             if not (self._restarts and await self._start_again(name, line, environment, pause_s)):
                 return

@@ -126,6 +126,16 @@ class ItchPublisher:
             62
         )  # differs between nodes and between starts
 
+    @classmethod
+    def muted(cls, scratch: Path, state: Any) -> ItchPublisher:
+        """A follower's publisher for a rehearsal. It needs no `start`, and opens nothing."""
+        publisher = cls(FeedSettings(store_dir=scratch))
+        publisher.restore(state)
+        first, session = publisher.feed.next_sequence_number, publisher._settings.session
+        publisher._store = MessageStore(scratch, session, resume_at=first)
+        publisher._store.failed = "a rehearsal writes no file"
+        return publisher
+
     def snapshot(self) -> Any:
         """Return the feed's state."""
         return self.feed.snapshot()

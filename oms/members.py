@@ -35,6 +35,7 @@ from oms.handlers import (
     orders,
     passkeys,
     queries,
+    rejections,
     replaces,
     routing,
     sessions,
@@ -197,6 +198,7 @@ _COMMANDS: Final = (
         cancels_many=early_cancels.mass_cancel,
     ),
     MemberCommand(Kind.SET_ORDER_ENTRY, numbered_orders.set_order_entry),
+    MemberCommand(Kind.REJECT_COMMAND, rejections.reject_command),
     MemberCommand(Kind.OPEN_SESSION, sessions.open_session),
     MemberCommand(
         Kind.CLOSE_SESSION, sessions.close_session, cancels_many=early_cancels.close_session

@@ -30,6 +30,7 @@ from oms.operators.declaration import Handler
 from oms.operators.table import DECLARED
 from oms.operators.turns import in_turn
 from oms.partitions.messages import set_partitions
+from oms.remedies import quarantine_commands, withdraw_work
 from oms.state.clearing import UNNUMBERED
 from oms.state.exchange_state import ExchangeState
 from oms.state.invariants import check_invariants
@@ -56,6 +57,8 @@ HANDLERS: Final[dict[int, Handler]] = {
     CommandKind.SET_SHORT_DISKS: disks.set_short_disks,
     CommandKind.SET_PARTITIONS: set_partitions,
     CommandKind.START_AUDIT_TREE: audit.start_audit_tree,
+    CommandKind.QUARANTINE_COMMANDS: quarantine_commands,
+    CommandKind.WITHDRAW_WORK: withdraw_work,
     **{kind: each.handler for kind, each in MEMBER_COMMANDS.items()},
     **dict.fromkeys(DECLARED, in_turn),
 }
@@ -122,6 +125,9 @@ class ExchangeStateMachine:
         version = state.rules.version
         store, state.customers.wakes = state.store, True
         try:
+            quarantined = state.quarantine
+            if quarantined.groups and any(map(quarantined.rejection_of, unpack(commands))):
+                store = None  # the fault may be in the core
             if store is None or not SHARED_RULES_VERSION <= version <= native.core.RULES_VERSION:
                 unpacked = unpack(commands)
                 self.python_commands += len(unpacked)
@@ -181,6 +187,8 @@ class ExchangeStateMachine:
         dispatch = self._dispatcher.dispatch
         events: list[Event] = []
         match_numbers, lines = state.match_numbers, state.waiting
+        if state.quarantine.groups:
+            commands = [state.quarantine.rejection_of(each) or each for each in commands]
         for command in commands:
             traded = match_numbers.last
             events += self._note(dispatch(command), first_event_seq + len(events), traded)

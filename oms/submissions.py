@@ -32,10 +32,15 @@ _OF_THE_LEADER: Final = (
     CommandKind.SET_PARTITIONS,
 )
 _OF_THE_CLUSTER: Final = (CommandKind.GRANT_ROLE,)
+_OF_A_RECOVERY: Final = (
+    CommandKind.QUARANTINE_COMMANDS,
+    CommandKind.REJECT_COMMAND,
+    CommandKind.WITHDRAW_WORK,
+)
 _COMMAND_CLASSES: Final[dict[int, Any]] = {
     kind: getattr(oms_commands, kind.name.title().replace("_", ""))
     for kind in CommandKind
-    if kind not in (*_OF_THE_LEADER, *_OF_THE_CLUSTER)
+    if kind not in (*_OF_THE_LEADER, *_OF_THE_CLUSTER, *_OF_A_RECOVERY)
 }
 """Commands that a client may submit. A class has the name of its kind: EnterOrder, ENTER_ORDER."""
 
@@ -161,6 +166,8 @@ OPERATOR_COMMANDS: Final = tuple(
     if "session" not in command_class._fields and kind != CommandKind.CLOCK_TICK
 )
 """The commands that only operators may submit."""
+FIELDS: Final = {kind: each.__struct_fields__ for kind, each in _ARRAYS.items()}
+"""The names of the fields after the kind, with the optional ones."""
 LENGTHS: Final = {
     kind: range(
         len(each.__struct_fields__) - len(each.__struct_defaults__) + 1,

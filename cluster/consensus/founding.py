@@ -164,8 +164,8 @@ class Founding:
         if missing := others - answers.keys():
             self._silent = []
             text = (
-                "a node with an empty or copied folder votes only after all voters have answered: "
-                f"start {nodes_text(missing)}"
+                "after a quarantine, and with an empty or copied folder, a node votes only after "
+                f"all voters have answered: start {nodes_text(missing)}"
             )
         else:
             text = self.obstacle(max(last, *(end for _, end in answers.values())), answers)

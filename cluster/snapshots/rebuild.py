@@ -39,12 +39,14 @@ def rebuild(
     upto_index: int | None = None,
     upto_event_seq: int | None = None,
     from_oldest: bool = False,
+    before_index: int | None = None,
 ) -> Rebuilt:
     """Restore the newest snapshot that fits and replay the journal from there.
 
     Up to log entry `upto_index`, or to the entry that brings event `upto_event_seq`, or else as far
     as the journal knows entries to be committed. `from_oldest` starts as early as the journal
-    allows. Raises JournalError when snapshots and journal do not reach that far."""
+    allows, and `before_index` is an entry that fails. Raises JournalError when snapshots and
+    journal do not reach that far."""
     entries, committed = read_journal(disk, wal_dir)
     wanted = committed if upto_index is None else upto_index
     if from_oldest:
@@ -66,7 +68,7 @@ def rebuild(
     for entry in entries[max(0, base[1] + 1 - entries[0][1]) if entries else 0 :]:
         command, index, term = entry
         has_event = upto_event_seq is not None and replica.next_event_seq > upto_event_seq
-        if index > wanted or has_event:
+        if index > wanted or index == before_index or has_event:
             break
         if (payload := batch_payload(command)) is not None:
             replica.apply(index, term, payload)

@@ -7,6 +7,8 @@ The birthmark is that of this file itself (cluster/storage/disk.py). In a copy o
 longer matches, so a copy is not a voter. The file is created again at each start, so that an older
 copy is recognised even where it was written over it.
 
+A suspended marker (amendment.py) has its birthmark in a map, so it counts as a copy too.
+
 Version 1 had the node id as u64, and the checksum at its end; it counts as an original.
 """
 
@@ -26,6 +28,7 @@ from cluster.storage.segment import JournalError
 FILE_NAME: Final = "voter"
 _MAGIC: Final = b"EXCHVOTE"
 _VERSION: Final = 2
+_SUSPENDED: Final = "suspended"
 _HEAD = struct.Struct("<8sII")
 _CRC = struct.Struct("<I")
 _VERSION_1 = struct.Struct("<8sIQI")
@@ -37,6 +40,7 @@ class Marker(NamedTuple):
     node_id: int
     identity: Identity
     is_copy: bool
+    is_suspended: bool = False
 
 
 def find_marker(disk: Disk, directory: Path) -> Marker | None:
@@ -68,7 +72,8 @@ def find_marker(disk: Disk, directory: Path) -> Marker | None:
         node_id, written_for, cluster_id, members = unpack(data[_HEAD.size :])
     except (CodecError, TypeError, ValueError) as error:
         raise damaged from error
-    return Marker(node_id, Identity(cluster_id, members), is_copy=written_for != birthmark)
+    is_suspended = written_for == {_SUSPENDED: birthmark}
+    return Marker(node_id, Identity(cluster_id, members), written_for != birthmark, is_suspended)
 
 
 def _checksum(version: int, body: bytes) -> int:
@@ -92,14 +97,20 @@ def counts_as_voter(marker: Marker | None) -> bool:
 
 
 def write_marker(
-    disk: Disk, directory: Path, node_id: int, identity: Identity = NO_IDENTITY
+    disk: Disk,
+    directory: Path,
+    node_id: int,
+    identity: Identity = NO_IDENTITY,
+    *,
+    is_suspended: bool = False,
 ) -> None:
     """Durably mark the folder as a voter's. Raises JournalError."""
     path = directory / FILE_NAME
     temporary = directory / f"{FILE_NAME}.tmp"
     try:
         file = disk.create(temporary)
-        body = pack((node_id, disk.birthmark(temporary), *identity))
+        birthmark = disk.birthmark(temporary)
+        body = pack((node_id, {_SUSPENDED: birthmark} if is_suspended else birthmark, *identity))
         file.write_at(0, _HEAD.pack(_MAGIC, _VERSION, _checksum(_VERSION, body)) + body)
         file.sync_data()
         file.close()

@@ -62,6 +62,7 @@ from exchange.data_files import (
     unknown_files,
 )
 from exchange.exchange_ids import check_noted_exchange
+from exchange.failed_nodes import rehearsal_of
 from exchange.personal_data import Key, PersonalDataError, Record, read_file
 from exchange.service.replicated import ExchangeService
 from gateway.fix.session_layer.store import ProgressFile, check_store
@@ -212,6 +213,9 @@ def verify_all(paths: Iterable[Path], keys: Keys | None) -> VerifyReport:
         ]
     for node in chain(first, *others):
         _check_node(node, report)
+    for journal in report.nodes:
+        if not journal.problems:
+            _check_entries(Path(journal.directory), report)
     report.problems += rest.problems
     report.notes += rest.notes
     return report
@@ -359,6 +363,18 @@ def _check_node(folder: Path, report: VerifyReport) -> None:
     _check_day_files(MESSAGE_FILES, folder / SINK_NAME, next_message, report)
     if any((folder / EVENTS).glob(f"*{COMMAND_FILES.suffix}")):
         _check_day_files(COMMAND_FILES, folder / EVENTS, next_index, report)
+
+
+def _check_entries(folder: Path, report: VerifyReport) -> None:
+    """Apply the entries after the newest snapshot, as a start would."""
+    if not (folder / "wal").is_dir():
+        return
+    try:
+        with rehearsal_of(folder) as rehearsal:
+            if failed := rehearsal.first_failure():
+                report.problems.append(Problem(str(folder), 0, failed.with_advice()))
+    except (JournalError, OSError) as error:
+        report.problems.append(Problem(str(folder), 0, str(error)))
 
 
 def _check_day_files(kind: FileKind, folder: Path, durable: int, report: VerifyReport) -> None:

@@ -58,7 +58,7 @@ def holding_of(data: Path, path: Path) -> Holding:
         except RescueError as error:
             return found._replace(damage=str(error).removeprefix(f"{path}: "))
         positions = log.event_seq, log.committed_event_seq, log.time_ns, log.cluster_id
-        return Holding(*found[:4], *positions)
+        return Holding(*found[:4], *positions, log.failure)
     last, damage = 0, ""
     for file in files:
         kind = kind_of(file.relative_to(data))

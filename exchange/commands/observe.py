@@ -24,7 +24,7 @@ from exchange.commands.options import (
     verb,
 )
 from exchange.config.file import Config, load
-from exchange.output import Table, joined, report, time_text
+from exchange.output import Table, joined, report, time_text, warn
 from oms.price import format_price
 
 SHORT_HASH = 16
@@ -61,7 +61,8 @@ def verify_folders(folders: tuple[Path, ...], key: Path | None) -> int:
     """Check a backup, a data folder, or a part of one.
 
     Every file is opened and read to its end, and databases get a full integrity check. The journals
-    of nodes must agree: no missing entry, the same entry at the same index. Stop the nodes first.
+    of nodes must agree: no missing entry, the same entry at the same index. The entries after the
+    newest snapshot are applied, and one that fails is named. Stop the nodes first.
     DIR is a backup, a folder such as data/node-1, or data for all. Exit 1 on any problem.
     """
     from exchange.backups.contents import verify_all
@@ -117,6 +118,7 @@ def replay(folder: str, at: int | None, moment: str | None, **options: Path | No
 
 
 def _replay_node(folder: Path, at: int | None, moment: str | None) -> dict[str, Any]:
+    from cluster.failed_entry import Rehearsal
     from cluster.snapshots.rebuild import rebuild
     from cluster.snapshots.store import SnapshotStore
     from cluster.storage.disk import RealDisk
@@ -137,4 +139,10 @@ def _replay_node(folder: Path, at: int | None, moment: str | None) -> dict[str, 
         raise click.UsageError(f"--time is for an archive, and {folder} is a node's: use --at")
     with reraised(JournalError, Failed):
         snapshots = SnapshotStore(disk, folder / "snapshots")
-        return describe(rebuild(ExchangeService, disk, wal, snapshots, upto_event_seq=at))
+        failed = Rehearsal(ExchangeService, folder).first_failure()
+        if failed is not None:
+            warn(f"the replay ends early, because {failed.with_advice()}")
+        end = None if failed is None else failed.log_index
+        return describe(
+            rebuild(ExchangeService, disk, wal, snapshots, upto_event_seq=at, before_index=end)
+        )

@@ -223,6 +223,11 @@ def _what_may_be_lost(survivor: Survivor) -> Iterator[str]:
     yield f"Known to be committed: up to {committed}."
     yield "LOST, even if acknowledged: everything that is not in this folder."
     yield undone_warning(*_UNDONE, partition=survivor.event_seq // SHARD_NUMBERS)
+    if survivor.failure:
+        yield (
+            f"But {survivor.failure}. Run `exchange recovery quarantine --force` for the survivor "
+            "and its copies before they start."
+        )
     if not survivor.may_vote:
         yield (
             "This node was still catching up and lacks entries that it once had. Prefer any "

@@ -25,6 +25,7 @@ _NEEDS_ONE: Final = {
     "accounts reverse": "each partition numbers its own bookings, and payments are in partition 0",
     "clearing accept-gap": "each partition has its own ledger",
     **dict.fromkeys(("records store rebuild", "clearing rebuild"), "each has its own store"),
+    **dict.fromkeys(("recovery quarantine", "recovery end-quarantine"), "each has its own log"),
     "partitions keep": "the cash is kept in one partition",
     "partitions release": "one partition is released",
 }

@@ -18,10 +18,11 @@ from exchange.commands.options import (
     named_partition,
 )
 from exchange.config.differences import zone_warning
-from exchange.config.file import Config
+from exchange.config.file import Config, is_loopback
 from exchange.config.keys import ConfigError
 from exchange.config.partitions import check_against_node
 from exchange.config.settings import client_tls, node_addresses
+from exchange.failed_nodes import IF_ALL_STOP, failure_lines
 from exchange.http_client import aliases_in, leader_of, node_statuses, without_aliases
 from exchange.lifecycle import chosen_partitions
 from exchange.output import Table, joined, report
@@ -95,6 +96,12 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
     lines = [] if topology.is_plain(members) or not answering else [*topology.lines(members)]
     if any(node.get("event_seq") for node in answering):  # a new exchange has no rules before that
         lines += topology.upgrade_advice(members)
+    stopped = [node["node_id"] for node in facts["nodes"] if not node["reachable"]]
+    facts["failures"] = failure_lines(config, stopped)
+    lines += [f"WARNING: {sentence}" for sentence in facts["failures"]]
+    are_here = all(is_loopback(each.host) for each in config.node_addresses("node_http").values())
+    if stopped and not (facts["quorum"] or facts["failures"] or are_here):
+        lines.append(IF_ALL_STOP)
     lines += [facts["problem"]] if facts["problem"] else []
     lines += [f"WARNING: {title}. {text}" for title, text in topology.problems(members)]
     lines += [

@@ -47,6 +47,7 @@ from oms.queries.margin import call_metrics
 from oms.queries.signup import signup_metrics
 from oms.queries.table import OPERATOR_QUERIES, QUERIES
 from oms.state.exchange_state import ExchangeState
+from oms.state.quarantine import group_of
 from oms.state.snapshot import UnknownVersion, hashed_parts, without_secrets
 from oms.state.work import JobKind
 from oms.state_machine import ExchangeStateMachine
@@ -126,6 +127,7 @@ class ExchangeService(Service):
         int(CommandKind.KEEP_CASH): NewCommand(6),
         int(CommandKind.RELEASE_PARTITION): NewCommand(6),
         int(CommandKind.SET_LIMIT_SHARES): NewCommand(6),
+        int(CommandKind.END_QUARANTINE): NewCommand(7),
     }
     commands = SUBMITTED_COMMANDS
     void_command = int(CommandKind.QUERY_ACCOUNT), "", 0, ""  # no session has this name
@@ -155,6 +157,10 @@ class ExchangeService(Service):
         self.continuation = self._machine.continuation
         if self.state.store is not None:
             self.apply_packed = self._machine.apply_packed
+
+    @classmethod
+    def describe(cls, command: Command) -> str:
+        return group_of(command).describe()
 
     def snapshot_parts(self) -> Iterator[Part]:
         return self._machine.snapshot_parts()
@@ -316,7 +322,7 @@ class ExchangeService(Service):
     def warnings(self, now_ns: int) -> Sequence[str]:
         state = self.state
         of_partitions = *partition_warnings(state), *breaker_warnings(state, now_ns)
-        return [*payout_warnings(state, now_ns), *of_partitions]
+        return [*payout_warnings(state, now_ns), *of_partitions, *state.quarantine.warnings()]
 
     def short_disks(self) -> tuple[int, ...]:
         return self.state.short_disks.nodes

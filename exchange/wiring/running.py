@@ -24,7 +24,7 @@ import native
 from cluster import process_metrics, system, versions
 from cluster.admin import Unreachable
 from cluster.client import ClientRefused
-from cluster.errors import NodeRemoved, Superseded
+from cluster.errors import EntryFailed, NodeRemoved, Superseded
 from cluster.folders import working_in
 from cluster.server.small_files import write_file
 from cluster.storage.segment import JournalError
@@ -39,6 +39,7 @@ from exchange.config.partitions import check_none_removed
 from exchange.config.process_table import FIX, NODE, OPERATIONS, OUCH, POST_TRADE, WITNESS, Process
 from exchange.config.sites import check_here
 from exchange.config.warnings import exchange_warnings
+from exchange.failed_nodes import noting_failure
 from exchange.loading import loading
 from exchange.machine_clock import guarding_process
 from exchange.node_queries import configuration
@@ -180,7 +181,7 @@ def log_ending(name: str, error: Exception, log_path: Path) -> tuple[int, str]:
         sentence += ". Its folder is no longer needed"
     elif isinstance(error, Superseded):
         code, level = EXIT_SUPERSEDED, logging.ERROR
-    elif isinstance(error, JournalError):
+    elif isinstance(error, JournalError | EntryFailed):
         code, level = EXIT_BUG, logging.CRITICAL
     else:
         logger.critical("%s stops because of a bug", name, exc_info=error)
@@ -208,8 +209,11 @@ async def serve(config: Config, process: Process, make: Factory) -> None:
         loop.add_signal_handler(number, stop.set)
     for number in _REOPEN:
         loop.add_signal_handler(number, log.reopen)
-    is_guarded = process.kind is not WITNESS  # its leases are durations
-    with guarding_process(config, process.name) if is_guarded else contextlib.nullcontext():
+    with contextlib.ExitStack() as stack:
+        if process.kind is not WITNESS:  # its leases are durations
+            stack.enter_context(guarding_process(config, process.name))
+        if process.kind is NODE:
+            stack.enter_context(noting_failure(config, process.number))
         async with _under_known_rules(config, process, stop):
             while await _serve_once(config, process, make, stop):
                 logger.info("starting again")

@@ -65,6 +65,8 @@ _TEXTS: Final[dict[int, str]] = {
     ),
     RejectReason.EXCHANGE_WAS_AWAY: "the exchange was unavailable and the price may be stale: send "
     "the request again with another client order ID",
+    RejectReason.QUARANTINED: "this request is quarantined, because it has met a fault of the "
+    "exchange: contact the operator",
     RejectReason.DISK_NEARLY_FULL: "the exchange accepts no new orders while a disk is nearly "
     "full. You can cancel orders or lower their quantity; send this request again later with "
     "another client order ID",

@@ -223,9 +223,9 @@ static void store_and_sink(Steady *way, const Entry *entry, PyObject *batch, Tim
     PyObject *sampled = sampled_commands(way, entry->frames, time_ns);
     PyObject *committed_s = REAL(times.committed_s ? times.committed_s : times.begun_s);
     SEND(MY(Applier, recent_commits), append, TUPLE(time_ns, committed_s));
-    store_events(way, batch);
     for (Py_ssize_t i = 0; PyDict_Next(MY(Applier, sinks), &i, NULL, &sink);)
         SEND(sink, on_batch, batch);
+    store_events(way, batch);
     if (sampled != Py_None)
         SEND(MY(Applier, _trace), published, sampled, TUPLE(entry->index, entry->term),
              REAL(times.proposed_s), REAL(times.committed_s), REAL(times.begun_s));

@@ -26,6 +26,7 @@ from oms.commands.numbered_orders import *
 from oms.commands.operators import *
 from oms.commands.orders import *
 from oms.commands.partitions import *
+from oms.commands.quarantine import *
 from oms.commands.queries import *
 from oms.commands.reference_data import *
 from oms.commands.routing import *

@@ -188,6 +188,10 @@ class CommandKind(IntEnum):
     KEEP_CASH = 242
     RELEASE_PARTITION = 243
     SET_LIMIT_SHARES = 244
+    QUARANTINE_COMMANDS = 250
+    REJECT_COMMAND = 251
+    WITHDRAW_WORK = 252
+    END_QUARANTINE = 253
 
 
 CONFIGURATION_COMMANDS: Final = frozenset(
@@ -197,6 +201,7 @@ CONFIGURATION_COMMANDS: Final = frozenset(
         CommandKind.SET_KYC_RULES,
         CommandKind.SET_ACCESS_RULES,
         CommandKind.SET_ROUTING,
+        *(CommandKind.QUARANTINE_COMMANDS, CommandKind.END_QUARANTINE),
     }
 )
-"""The commands that change the contents of oms.state.replicated_configuration."""
+"""The commands that decide on the contents of oms.state.replicated_configuration."""

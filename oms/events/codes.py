@@ -55,8 +55,8 @@ class CancelReason(IntEnum):
     """The connection has ended, and the session has cancel on disconnect.
     Remedy: Log on and enter the order again. GTC and GTD orders survive a disconnect."""
     SYSTEM = 6
-    """The exchange has canceled the order, for example because an operator has provoked that on a
-    test exchange.
+    """The exchange has canceled the order, for example because it has met a fault of the exchange,
+    or because an operator has provoked that on a test exchange.
     Remedy: Enter the order again."""
     REPLACE_INVALID = 7
     """An OUCH Replace Order was invalid, which cancels the original order.
@@ -271,6 +271,10 @@ class RejectReason(IntEnum):
     """Shares of the order or its list are at another venue. Until it answers, the order accepts one
     cancel and no replace.
     Remedy: Wait for the next report of the order, and send the request again."""
+    QUARANTINED = 96
+    """This request, or an equal one of the session, has met a fault of the exchange.
+    Remedy: Contact the exchange's operator. The same request is rejected until the fault is
+    corrected."""
     DISK_NEARLY_FULL = 95
     """The disk of a node is nearly full, so the exchange accepts only cancels and reductions.
     Remedy: Send the order later with a new client order ID. The operator must free disk space."""

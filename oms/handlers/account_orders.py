@@ -72,7 +72,7 @@ def cancel_order_by_id(state: ExchangeState, command: Command) -> list[Event]:
     asked = with_names(CancelOrderById, command)
     order = _find(state, asked)
     if not isinstance(order, Order):
-        return [_refused(state, asked, CancelRejectedResponseTo.CANCEL, order)]
+        return [refused(state, asked, CancelRejectedResponseTo.CANCEL, order)]
     return cancel_open_order(state, order, int(CancelReason.USER), asked.cl_ord_id)
 
 
@@ -82,7 +82,7 @@ def change_order(state: ExchangeState, command: Command) -> list[Event]:
     result = _change(state, order, asked) if isinstance(order, Order) else order
     if isinstance(result, list):
         return result
-    return [(*_refused(state, asked, CancelRejectedResponseTo.REPLACE, result), asked.memo)]
+    return [(*refused(state, asked, CancelRejectedResponseTo.REPLACE, result), asked.memo)]
 
 
 def _change(state: ExchangeState, order: Order, asked: ChangeOrder) -> list[Event] | Refusal:
@@ -191,7 +191,7 @@ def _known(session: Session | None, order_id: int) -> Order | None:
     return session.known_order(order_id) if session is not None and 0 < order_id < 2**63 else None
 
 
-def _refused(
+def refused(
     state: ExchangeState,
     asked: CancelOrderById | ChangeOrder,
     response_to: CancelRejectedResponseTo,

@@ -58,7 +58,7 @@ def take_report(state: ExchangeState, command: Command) -> list[Event]:
     if child_id not in waiting and (not is_correction or _can_correct(state, child_id)):
         return _HANDLERS[command[0]](state, venue, command)
     if len(waiting) >= _MOST_WAITING or len(waiting.get(child_id, ())) >= _MOST_WAITING:
-        return _refused(venue, child_id, "", 0, 0, "too many corrections wait for long work")
+        return refused(venue, child_id, "", 0, 0, "too many corrections wait for long work")
     waiting.setdefault(child_id, []).append(tuple(command))
     queue_job(state, JobKind.BOOK_REPORTS, "", ())
     return []
@@ -94,9 +94,9 @@ def _fill_child(state: ExchangeState, venue: Venue, command: Command) -> list[Ev
             return []
         problem = _problem_of_place(child, filled, quantity, cum_qty) if child else ""
     if child is None:
-        return _refused(venue, child_id, exec_id, quantity, price, "the child is not open")
+        return refused(venue, child_id, exec_id, quantity, price, "the child is not open")
     if problem := problem or problem_of_fill(state, child, quantity, price):
-        return _refused(venue, child_id, exec_id, quantity, price, problem)
+        return refused(venue, child_id, exec_id, quantity, price, problem)
     add_fill(state, child, exec_id, quantity, price, cum_qty or child.filled_qty + quantity)
     return book_or_wait(state, child)
 
@@ -164,7 +164,7 @@ def _correct_child_fill(state: ExchangeState, venue: Venue, command: Command) ->
             fill.add_exec_id(exec_ref_id)
         fill.add_exec_id(exec_id)
         return correct_fill(state, fill, quantity, price)
-    return _refused(venue, child_id, exec_id, quantity, price, problem)
+    return refused(venue, child_id, exec_id, quantity, price, problem)
 
 
 def _changed_fill(
@@ -195,7 +195,7 @@ def _end_child(state: ExchangeState, venue: Venue, command: Command) -> list[Eve
         if not (problem := problem or problem_of_fill(state, child, missing, price)):
             add_fill(state, child, "status", missing, price)
     if problem:
-        return _refused(venue, child_id, "", cum_qty, 0, problem)
+        return refused(venue, child_id, "", cum_qty, 0, problem)
     child.final_qty = cum_qty
     return book_or_wait(state, child)
 
@@ -235,7 +235,7 @@ def add_fill(
     child.unbooked.append((exec_id, quantity, price))
 
 
-def _refused(
+def refused(
     venue: Venue, child_id: int, exec_id: str, quantity: int, price: int, problem: str
 ) -> list[Event]:
     """An open child then waits for an operator."""

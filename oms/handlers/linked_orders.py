@@ -49,7 +49,10 @@ _LIST_NAME: Final = "\x01"
 """Precedes the id of a list among the used names of its session. No ClOrdID has this character."""
 
 
-def enter_linked_orders(state: ExchangeState, command: Command) -> list[Event]:
+def enter_linked_orders(
+    state: ExchangeState, command: Command, refusal: Refusal | None = None
+) -> list[Event]:
+    """With a `refusal` the orders are rejected without their checks."""
     if len(command) == len(EnterLinkedOrders._fields):
         command = (*command, False)
     _, owner, msg_seq_num, list_id, order_class, rows, is_late, is_reported = command
@@ -63,7 +66,7 @@ def enter_linked_orders(state: ExchangeState, command: Command) -> list[Event]:
         repeated = RejectReason.DUPLICATE_LIST_ID, list_id, ""
         status = list_reported(state, owner, list_id, ListOccasion.REPEATED, msg_seq_num)
         return [status, *_rejected_in(state, session, legs, links, repeated)]
-    refusal: Refusal | None = (RejectReason.DUPLICATE_CL_ORD_ID, used[0], "") if used else None
+    refusal = (RejectReason.DUPLICATE_CL_ORD_ID, used[0], "") if used else refusal
     refusal = refusal or _refusal_of_request(state, session, order_class, legs, is_late)
     first_id, orders, failed = state.last_order_reference_number + 1, [], None
     if refusal is None:

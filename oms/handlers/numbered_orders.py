@@ -17,7 +17,14 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from matching.types import DAY, SALES, SELL, TimeInForce
-from oms.commands import ALL_GROUPS, CHANNEL_BITS, HIGHEST_CHANNEL, Command, EnterNumberedOrder
+from oms.commands import (
+    ALL_GROUPS,
+    CHANNEL_BITS,
+    HIGHEST_CHANNEL,
+    Command,
+    CommandKind,
+    EnterNumberedOrder,
+)
 from oms.events import CancelReason, Event, EventKind, RejectReason
 from oms.handlers.orders import match_new_order, refusal_of_choice, refusal_of_entry
 from oms.state.cancels import SIDES_OF
@@ -249,6 +256,21 @@ def query_numbers(state: ExchangeState, command: Command) -> list[Event]:
     channel &= HIGHEST_CHANNEL
     next_number = min(session.last_numbers.get(channel, 0) + 1, _HIGHEST_NUMBER)
     return [(int(EventKind.NUMBERS_REPORTED), owner, channel, next_number)]
+
+
+def refuse_request(
+    state: ExchangeState, command: Command, number: int, refusal: Refusal, memo: bytes
+) -> list[Event]:
+    """Use up the number of a request, and reject it without its checks."""
+    kind, owner, channel, *_ = command
+    session = _use_up(state, owner, channel, number)
+    if session is None:
+        return []
+    if kind != CommandKind.ENTER_NUMBERED_ORDER:
+        return number_rejected(command, number, refusal, memo)
+    name = number_name(channel & HIGHEST_CHANNEL, number)
+    session.names.use_number(channel & HIGHEST_CHANNEL, number, NAMES_NO_ORDER)
+    return _entry_rejected(command[:_ENTER_FIELDS], session.account.account, name, refusal)
 
 
 def _use_up(state: ExchangeState, owner: str, channel: int, number: int) -> Session | None:

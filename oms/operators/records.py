@@ -14,6 +14,7 @@ from oms.operators.changes import detail_lines
 from oms.operators.outcomes import Outcome, Result, result_of, task_in
 from oms.operators.table import DECLARED, command_text
 from oms.state.exchange_state import ExchangeState
+from oms.state.quarantine import group_of
 
 AND_MORE: Final = "and more"
 """The last of the details, if not all of them are kept."""
@@ -83,6 +84,8 @@ class Record(NamedTuple):
 def begin_record(state: ExchangeState, command: Command, now_ns: int) -> Record:
     """Describe the current command before it is applied, while the old values are in force."""
     holder = persons.holder_of(state)
+    if state.quarantine.rejection_of(command):  # the fault may be in its text
+        return Record(group_of(command).describe(), added_by=holder)
     record = Record(command_text(command)[:_LINE_LENGTH], added_by=holder)
     if command[0] != CommandKind.APPROVE_CHANGE:
         return record._replace(details=_first(_lines(state, command)))

@@ -184,6 +184,14 @@ def _start(state: ExchangeState, number: int, task: Task) -> list[Event]:
     return [_progress(number, TaskStage.STARTS), *events]
 
 
+def refuse_task(state: ExchangeState, number: int, sentence: str) -> list[Event]:
+    """End a task whose command still waits."""
+    del state.tasks.open[number]
+    refusal = refusal_event(state.rules, sentence)
+    state.tasks.keep_result(number, kept_result(state.rules, [refusal]))
+    return [_progress(number, TaskStage.STARTS), refusal, _progress(number, TaskStage.ENDED)]
+
+
 def kept_result(rules: Rules, events: list[Event]) -> tuple[str, str, int, str, tuple[str, ...]]:
     """The Result of a task, as the state keeps it."""
     outcome, problem, change, proposed_by, notes = result_of(events)

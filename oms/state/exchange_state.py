@@ -59,6 +59,7 @@ from oms.state.payments import Payments
 from oms.state.price_protection import PriceProtection, Row
 from oms.state.proposals import Proposals
 from oms.state.protection_rules import NO_PROTECTION, ProtectionRules
+from oms.state.quarantine import Quarantine
 from oms.state.receivables import Receivables
 from oms.state.recent_actions import RecentActions
 from oms.state.reference_data import Account, Instrument
@@ -146,6 +147,7 @@ class ExchangeState:
     indices: Indices = field(default_factory=Indices)
     audit_trees: AuditTrees = field(default_factory=AuditTrees)
     short_disks: ShortDisks = field(default_factory=ShortDisks)
+    quarantine: Quarantine = field(default_factory=Quarantine)
     stop_edges: StopEdges = field(default_factory=StopEdges)
     ended: set[str] = field(default_factory=set)
     """The symbols that are delisted, merged or expired. All are halted for everybody."""

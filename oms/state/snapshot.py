@@ -86,6 +86,7 @@ from oms.state.payments import Payments
 from oms.state.price_protection import PriceProtection
 from oms.state.proposals import Proposals
 from oms.state.protection_rules import ProtectionRules
+from oms.state.quarantine import Quarantine
 from oms.state.receivables import Receivables
 from oms.state.reference_data import Account, Instrument
 from oms.state.restores import Restores
@@ -161,6 +162,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "identifiers": Identifiers,
     "indices": Indices,
     "short_disks": ShortDisks,
+    "quarantine": Quarantine,
     "dates": Dates,
     "audit_trees": AuditTrees,
     "closes": Closes,

@@ -410,6 +410,22 @@ def _report_auction(turn: StageRun) -> Stages:
     return (*refills, *release, stage(StageKind.TRIGGER_STOPS))
 
 
+def end_early(turn: StageRun) -> None:
+    """In a whole turn: give up an auction that is not yet reported. Its trades so far stand."""
+    if (auction := turn.state.auctions.running.get(turn.symbol)) is None:
+        return
+    for place, side in enumerate(auction.sides):
+        if side.allocated and side.shown_before:  # an iceberg may be between two of its trades
+            order = _queue_of(turn, place)[0]
+            if order in turn.listing.collected and order.order_reference_number not in side.refills:
+                side.refills.append(order.order_reference_number)
+    _lower_holds(turn)
+    if auction.traded_qty:
+        auction.paired_qty = auction.traded_qty
+        turn.run([each for each in _report_auction(turn) if each[0] != StageKind.RELEASE])
+    del turn.state.auctions.running[turn.symbol]
+
+
 # --- the remaining orders -------------------------------------------------------------------------
 
 

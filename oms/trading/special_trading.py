@@ -251,6 +251,19 @@ class SpecialTrading(Pegs):
         spend(self.state, room - self._room)
         return None if is_done else self._interrupt()
 
+    def cancel_between_pieces(self, cursor: Cursor, order: Order) -> Cursor:
+        """Cancel an order of an interrupted command, also the one that has the turn. Its trades
+        stand. Return the cursor for the remaining work, which replaces `settle`."""
+        self._progress = progress = Progress.at(self.state, cursor)
+        if progress.turn is not None and progress.turn.order is order:
+            if progress.turn.stage != PROBE:
+                self.listing.in_turn.popleft().level = None
+                self.listing.await_children(order)  # it ends at once unless it has any
+            progress.turn = None
+        self.cancel(order, CancelReason.SYSTEM)
+        self.listing.decide_whether_it_is_plain()
+        return progress.cursor()
+
     def _interrupt(self) -> Cursor:
         listing, turn = self.listing, self._progress.turn
         if turn is not None and turn.stage != PROBE:

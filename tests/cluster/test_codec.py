@@ -190,6 +190,9 @@ def test_only_what_nodes_say_themselves_cannot_be_submitted():
         CommandKind.SCHEDULE_TRADING_DAY,
         CommandKind.STATE_OPENING,
         CommandKind.SET_PARTITIONS,
+        CommandKind.QUARANTINE_COMMANDS,
+        CommandKind.REJECT_COMMAND,
+        CommandKind.WITHDRAW_WORK,
         CommandKind.GRANT_ROLE,
     }
     assert set(submissions._COMMAND_CLASSES) == set(CommandKind) - own

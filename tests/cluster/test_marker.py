@@ -26,7 +26,7 @@ def test_the_folder_of_a_voter_says_whose_it_is(tmp_path: Path):
     assert find_marker(DISK, tmp_path) is None
     write_marker(DISK, tmp_path, 2, PROD)
     marker = read_marker(DISK, tmp_path, 2)
-    assert marker == (2, PROD, False)
+    assert marker == (2, PROD, False, False)
     assert counts_as_voter(marker)
     with pytest.raises(JournalError, match="folder of node 2, not of node 1"):
         read_marker(DISK, tmp_path, 1)
@@ -42,7 +42,7 @@ def test_a_folder_that_is_moved_stays_and_one_that_is_copied_is_a_copy(tmp_path:
     tmp_path.rename(moved)
     assert counts_as_voter(find_marker(DISK, moved))
     marker = find_marker(DISK, copied)
-    assert marker == (2, PROD, True)
+    assert marker == (2, PROD, True, False)
     assert not counts_as_voter(marker)
 
 
@@ -60,7 +60,7 @@ def test_an_older_copy_written_over_the_original_is_a_copy(tmp_path: Path):
 def test_a_marker_of_the_first_version_is_an_original(tmp_path: Path):
     body = b"EXCHVOTE" + (1).to_bytes(4, "little") + (3).to_bytes(8, "little")
     (tmp_path / FILE_NAME).write_bytes(body + crc32c(body).to_bytes(4, "little"))
-    assert find_marker(DISK, tmp_path) == (3, Identity(), False)
+    assert find_marker(DISK, tmp_path) == (3, Identity(), False, False)
 
 
 def test_every_flipped_bit_is_noticed(tmp_path: Path):

@@ -202,9 +202,13 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.REMOVE_PASSKEY: "gateway",
     CommandKind.KEEP_CASH: "operator",
     CommandKind.RELEASE_PARTITION: "operator",
+    CommandKind.END_QUARANTINE: "operator",
     CommandKind.SET_LIMIT_SHARES: "operator",
     CommandKind.TAKE_MESSAGES: "gateway",  # without effect under any session but OF_THE_RELAY
     CommandKind.SET_PARTITIONS: None,
+    CommandKind.QUARANTINE_COMMANDS: None,
+    CommandKind.REJECT_COMMAND: None,
+    CommandKind.WITHDRAW_WORK: None,
     GRANT: "operator",
     MARK_STATE: "operator",
     CommandKind.GRANT_ROLE: None,

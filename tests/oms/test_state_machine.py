@@ -111,6 +111,7 @@ def test_the_time_is_part_of_the_state():
             194,
         }  # the next test spoils their tables
         - {45, 46, 51, 105}  # test_wrong_operator_commands.py has these
+        - {250, 251, 252}  # no client submits them, and each is tried before it enters a log
     ),
 )
 def test_no_value_of_one_field_stops_the_exchange(kind):

@@ -330,6 +330,10 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
         ),
     },
     RejectCodes(99, 2): {
+        RejectReason.QUARANTINED: (
+            "This request is quarantined, because it has met a fault of the exchange. Another "
+            "ClOrdID(11) does not help; contact the operator"
+        ),
         RejectReason.DISK_NEARLY_FULL: (
             "The exchange accepts no new orders while a disk is nearly full; a cancel or a lower "
             "OrderQty(38) is accepted. Send the request again later with another ClOrdID(11)"

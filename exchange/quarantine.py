@@ -1,0 +1,95 @@
+"""Plans the amendment of one node's folder, and refuses one that could undo an acknowledgement."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from cluster.amendment import fewest_remedies, was_passed, with_remedies
+from cluster.codec import batch_payload
+from cluster.errors import RUNBOOK
+from cluster.failed_entry import FailedEntry, commands_in
+from cluster.snapshots.node_storage import EVENTS
+from cluster.snapshots.rebuild import read_journal
+from cluster.storage.day_files import DayFileError, blocks_from
+from cluster.storage.disk import RealDisk
+from cluster.storage.event_store import EVENT_FILES
+from cluster.storage.replay import Entry
+from exchange.backups.holdings import answering_nodes, holding_of
+from exchange.config.file import Config
+from exchange.failed_nodes import rehearsal_of
+from exchange.service.replicated import ExchangeService
+from oms.remedies import REMEDY_KINDS, remedies, remedy_text
+
+_DISK: Final = RealDisk()
+
+
+class NoAmendment(Exception):
+    """The text gives the obstacle and the remedy."""
+
+
+class Plan(NamedTuple):
+    """`effects` has a line for each remedy in the `amended` entry."""
+
+    failed: FailedEntry
+    effects: tuple[str, ...]
+    amended: Entry
+
+
+def plan_for(config: Config, folder: Path, *, cancels_resting: bool) -> Plan | None:
+    """None if no entry fails. Raises NoAmendment, JournalError, OSError."""
+    with rehearsal_of(folder) as rehearsal:
+        if (failed := rehearsal.first_failure()) is None:
+            return None
+        for command, index, term in rehearsal.entries:
+            if index < failed.log_index:
+                rehearsal.apply(index, term, command[1:])
+        entry, *later = (each for each in rehearsal.entries if each[1] >= failed.log_index)
+        replica = rehearsal.replica
+        signs = _signs_of_passing(config, entry[1], replica.next_event_seq)
+        if sign := "its leader has continued" if was_passed(entry, later) else next(signs, ""):
+            raise NoAmendment(
+                f"{folder}: {failed.describe()}. But a node has applied this entry ({sign}), so "
+                "its orders may be acknowledged, and nothing was changed. Start this node as that "
+                "one ran: with the same release, or with EXCHANGE_PYTHON_ONLY=1. If the other "
+                f"nodes trade, run `exchange recovery set-aside {folder.name}` instead ({RUNBOOK})"
+            )
+        state = replica.service.state
+        commands = [each for client, each in commands_in(ExchangeService, entry[0][1:]) if client]
+        candidates = remedies(state, commands, cancels_resting=cancels_resting)
+        if not (found := fewest_remedies(rehearsal, entry, candidates)):
+            tried, other = ("cancel", "without") if cancels_resting else ("rejection", "with")
+            raise NoAmendment(
+                f"{folder}: {failed.describe()}. No {tried} avoids the fault, and nothing was "
+                f"changed. Try it {other} --resting, or start the nodes with "
+                "EXCHANGE_PYTHON_ONLY=1. If neither helps, the fault is in the exchange's own "
+                f"work, and needs a corrected program ({RUNBOOK})"
+            )
+        effects = tuple(remedy_text(state, each) for each in found)
+        return Plan(failed, effects, with_remedies(ExchangeService, entry, found))
+
+
+def _signs_of_passing(config: Config, index: int, event_seq: int) -> Iterator[str]:
+    """Yield who has applied entry `index`, or has its first event."""
+    for node_id, status in answering_nodes(config).items():
+        if status["applied_index"] >= index:
+            yield f"node {node_id} is at entry {status['applied_index']}"
+    for folder in sorted(config.data_dir.glob(f"node-*/{EVENTS}")):
+        with suppress(DayFileError):  # the files end before it
+            next(blocks_from(EVENT_FILES, _DISK, folder, event_seq))
+            yield f"{folder.parent} has event {event_seq}"
+    for folder in sorted(config.data_dir.glob("gateway-*")):
+        if holding_of(config.data_dir, folder).event_seq >= event_seq:
+            yield f"{folder} has event {event_seq}"
+
+
+def pending_amendment(folder: Path) -> Entry | None:
+    """The amended entry of a node that has seen no election since. Raises JournalError, OSError."""
+    entries, committed = read_journal(_DISK, folder / "wal")
+    for entry in entries[-1:]:
+        if entry[1] > committed and (payload := batch_payload(entry[0])):
+            kinds = {command[0] for _, command in commands_in(ExchangeService, payload)}
+            return entry if kinds & REMEDY_KINDS else None
+    return None

@@ -1,0 +1,36 @@
+"""The operator command that ends the quarantine of commands."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from oms.audience import Audience
+from oms.commands import Command, CommandKind
+from oms.events import Event
+from oms.handlers.accounts import RefusedError
+from oms.operators.declaration import OperatorCommand
+from oms.state.exchange_state import ExchangeState
+from oms.state.quarantine import Quarantine
+
+
+def _check(state: ExchangeState, command: Command) -> None:
+    if not state.quarantine.groups:
+        raise RefusedError("no command is quarantined, so nothing needs to be done")
+
+
+def _end(state: ExchangeState, command: Command) -> list[Event]:
+    state.quarantine = Quarantine()
+    return []
+
+
+COMMANDS: Final = (
+    OperatorCommand(
+        kind=CommandKind.END_QUARANTINE,
+        handler=_end,
+        text=lambda: "recovery end-quarantine",
+        alone=False,
+        audience=Audience.ALL_ROLES,
+        check=_check,
+        is_idempotent=True,
+    ),
+)

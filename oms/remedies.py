@@ -1,0 +1,169 @@
+"""The remedies for a log entry that stops all nodes: which there are, and their handlers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from oms.commands import Command, CommandKind, Withdrawn
+from oms.events import CancelReason, Event, EventKind, RejectReason
+from oms.handlers.rejections import FOR_OPERATORS, REFUSAL
+from oms.operators.turns import refuse_task
+from oms.state.cancels import Cancel, CancelQueue
+from oms.state.exchange_state import ExchangeState
+from oms.state.order_state import Order
+from oms.state.progress import Progress
+from oms.state.quarantine import WHOLE_GROUP, Group, digest_of, group_of, printable
+from oms.state.work import JobKind
+from oms.trading import reports
+from oms.trading.auction_restart import can_restart, cancel_in_auction
+from oms.trading.cancels import cancel_open_order
+from oms.trading.special_trading import SpecialTrading
+
+REMEDY_KINDS: Final = frozenset({CommandKind.QUARANTINE_COMMANDS, CommandKind.WITHDRAW_WORK})
+_SETTLE: Final = int(JobKind.SETTLE)
+_NEVER: Final = (CommandKind.REJECT_COMMAND, CommandKind.CLOCK_TICK, CommandKind.END_QUARANTINE)
+
+
+def quarantine_commands(state: ExchangeState, command: Command) -> list[Event]:
+    _, group, digest, is_silent = command
+    quarantine = state.quarantine
+    quarantine.add(group := Group(*group), digest, is_silent)
+    if queue := state.waiting.queues.get(group.session):
+        for place, waiter in enumerate(list(queue)):
+            if waiter.request and (rejection := quarantine.rejection_of(waiter.command)):
+                queue[place] = waiter._replace(request=rejection)
+    events: list[Event] = []
+    for number, task in list(state.tasks.open.items()):
+        if task.command and quarantine.rejection_of(task.command):
+            events += refuse_task(state, number, FOR_OPERATORS)
+    return events
+
+
+def withdraw_work(state: ExchangeState, command: Command) -> list[Event]:
+    _, subject, name, order_id = command
+    session = state.sessions[name]
+    if subject == Withdrawn.CANCEL_ON_DISCONNECT:
+        session.cancel_on_disconnect = False
+        return []
+    if subject == Withdrawn.MASS_CANCELS:
+        pending = state.cancels.waiting
+        state.cancels.waiting = CancelQueue(each for each in pending if _asker(each) != name)
+        return [_given_up(each) for each in pending if _asker(each) == name and each.answer]
+    order = session.open_orders.get(order_id)  # it may have ended with its list
+    return [] if order is None else _cancel(state, order)
+
+
+def _cancel(state: ExchangeState, order: Order) -> list[Event]:
+    listing, job = state.listings[order.symbol], (_SETTLE, order.symbol)
+    if not listing.is_busy:
+        return cancel_open_order(state, order, int(CancelReason.SYSTEM))
+    if (cursor := state.work.waiting.pop(job, None)) is None:
+        return cancel_in_auction(state, order)
+    trading = SpecialTrading(state, listing)
+    state.work.waiting[job] = trading.cancel_between_pieces(cursor, order)
+    return trading.events
+
+
+def _asker(cancel: Cancel) -> str:
+    """The session that has asked for a mass cancel; "" for one of the exchange."""
+    is_asked = cancel.reason in (CancelReason.MASS_CANCEL, CancelReason.SESSION_CLOSED)
+    return cancel.session if is_asked and not cancel.is_for_all else ""
+
+
+def _given_up(cancel: Cancel) -> Event:
+    """The answer must not let the member believe that all its orders are canceled."""
+    answer = cancel.answer
+    if answer[0] == EventKind.SESSION_CLOSED:
+        return *answer[:-1], cancel.canceled
+    if answer[0] == EventKind.ORDERS_CANCELED:
+        return *answer[:5], cancel.canceled, *reports.reason_fields(REFUSAL)
+    reason = int(RejectReason.QUARANTINED)
+    return int(EventKind.NUMBER_REJECTED), *answer[1:4], reason, "", answer[-1]
+
+
+# --- the candidates -------------------------------------------------------------------------------
+
+
+def remedies(
+    state: ExchangeState, commands: Sequence[Command], *, cancels_resting: bool
+) -> Iterator[list[Command]]:
+    """Yield lists of remedies for an entry with these commands of clients. The lists that do least
+    harm come first, and in each list the likeliest remedies. `state` is that before the entry."""
+    if cancels_resting:
+        named = {group_of(command).symbol for command in commands}
+        resting = sorted(_resting(state), key=lambda one: (one.symbol not in named, -one.order_id))
+        yield [*map(_withdrawal_of, resting)]
+        return
+    waiting = (one.command for queue in state.waiting.queues.values() for one in queue)
+    tasks = (task.command for task in state.tasks.open.values())
+    # Of two commands that fail only together, the later one is that which has failed.
+    suspects = [one for one in (*tasks, *waiting, *commands) if one and one[0] not in _NEVER][::-1]
+    for is_silent in (False, True):
+        rejections = [*dict.fromkeys(_quarantine_of(state, each, is_silent) for each in suspects)]
+        yield rejections
+        yield from (rejections + begun for begun in _begun_work(state) if begun)
+
+
+def _quarantine_of(state: ExchangeState, command: Command, is_silent: bool) -> Command:
+    """A group that stops the nodes for the second time is quarantined whole."""
+    group = group_of(command)
+    digest = WHOLE_GROUP if group in state.quarantine.groups else digest_of(command)
+    return int(CommandKind.QUARANTINE_COMMANDS), tuple(group), digest, is_silent
+
+
+def _begun_work(state: ExchangeState) -> Iterator[list[Command]]:
+    yield [*map(_withdrawal_of, _about_to_trade(state))]
+    askers = filter(None, dict.fromkeys(map(_asker, state.cancels.waiting)))
+    guarded = (one for one in state.sessions.values() if one.is_open and one.cancel_on_disconnect)
+    yield [
+        *(_withdrawal(Withdrawn.MASS_CANCELS, name) for name in askers),
+        *(_withdrawal(Withdrawn.CANCEL_ON_DISCONNECT, one.name) for one in guarded),
+    ]
+
+
+def _about_to_trade(state: ExchangeState) -> Iterator[Order]:
+    """The accepted orders whose turns are interrupted, due or delayed."""
+    for symbol, listing in state.listings.items():
+        cursor = state.work.waiting.get((_SETTLE, symbol))
+        if cursor is not None:
+            yield from listing.triggered.values()
+            if turn := Progress.at(state, cursor).turn:
+                yield turn.order
+        if cursor is not None or not listing.is_busy:
+            yield from listing.delayed.values()
+
+
+def _resting(state: ExchangeState) -> Iterator[Order]:
+    """Other work in a busy instrument relies on its orders."""
+    listings = state.listings.values()
+    free = {each.symbol for each in listings if not each.is_busy or can_restart(state, each)}
+    for session in state.sessions.values():
+        orders = session.open_orders.values()
+        yield from (order for order in orders if order.symbol in free)
+
+
+def _withdrawal_of(order: Order) -> Command:
+    return _withdrawal(Withdrawn.ORDER, order.owner, order.order_id)
+
+
+def _withdrawal(subject: Withdrawn, session: str, order_id: int = 0) -> Command:
+    return int(CommandKind.WITHDRAW_WORK), int(subject), session, order_id
+
+
+def remedy_text(state: ExchangeState, remedy: Command) -> str:
+    """What a remedy does, for the operator. `state` is that before it."""
+    if remedy[0] == CommandKind.QUARANTINE_COMMANDS:
+        _, group, digest, is_silent = remedy
+        what = Group(*group).describe()
+        what = f"{what}, and each repetition" if digest else f"every {what}"
+        return f"IGNORE without an answer: {what}" if is_silent else f"REJECT: {what}"
+    _, subject, name, order_id = remedy
+    if subject == Withdrawn.ORDER:
+        order = state.sessions[name].open_orders[order_id]
+        return (
+            f"CANCEL: order {order_id} ({printable(order.cl_ord_id)}) of session {name}, with "
+            f"{order.leaves_qty:,} open shares of {order.symbol}"
+        )
+    what = Withdrawn(subject).name.lower().replace("_", " ")
+    return f"GIVE UP: the {what} of session {name}, whose remaining orders stay open"
