@@ -19,7 +19,7 @@ from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 import native
-from cluster import bugs, system
+from cluster import system
 from cluster.codec import (
     CLAIMED,
     FROM_OLDEST_EVENT,
@@ -40,7 +40,7 @@ from cluster.codec import (
     pack_commands,
     refusal_of,
     split_array,
-    unpack,  # noqa: F401  for the twin of NodeLink.data_received
+    unpack,
     unpack_commands,
 )
 from cluster.codec import COMMANDS_PER_FRAME as COMMANDS_PER_FRAME  # noqa: PLC0414
@@ -50,6 +50,7 @@ from cluster.errors import InvalidCommand
 from cluster.identity import listed
 from cluster.reader import EventReader, Position
 from cluster.resolver import Resolver
+from cluster.server import bugs
 from cluster.server.failures import report_failure, reports_disk_errors
 from cluster.server.tls import HANDSHAKE_TIMEOUT_S, PeerRefused, PeerWarnings, dial_options, reason
 from cluster.service import Command, Event
@@ -186,6 +187,11 @@ class ClientQueue:
         made, self._unsent = self._unsent, []
         self._frames += made
         return made
+
+    def command(self, number: int) -> Command:
+        """An unanswered command that has been sent."""
+        kept = self.frames_after(number - 1)[0]
+        return unpack(split_array(kept.commands)[number - kept.first_number])  # type: ignore[no-any-return]
 
     def change(self, change: Callable[[Command], Command]) -> None:
         """Substitute each unanswered command, keeping its number. A leader whose log has one
@@ -606,6 +612,10 @@ class ClusterClient:
         if not self._flush_scheduled:
             self._flush_scheduled = True
             self._call_soon(self._flush)
+
+    def sent_command(self, number: int) -> Command:
+        """The command that `on_invalid` names."""
+        return self._queue.command(number)
 
     def change_pending(self, change: Callable[[Command], Command]) -> None:
         """Substitute `change(command)` for each unanswered command; only one of the two versions is

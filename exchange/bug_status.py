@@ -1,4 +1,4 @@
-"""The internal errors of all processes (cluster/bugs.py), for `exchange status`."""
+"""The internal errors of all processes (cluster/server/bugs.py), for `exchange status`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ import re
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from cluster import bugs, system
+from cluster import system
+from cluster.server import bugs
 from exchange.config.file import Config
 from exchange.config.process_table import NODE, Process
 from exchange.config.settings import has_https

@@ -76,6 +76,10 @@ class BaseOrderEntry(ABC, Generic[Settings]):
     def attach(self, queue: ClusterClient) -> None:
         """Set the command queue. Call it once, before anything else."""
         self._queue = queue
+        queue.on_invalid = self.on_invalid
+
+    def on_invalid(self, number: int, problem: str) -> None:
+        """A bug has made a command that the leader does not take: inform its client."""
 
     def _trace(self, last_number: int, count: int, received_ns: int) -> None:
         """Note the last `count` commands, whose numbers have reached the next sampled one."""

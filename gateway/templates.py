@@ -20,8 +20,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import StrEnum
 from typing import Any, TypeAlias
 
-from cluster import bugs
 from cluster.codec import array_head, pack
+from cluster.server import bugs
 
 
 class Form(StrEnum):

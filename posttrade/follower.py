@@ -9,10 +9,11 @@ import logging
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
-from cluster import bugs, system
+from cluster import system
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
 from cluster.reader import Position, ReadBatch
+from cluster.server import bugs
 from posttrade.consumer import Consumer, EventSource, SkippingConsumer, Unavailable
 from posttrade.failing_event import FailingEvent
 from posttrade.missed import Missed

@@ -10,8 +10,9 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from cluster import bugs, process_metrics, system
+from cluster import process_metrics, system
 from cluster.metrics import CONTENT_TYPE
+from cluster.server import bugs
 from cluster.server.failures import handle_failures, report_failure
 from cluster.server.http_library import web
 from cluster.server.http_server import HttpServer

@@ -243,7 +243,7 @@ def abandoned_stores(
 
     def recording_open(path: Any, *arguments: Any, **options: Any) -> int:
         descriptor = os_open(path, *arguments, **options)
-        if str(path).startswith(temporary):
+        if str(path).startswith(temporary) and os.fstat(descriptor).st_nlink:  # not the reserve
             opened[descriptor] = os.fstat(descriptor)
         return descriptor
 

@@ -4,7 +4,7 @@
 |---|---|
 | from a connection or a look-up: refused, reset, timed out, unreachable, TLS, name not found | a line in the log; its owner connects again |
 | from an HTTP request, which changes nothing | a line in the log |
-| from the translation of one message, or from a part of the post-trade process | it never gets here: see cluster/bugs.py |
+| from the translation of one message, or from a part of the post-trade process | it never gets here: see cluster/server/bugs.py |
 | everything else: a disk that fails, a safety rule that is violated, a bug | the process stops |
 
 The last row is strict because the state of the process may be half changed. A restarted process

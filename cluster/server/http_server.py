@@ -13,8 +13,9 @@ from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import Final, cast
 
-from cluster import bugs, system
+from cluster import system
 from cluster.garbage import ConnectionGc
+from cluster.server import bugs
 from cluster.server.connection_slots import ConnectionSlots
 from cluster.server.http_library import aiohttp, web
 from cluster.server.known_hosts import KnownHosts

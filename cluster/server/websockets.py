@@ -15,7 +15,8 @@ from contextlib import contextmanager
 from functools import lru_cache, partial
 from typing import Final
 
-from cluster import bugs, system
+from cluster import system
+from cluster.server import bugs
 from cluster.server.http_library import aiohttp, web
 
 UNREAD_BYTES_MAX: Final = 4 << 20

@@ -15,10 +15,10 @@ from typing import Any, Final
 
 from prometheus_client import CollectorRegistry, generate_latest
 
-from cluster import bugs
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
 from cluster.reader import Position, ReadBatch
+from cluster.server import bugs
 from cluster.sites.reader import SiteReader
 from exchange.active_rules import RulesCheck
 from exchange.config import settings

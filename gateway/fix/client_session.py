@@ -73,6 +73,11 @@ class Unanswered:
         count, _, last_seq, _ = self._runs[0]
         return last_seq - count + 1
 
+    def seq_of(self, number: int) -> int:
+        """The MsgSeqNum of a command; 0 if it is none of these."""
+        runs = (run for run in self._runs if 0 <= run[1] - number < run[0])
+        return next((last_seq - last_number + number for _, last_number, last_seq, _ in runs), 0)
+
     def count_after(self, number: int) -> int:
         """How many of the commands have a higher number."""
         later = takewhile(lambda run: run[1] > number, reversed(self._runs))

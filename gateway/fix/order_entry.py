@@ -34,10 +34,10 @@ from operator import attrgetter
 from typing import Any, Final
 
 import native
-from cluster import bugs
 from cluster.client import COMMANDS_PER_FRAME, ClusterClient, EventBatch
 from cluster.codec import FROM_OLDEST_EVENT, pack
 from cluster.folders import make_folder
+from cluster.server import bugs
 from gateway.audience import Numbered, audience_of, events_by_reader
 from gateway.control import Refused
 from gateway.fix.admission import ConnectionAdmission, Counters
@@ -82,6 +82,7 @@ from gateway.fix.session_layer.session import (
     HEARTBEAT,
     LOGON,
     LOGOUT,
+    REJECT,
     Ended,
     LimitIgnored,
     LogonReceived,
@@ -133,7 +134,7 @@ _REFUSED: Final = f"{_UNAVAILABLE}; the request was not entered. Send it again l
 _CLOSED_BY_THE_EXCHANGE: Final = (
     "The exchange has closed the session because the gateway was disconnected for too long"
 )
-_NOT_TRANSLATED: Final = (
+NOT_ENTERED: Final = (
     "An internal error has occurred; the request was not entered. Contact the exchange operator"
 )
 _REMOVED: Final = "The exchange operator has removed this session"
@@ -492,7 +493,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         except Exception as error:
             bugs.contain(error, f"message {seq} of {session.settings.comp_id} is rejected")
             session.notes.forget_texts()
-            return business_reject(message, seq, OTHER, _NOT_TRANSLATED)
+            return business_reject(message, seq, OTHER, NOT_ENTERED)
         return outcome
 
     def _translate(
@@ -500,6 +501,13 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     ) -> Outcome:
         """A test exchange replaces this with its faults."""
         return translate(message, seq, sending_time, session.sender)
+
+    def on_invalid(self, number: int, problem: str) -> None:
+        """The batch that answers the command sends the rejection."""
+        for session in self._waiting:
+            if seq := session.unanswered.seq_of(number):
+                answer = Answer(REJECT, encode_body([(45, seq), (58, NOT_ENTERED)]))
+                self._answer(session, answer, seq, format_utc_timestamp(self.clock_ns()))
 
     def _answer(self, session: ClientSession, answer: Answer, seq: int, sending_time: str) -> None:
         """Answer message `seq` without asking the cluster."""

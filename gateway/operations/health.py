@@ -10,7 +10,7 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
-from cluster import bugs
+from cluster.server import bugs
 from gateway.relay.problems import relay_problems
 from oms.calendar import zone_named
 from oms.state.partitions import wait_text

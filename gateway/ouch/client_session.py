@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import native
-from cluster import bugs
+from cluster.server import bugs
 from cluster.server.admission.addresses import objection
 from cluster.server.admission.password_checks import RIGHT, PasswordChecks
 from cluster.server.limited_log import LimitedLog

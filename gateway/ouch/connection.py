@@ -10,9 +10,9 @@ from enum import StrEnum
 from typing import Annotated, Protocol
 
 import native
-from cluster import bugs
 from cluster.access import Names
 from cluster.client import COMMANDS_PER_FRAME
+from cluster.server import bugs
 from cluster.server.failures import reports_disk_errors
 from cluster.server.limited_log import LimitedLog
 from cluster.server.tls import names_of

@@ -29,7 +29,7 @@ from cluster.server.connection_slots import eviction_candidate
 from gateway.audience import Numbered, events_by_reader
 from gateway.control import Refused
 from gateway.days import DAY_EVENTS, Today, find_day_starts, find_today
-from gateway.order_entry import BaseOrderEntry, PastEvent
+from gateway.order_entry import INTERNAL_ERROR, BaseOrderEntry, PastEvent
 from gateway.ouch.client_session import (
     RECONNECT_GRACE_NS,
     SESSION,
@@ -435,6 +435,11 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         if problem:
             connection.malformed(problem)
         return taken
+
+    def on_invalid(self, number: int, problem: str) -> None:
+        session = self.sessions.get(self._queue.sent_command(number)[1])
+        if session is not None and session.connection is not None:
+            session.connection.finish(INTERNAL_ERROR)
 
     # ---- login and logout ----
 

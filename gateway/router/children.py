@@ -20,8 +20,8 @@ from itertools import islice
 from pathlib import Path
 from typing import Annotated, Final, NamedTuple
 
-from cluster import bugs
 from cluster.codec import pack
+from cluster.server import bugs
 from gateway.fix.session_layer.settings import FixVersion
 from gateway.fix.session_layer.store import Numbering, SessionStore, StoredMessage
 from gateway.router.dialect import order_fields

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Iterable, Iterator
 from typing import Final, Protocol
 
-from cluster import bugs
+from cluster.server import bugs
 from gateway.fix.session_layer.session import (
     HEARTBEAT,
     Ended,

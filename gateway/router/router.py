@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
-from cluster import bugs
+from cluster.server import bugs
 from gateway.router.children import Child, Counters, VenueChildren
 from gateway.router.initiator import INTERNAL_ERROR, Initiator, NoStore
 from gateway.router.prices import VenuePrices

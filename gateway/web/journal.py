@@ -17,9 +17,10 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from cluster import bugs, system
+from cluster import system
 from cluster.codec import Position
 from cluster.gaps import Gap, Gaps
+from cluster.server import bugs
 from cluster.storage.database import (
     DamagedDatabase,
     NewerFormat,

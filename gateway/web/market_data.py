@@ -17,7 +17,8 @@ from urllib.parse import quote
 
 import msgspec
 
-from cluster import bugs, system
+from cluster import system
+from cluster.server import bugs
 from cluster.server.failures import report_failure
 from cluster.server.http_library import aiohttp
 from cluster.server.limited_log import LimitedLog

@@ -121,6 +121,11 @@ class Request:
         self.on_event: Callable[[int, int, Event], None] | None = None
         """Called with number, time and event, before the journal takes the next event."""
 
+    def end_waits(self, *, is_answered: bool) -> None:
+        for waiter in self.waiters:
+            if not waiter.done():
+                waiter.set_result(is_answered)
+
 
 class WebOrderEntry:
     """The requests of one gateway, without sockets. Everything runs on the event loop."""
@@ -129,6 +134,7 @@ class WebOrderEntry:
         """`connect` makes the client of the cluster from its argument `on_batch`."""
         self.journal = journal
         self.cluster = connect(on_batch=self.on_batch)
+        self.cluster.on_invalid = self._on_invalid
         self.counters = Counters()
         self.now_ns = 0
         """Time of the last events, in ns since 1970."""
@@ -234,9 +240,14 @@ class WebOrderEntry:
     def _on_doubt(self, account: str) -> None:
         """The open requests of the account may lack an event, so their outcome is unknown."""
         for request in self.all_under_way(web_session(account)):
-            for waiter in request.waiters:
-                if not waiter.done():
-                    waiter.set_result(False)
+            request.end_waits(is_answered=False)
+
+    def _on_invalid(self, number: int, problem: str) -> None:
+        """A bug has made a command that the leader does not take, so it gets no event."""
+        for request in self._unanswered:
+            if request.number == number:
+                request.last_kind = 0
+                request.end_waits(is_answered=False)
 
     def _note_delay(self, kind: int, change: Change) -> list[Request]:
         """Return the requests whose wait ends with this change. Any event ends a delay."""
@@ -278,9 +289,7 @@ class WebOrderEntry:
 
     def _complete(self, request: Request) -> None:
         del self._requests[request.key]
-        for waiter in request.waiters:
-            if not waiter.done():
-                waiter.set_result(True)
+        request.end_waits(is_answered=True)
 
     # --- commands ---
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from itertools import chain, count
 from typing import Final
 
-from cluster import bugs
+from cluster.server import bugs
 from marketdata.fix import requests, securities
 from marketdata.fix.market import Instrument, Market, Print
 from marketdata.fix.refreshes import FULL, INDEX, PRINTS_PER_MESSAGE, Terms, Topic, View

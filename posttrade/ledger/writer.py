@@ -5,8 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
 from datetime import UTC, tzinfo
 from typing import Any, Final, NamedTuple
 
@@ -120,12 +119,11 @@ class LedgerWriter(SkippingConsumer):
         union_views.add(database, shared_names())
         if self._takeover and WAS_EMPTY in json.loads(self._store.carry or "{}"):
             self._takeover.exempt(str(self._location))
-        with self._failures():
-            self._load()
-            position = self._position
-            if self._house.is_settling:
-                logger.info("the settlement run of event %d continues", position.event_seq)
-                self._settle(position)
+        self._load()
+        position = self._position
+        if self._house.is_settling:
+            logger.info("the settlement run of event %d continues", position.event_seq)
+            self._settle(position)
         self._note_facts()
         self.reached_ns = position.time_ns
         return Position(*position[1:4]) if position.event_seq else None
@@ -163,7 +161,7 @@ class LedgerWriter(SkippingConsumer):
                 house.state.members.put(member)
             first = self._at(batches, batches[0].position, 0).first_event_seq
             self._note_gap(Given(first - 1, batches[0].time_ns, gaps.LATE_START, "{}", ""))
-        with self._failures(), without_collector():
+        with without_collector():
             for _, time_ns, events, place, _ in batches:
                 for event_seq, event in events:
                     take(event_seq, event, time_ns)
@@ -240,17 +238,13 @@ class LedgerWriter(SkippingConsumer):
         self._note_facts()
 
     def skip(self, missed: Missed) -> None:
-        with self._failures():
-            self._house.skip(missed.event_seq, missed._asdict())
-            self._save(
-                self._position._replace(epoch=0, event_seq=missed.event_seq), with_books=True
-            )
+        self._house.skip(missed.event_seq, missed._asdict())
+        self._save(self._position._replace(epoch=0, event_seq=missed.event_seq), with_books=True)
 
     def check(self) -> None:
         self._is_followed = True
         if self._unsaved:
-            with self._failures():
-                self._save(self._position, with_books=True)
+            self._save(self._position, with_books=True)
         else:
             self._begin().commit()
 
@@ -267,17 +261,6 @@ class LedgerWriter(SkippingConsumer):
                 "process"
             )
         return database
-
-    @contextmanager
-    def _failures(self) -> Iterator[None]:
-        """Events that the ledger cannot take stop this part, and not the whole process."""
-        try:
-            yield
-        except ValueError as error:
-            raise Unavailable(
-                f"the ledger cannot book the events up to {self._house.state.ledger.event_seq} "
-                f"({error}): see docs/reference/clearing.md, Failures"
-            ) from error
 
     def _note_facts(self) -> None:
         state = self._house.state

@@ -9,7 +9,7 @@ import sqlite3
 from functools import partial
 from typing import Any, Final
 
-from cluster import bugs
+from cluster.server import bugs
 from posttrade.consumer import Unavailable
 from posttrade.notifications.database import Database, now_ms
 from posttrade.notifications.mail import Mailer

@@ -19,8 +19,9 @@ from datetime import UTC
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster import bugs, system
+from cluster import system
 from cluster.errors import ClientRefused
+from cluster.server import bugs
 from cluster.server.http_library import web
 from posttrade.consumer import Unavailable
 from posttrade.gateway_port import Caller, PortRoute, Refusal

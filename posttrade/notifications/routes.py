@@ -64,7 +64,7 @@ class Requests:
 
     async def _serve(self, request: web.Request) -> web.Response:
         action, asked = request.match_info["action"], await request.json()
-        if not asked["account"]:
+        if not asked.get("account"):
             raise Refusal(403, "only a user with an account has notifications here")
         login = asked["account"], asked["generation"]
         return web.json_response(

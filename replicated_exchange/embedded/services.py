@@ -10,8 +10,9 @@ from datetime import UTC, time, timedelta
 from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
-from cluster import bugs, process_metrics, system
+from cluster import process_metrics, system
 from cluster.http import CONDITION_S
+from cluster.server import bugs
 from cluster.server.http_library import forget_servers
 from exchange import pairs, processes
 from exchange.config.file import Config
@@ -189,7 +190,7 @@ class Services:
         forget_servers()
 
     def check_bugs(self) -> None:
-        """Raise EmbeddedError if a service has caught a bug (cluster/bugs.py)."""
+        """Raise EmbeddedError if a service has caught a bug (cluster/server/bugs.py)."""
         for each in self.partitions:
             for service, sentence in bugs.caught:
                 if name := each._names.get(service):

@@ -115,7 +115,9 @@ def test_silent_connections_without_number_keep_nobody_out():
 
 
 @pytest.mark.parametrize("error", [KeyError("x"), ConnectionResetError(), TimeoutError()])
-def test_a_handler_that_fails_is_logged_and_answered(error: Exception, caplog) -> None:
+def test_a_handler_that_fails_is_logged_and_answered(error: Exception, caplog, bug) -> None:
+    bug.expect(type(error))
+
     async def failing(_: web.Request) -> web.Response:
         raise error
 

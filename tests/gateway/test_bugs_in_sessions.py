@@ -6,8 +6,12 @@ from ouch_script import OuchScriptPlayer
 from router_lab import Lab
 from support.embedded import embedded_exchange
 from support.injected_bugs import InjectedBug
+from support.ouch_trader import OuchTrader
 from support.spare_lab import COPIES, Member, spare_lab
+from support.web_lab import web_lab
 
+from cluster import client
+from cluster.errors import InvalidCommand
 from exchange.config.process_table import DROP_COPY
 from gateway.fix import order_entry
 from gateway.fix.application import reports, request_templates
@@ -22,6 +26,7 @@ from marketdata.fix.subscriptions import Subscriber
 from oms.events import EventKind
 from protocols.fix import FixDecoder
 from protocols.fix_validation import FixDictionary
+from protocols.ouch50_messages import EnterOrder
 
 pytestmark = pytest.mark.usefixtures("abandoned_stores")
 
@@ -180,6 +185,41 @@ def test_a_bug_in_an_ouch_request_ends_the_connection_behind_the_earlier_ones(tm
     assert "OrderAccepted" in answers(player, f"2-> {order(1, 'B')}")[-1]
     again = answers(player, "-> login from=1", f"-> {order(2, 'B')}")
     assert sum("OrderAccepted" in line for line in again) == 2
+
+
+@pytest.mark.embedded
+@pytest.mark.parametrize(("partitions", "answer"), [(1, "3"), (2, "B")])
+async def test_each_client_learns_that_the_leader_has_not_taken_its_command(
+    tmp_path, bug, monkeypatch, partitions, answer
+):
+    usual, prices = client.ClusterClient.submit_packed, (client.pack(99_0000), client.pack("x"))
+
+    def spoiled(self, commands, count):
+        return usual(self, commands.replace(*prices), count)
+
+    bug.expect(InvalidCommand)
+    monkeypatch.setattr(client.ClusterClient, "submit_packed", spoiled)
+    monkeypatch.setattr(client, "_packed", lambda one: client.pack(one).replace(*prices))
+    async with web_lab(tmp_path, partitions=partitions) as lab:
+        exchange, ann = lab.exchange, await lab.add_user("ann")
+        member = Member(exchange.config, "CLIENT1")
+        await member.client.start()
+        member.order("1", 10, "98"), member.order("1", 10, "99"), member.order("1", 10, "97")
+        await exchange.until(lambda: len(member.messages) == 3, "all are answered")
+        (refusal,) = (each for each in member.messages if each.get(150) != "0")
+        assert (refusal.msg_type, refusal.get(45) or "3") == (answer, "3")
+        await member.client.stop()
+
+        body = {"symbol": "AAPL", "side": "BUY", "quantity": 1}
+        assert (await lab.ask(ann, "POST", "/v1/orders", body | {"price": 99})).status >= 503
+        assert (await lab.ask(ann, "POST", "/v1/orders", body | {"price": 98})).status == 201
+
+        user = OuchTrader(exchange.config.addresses.ouch, "OUCH1", "B")
+        await user.client.start()
+        user.client.send(EnterOrder(1, "B", 1, "AAPL", 99_0000, "0", "Y", "P", "N", "N", "a"))
+        counters = exchange.running["gateway-ouch-1"].service._ouch.counters
+        await exchange.until(lambda: counters.disconnects, "the user is disconnected")
+        await user.client.stop()
 
 
 @pytest.fixture

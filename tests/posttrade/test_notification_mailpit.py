@@ -39,19 +39,21 @@ async def test_mail_waits_through_a_450_and_an_outage_and_arrives_once(mail_serv
         office.happen(*[executed()] * 300)
         async with office.sending() as dispatcher:
             await shows("lastError", "450")
-            assert not dispatcher.problem
+            assert not dispatcher.facts().get("alert", "")
             with mail_server.away():  # it returns without the fault
                 await shows("lastError", "not available")
-                assert "does not accept mail" in dispatcher.problem
+                assert "does not accept mail" in dispatcher.facts().get("alert", "")
             await shows("lastError", "None")
-            assert (subjects(mail_server, address), dispatcher.problem) == (
+            assert (subjects(mail_server, address), dispatcher.facts().get("alert", "")) == (
                 ["Fill (300 notifications)"],
                 "",
             )
 
             chaos(550, 100)
             office.happen(executed())
-            await wait_for(lambda: "550" in dispatcher.problem, "no mailbox is blamed", 30)
+            await wait_for(
+                lambda: "550" in dispatcher.facts().get("alert", ""), "no mailbox is blamed", 30
+            )
             chaos(550, 0)
             await wait_for(lambda: len(subjects(mail_server, address)) == 2, "it is sent again", 30)
     assert subjects(mail_server, address) == ["Fill (300 notifications)", "Fill: AAPL"]
@@ -74,7 +76,9 @@ async def test_starttls_and_login(mail_server, tmp_path):
         server.start()
         office.ask("send_test", office.mailbox())
         async with office.sending(trust, "wrong") as dispatcher:
-            await wait_for(lambda: "535" in dispatcher.problem, "the login is refused", 30)
+            await wait_for(
+                lambda: "535" in dispatcher.facts().get("alert", ""), "the login is refused", 30
+            )
         async with office.sending(trust, "right"):
             arrived = await wait_for(lambda: subjects(server, "ann@example.test"), "it arrives", 30)
     assert arrived == ["Test notification"]

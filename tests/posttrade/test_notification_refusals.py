@@ -128,10 +128,10 @@ async def test_mail_waits_and_the_process_alerts_while_the_sender_is_refused(
     server.replies[ANN] = f"{SENDER_REFUSED} for {ANN}\x1b[2J"
     async with server.running(), office.sending() as dispatcher:
         await wait_for(lambda: dispatcher.facts()["failures"] > 2, "it is tried again", 30)
-        assert f"({SENDER_REFUSED} for ADDRESS\\x1b[2J)" in dispatcher.problem
+        assert f"({SENDER_REFUSED} for ADDRESS\\x1b[2J)" in dispatcher.facts().get("alert", "")
         server.replies.clear()
         await server.gets("Price alert")
-        await wait_for(lambda: not dispatcher.problem, "the alert ends", 30)
+        await wait_for(lambda: not dispatcher.facts().get("alert", ""), "the alert ends", 30)
     ours = "\n".join(each.getMessage() for each in caplog.records if "posttrade" in each.name)
     assert ours.count(f"refuses a mail to {box}: {SENDER_REFUSED}") == 1
     assert (ANN in ours, dispatcher.facts()["given_up_total"]) == (False, 0)
@@ -145,12 +145,12 @@ async def test_one_refused_address_holds_no_other_and_two_keep_the_alert(server,
     async with server.running():
         for box, alerts in ((ann, True), (stranger, True), (bob, False), (ann, False), (eve, True)):
             result = await attempt(office, mailer, box)
-            assert (result is Result.SENT, bool(mailer.problem)) == (box == bob, alerts)
+            assert (result is Result.SENT, bool(mailer.warning)) == (box == bob, alerts)
         trigger_alert(office)
         assert await attempt(office, mailer, bob) is Result.SENT
-    assert "Access denied" in mailer.problem
+    assert "Access denied" in mailer.warning
     mailer.keep_only({office.take(ann).id})
-    assert not mailer.problem
+    assert not mailer.warning
 
 
 async def test_a_refused_text_waits_and_lets_later_mail_pass(server, office, mailer):

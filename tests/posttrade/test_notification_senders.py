@@ -140,7 +140,7 @@ async def test_mail_needs_starttls_and_the_login_and_keeps_user_text_out_of_head
     async def send(password="right", trust=trust, **changes):
         mailer = Mailer(dataclasses.replace(office.settings, **changes), trust, password)
         result = (await mailer.send(delivery)).result
-        assert bool(mailer.problem) == (result is Result.SERVER_AWAY)
+        assert bool(mailer.warning) == (result is Result.SERVER_AWAY)
         return result
 
     assert await send() is Result.SERVER_AWAY

@@ -1,5 +1,5 @@
-"""A plugin that fails a test in which a process has caught a bug (cluster/bugs.py), and the fixture
-with which a test injects one."""
+"""A plugin that fails a test in which a process has caught a bug (cluster/server/bugs.py), and
+the fixture with which a test injects one."""
 
 import re
 from collections import deque
@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from cluster import bugs
+from cluster.server import bugs
 
 WITH_PROCESSES = ("processes", "chaos", "interop", "services")
 _read_bytes = {}

@@ -69,7 +69,8 @@ async def send(lab, *requests, last=b""):
     writer.close()
 
 
-async def test_orders_are_on_record_also_when_repeated_failed_or_limited(lab, monkeypatch):
+async def test_orders_are_on_record_also_when_repeated_failed_or_limited(lab, monkeypatch, bug):
+    bug.expect(AssertionError)
     ann, log = await user_and_log(lab, "ann")
     calls = []
 

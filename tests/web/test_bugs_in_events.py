@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from support.web_lab import close_code, web_lab
 
-from cluster import bugs
+from cluster.server import bugs
 from gateway.web import journal_tables, order_entry
 from gateway.web.alpaca import streams
 from gateway.web.journal import Journal

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster import bugs
+from cluster.server import bugs
 from gateway.fix.application.dialects import Dialect
 from gateway.fix.application.open_requests import Notes
 from gateway.fix.application.report_templates import Reporter

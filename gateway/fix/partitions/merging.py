@@ -60,6 +60,9 @@ class Merging(OrderEntry):
 
     # ---- events ----
 
+    def take_invalid(self, link: Link, number: int, problem: str) -> None:
+        """As `on_invalid`, for one partition."""
+
     def take_batch(self, link: Link, batch: EventBatch) -> None:
         """As on_batch(), for one partition."""
         if self.is_abandoned:

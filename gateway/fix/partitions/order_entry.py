@@ -16,7 +16,8 @@ from collections.abc import Hashable, Sequence
 from itertools import count
 from typing import Any, Final, cast
 
-from cluster import bugs, system
+from cluster import system
+from cluster.server import bugs
 from gateway.audience import Numbered
 from gateway.fix.application.allocations import Rejection, rejected
 from gateway.fix.application.open_requests import MAX_LISTINGS
@@ -27,7 +28,7 @@ from gateway.fix.application.texts import Facts, Message, reject_text
 from gateway.fix.client_session import ClientSession, TimedEvent, Times, Unanswered
 from gateway.fix.connection import Connection
 from gateway.fix.inbox import Inbox
-from gateway.fix.order_entry import NOT_REACHED
+from gateway.fix.order_entry import NOT_ENTERED, NOT_REACHED
 from gateway.fix.partitions.joins import JOINS, Books, Join, Query, key_of, unavailable
 from gateway.fix.partitions.links import Link, Links
 from gateway.fix.partitions.merging import Merging
@@ -342,6 +343,14 @@ class CommonOrderEntry(Merging):
             leg.unclaimed[key] = answer
             if len(leg.unclaimed) > _UNCLAIMED_MAX:
                 del leg.unclaimed[next(iter(leg.unclaimed))]
+
+    def take_invalid(self, link: Link, number: int, problem: str) -> None:
+        """A leg knows only the lowest MsgSeqNum that a command can have, so a Reject(3) might name
+        another request."""
+        for session in self._busy[link.number]:
+            if seq := cast(CommonSession, session).legs[link.number].unanswered.seq_of(number):
+                headline = f"A request from MsgSeqNum(34) {seq} on stays unanswered"
+                self._send_news(session, headline, NOT_ENTERED, self.clock_ns())
 
     def _stored_through(self, link: Link) -> int:
         held = (

@@ -25,7 +25,7 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Annotated, Final, NamedTuple, Protocol, TypeAlias
 
-from cluster import bugs
+from cluster.server import bugs
 from gateway.fix.session_layer.settings import FixSettings
 from gateway.fix.session_layer.store import StoredMessage
 from protocols.fix import (

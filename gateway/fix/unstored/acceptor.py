@@ -12,9 +12,9 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
-from cluster import bugs
 from cluster.client import EventBatch
 from cluster.folders import make_folder
+from cluster.server import bugs
 from gateway.control import Refused
 from gateway.fix.admission import ConnectionAdmission, ConnectionCounters
 from gateway.fix.application.requests import OTHER, REJECTS

@@ -7,7 +7,8 @@ import contextlib
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from cluster import bugs, system
+from cluster import system
+from cluster.server import bugs
 from gateway.dates import Dates
 from gateway.http.amounts import NS_PER_S
 from gateway.http.errors import ApiError

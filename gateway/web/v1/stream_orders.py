@@ -15,7 +15,8 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from msgspec import Meta, Raw, Struct
 
-from cluster import bugs, system
+from cluster import system
+from cluster.server import bugs
 from cluster.server.http_library import web
 from gateway.http.access_log import record_answer, record_message
 from gateway.http.decoding import invalid, json_decoder
