@@ -5,7 +5,8 @@ from __future__ import annotations
 import math
 import sys
 from collections.abc import Mapping
-from importlib.machinery import SourceFileLoader
+from importlib.machinery import ModuleSpec, SourceFileLoader
+from importlib.util import module_from_spec
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
@@ -24,9 +25,10 @@ def run_file(path: Path) -> ModuleType:
     """
     if (folder := str(path.resolve().parent)) not in sys.path:
         sys.path.append(folder)
-    module = sys.modules[_MODULE] = ModuleType(_MODULE)
+    loader = SourceFileLoader(_MODULE, str(path))
+    module = sys.modules[_MODULE] = module_from_spec(ModuleSpec(_MODULE, loader))
     module.__file__ = str(path)
-    SourceFileLoader(_MODULE, str(path)).exec_module(module)
+    loader.exec_module(module)
     return module
 
 

@@ -238,8 +238,9 @@ def test_the_timeout_also_bounds_a_connection_to_a_silent_port(exchange):
 
 def test_a_trader_that_a_fork_has_copied_says_to_connect_again(live):
     program = """if True:
-        import os, signal, sys
+        import os, signal, sys, warnings
         from replicated_exchange import ExchangeError, connect
+        warnings.filterwarnings("ignore", ".*multi-threaded")  # Python warns of this mistake, too
         with connect(*sys.argv[1:]) as trader:
             if os.fork() == 0:
                 signal.alarm(60)
