@@ -247,7 +247,9 @@ class WebOrderEntry:
         for request in self._unanswered:
             if request.number == number:
                 request.last_kind = 0
-                request.end_waits(is_answered=False)
+                for _, waiter in self._waits:  # those of clients; the gateway's own are patient
+                    if waiter in request.waiters and not waiter.done():
+                        waiter.set_exception(ApiError(Code.FAILED))
 
     def _note_delay(self, kind: int, change: Change) -> list[Request]:
         """Return the requests whose wait ends with this change. Any event ends a delay."""

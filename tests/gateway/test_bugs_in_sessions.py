@@ -211,7 +211,7 @@ async def test_each_client_learns_that_the_leader_has_not_taken_its_command(
         await member.client.stop()
 
         body = {"symbol": "AAPL", "side": "BUY", "quantity": 1}
-        assert (await lab.ask(ann, "POST", "/v1/orders", body | {"price": 99})).status >= 503
+        assert (await lab.ask(ann, "POST", "/v1/orders", body | {"price": 99})).status == 503
         assert (await lab.ask(ann, "POST", "/v1/orders", body | {"price": 98})).status == 201
 
         user = OuchTrader(exchange.config.addresses.ouch, "OUCH1", "B")
