@@ -28,7 +28,7 @@ services:
       test: "test -e /tmp/led || { exchange status && touch /tmp/led; }"
       interval: 10s
       timeout: 60s
-      start_period: 2m
+      start_period: 10m
     mem_limit: "${NODE_MEMORY:-3g}"  # backup and verify load a node's state
     environment:
       PGPASSWORD: "${POSTGRES_PASSWORD:-password}"
