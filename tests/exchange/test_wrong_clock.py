@@ -17,7 +17,7 @@ from cluster.admin import state_hash
 from exchange.config.settings import node_addresses
 from exchange.http_client import get_text
 from exchange.machine_clock import guard_command
-from harness.local import wait_for
+from harness.local import WITH_POST_TRADE, wait_for
 from harness.trading.ledger import Ledger
 from protocols.fix import FixMessage, format_utc_timestamp
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
@@ -220,3 +220,31 @@ async def test_a_node_follows_the_correction_of_its_own_machine(tmp_path):
         host.machine_time_ns = true_ns
         await asyncio.sleep(2)
         assert await seconds_ahead(exchange) == {0}
+
+
+@pytest.mark.embedded
+async def test_the_runbook_undoes_a_wrong_clock_that_was_accepted(tmp_path):
+    changes = WITH_POST_TRADE | {"archive.folder": '"archive"'}
+    async with embedded_exchange(tmp_path, changes) as exchange:
+        await exchange.verb("backup", tmp_path / "backup")
+        await exchange.verb("accounts", "deposit", "ACC2", "4321")
+        before = system.now(UTC) + timedelta(seconds=1)
+        for jump_s in (YEAR, -YEAR):
+            step(exchange, jump_s)
+            await asyncio.sleep(2)
+            await exchange.verb("cluster", "accept-clock", "--yes")
+            await asyncio.sleep(6)
+        assert "365.0 days ahead of the clocks" in await exchange.output("status")
+        await exchange.verb("records", "archive", "flush")
+        await exchange.stop()
+        await exchange.verb("reset", "--for-restore", "--yes")
+        moment = "--archive", tmp_path / "archive", "--time", before.isoformat(timespec="seconds")
+        await exchange.verb("restore", tmp_path / "backup", *moment, "--yes")
+        await exchange.start_only("node-1", "node-2", "node-3")
+        await exchange.restart("posttrade")
+        await asyncio.sleep(2)
+        await exchange.verb("recovery", "confirm-restore", "--yes")
+        await exchange.until_ready("posttrade")
+        assert await seconds_ahead(exchange) == {0}
+        assert "4,321" in await exchange.output("accounts", "show", "ACC2")
+        await exchange.verb("records", "archive", "flush")
