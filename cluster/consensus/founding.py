@@ -163,9 +163,10 @@ class Founding:
         others = set(self._members.current.voter_ids) - {self._settings.node_id}
         if missing := others - answers.keys():
             self._silent = []
+            cause = "a copied folder or a new quarantine" if self._is_copy else "an empty folder"
             text = (
-                "after a quarantine, and with an empty or copied folder, a node votes only after "
-                f"all voters have answered: start {nodes_text(missing)}"
+                f"a node with {cause} votes only after all voters have answered: "
+                f"start {nodes_text(missing)}"
             )
         else:
             text = self.obstacle(max(last, *(end for _, end in answers.values())), answers)
