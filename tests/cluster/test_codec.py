@@ -131,7 +131,9 @@ def test_nothing_that_would_be_repeated_all_day_is_longer_than_a_thousand_charac
         ]
         for command in (ORDER._replace(cl_ord_id="x" * length), *with_a_memo):
             blob = codec.pack_commands([command])
-            with contextlib.nullcontext() if is_fine else pytest.raises(CodecError, match="1,?024"):
+            with (
+                contextlib.nullcontext() if is_fine else pytest.raises(CodecError, match=r"1,?024")
+            ):
                 read_commands(blob)
 
 

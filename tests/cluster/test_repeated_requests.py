@@ -218,7 +218,9 @@ def test_a_slow_body_is_left_to_aiohttp(monkeypatch):
     uvloop.run(run())
 
 
-def test_a_failure_gets_the_same_answer_on_both_ways():
+def test_a_failure_gets_the_same_answer_on_both_ways(bug):
+    bug.expect(KeyError)
+
     async def run():
         async with connected() as (client, echo, _):
             first = await client.ask(post(b"bug"))

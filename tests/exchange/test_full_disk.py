@@ -116,7 +116,7 @@ def test_a_gateway_on_a_full_disk_stops_and_owes_no_report_when_it_is_back(tmp_p
             await client.start()
             await trade(ledger, 100)
             filler = fill(folder)
-            for number in range(500):
+            for number in range(9_000):  # their reports exceed the reserve of 2 MiB
                 ledger.enter(f"late {number}", "AAPL", "1", 1, "90.00")
             await wait_for(lambda: exchange.exited, "the gateway stops", 20)
             assert [each["process"] for each in exchange.exited] == ["gateway-fix"]
