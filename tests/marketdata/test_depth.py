@@ -256,8 +256,8 @@ def test_the_garbage_collector_has_nothing_to_look_at_in_orders_and_levels(monke
     monkeypatch.setattr(native, "IS_COMPILED", False)
     depth = depth_of(add(1, "B", 100, 99), add(2, "S", 100, 2**32 - 1), add(3, "B", 1, 0))
     assert levels(depth) == ([(99, 100, 1), (0, 1, 1)], [(2**32 - 1, 100, 1)])
-    assert not gc.is_tracked(depth._orders._orders)
-    assert not gc.is_tracked(depth._orders._levels)
+    for table in (depth._orders._orders, depth._orders._levels):  # Python 3.14 tracks every dict
+        assert not any(map(gc.is_tracked, (*table, *table.values())))
 
 
 def test_a_crossed_book_breaks_an_invariant() -> None:

@@ -6,6 +6,7 @@ import gc
 from collections import Counter
 from functools import cache
 from itertools import chain, product
+from types import GenericAlias
 from typing import get_origin, get_type_hints
 
 import pytest
@@ -119,7 +120,8 @@ def check_shape(event: tuple) -> None:
     # Memo and terms end an event only where there are any.
     assert len(types) - len(cls._field_defaults) <= len(event) <= len(types)
     for value, expected in zip(event, types, strict=False):
-        assert isinstance(value, getattr(expected, "__origin__", expected)), (event, value)
+        kind = expected.__origin__ if isinstance(expected, GenericAlias) else expected
+        assert isinstance(value, kind), (event, value)
     if "terms" in cls._fields:
         assert all(type(value) is int for value in cls(*event).terms), event
 

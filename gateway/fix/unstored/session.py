@@ -15,6 +15,8 @@ from gateway.fix.session_layer.store import StoredMessage
 from protocols.fix import FixMessage, format_utc_timestamp
 from protocols.fix_application import Conversation
 
+_NOTSENT_LOWAT: Final = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
+"""A Python that was built with old headers of Linux, such as conda-forge's, lacks the name."""
 UNSENT_BYTES: Final = 32 << 10
 """Unsent bytes in the kernel, and again in the process, above which a client has no room. Larger
 buffers would only hold older states of the books."""
@@ -91,7 +93,7 @@ class UnstoredConnection(Connection):
 
     def connection_made(self, transport: BaseTransport) -> None:
         if (connected := transport.get_extra_info("socket")) is not None:
-            connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES)
+            connected.setsockopt(socket.IPPROTO_TCP, _NOTSENT_LOWAT, UNSENT_BYTES)
         super().connection_made(transport)
 
     def pause_writing(self) -> None:
