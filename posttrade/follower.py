@@ -123,7 +123,11 @@ class ConsumerRunner:
             bugs.report(error, f"{self.name} has not stored its latest position")
 
     async def _follow(self) -> None:
-        self.position = await self._call(self._consumer.open)
+        try:
+            self.position = await self._call(self._consumer.open)
+        except Exception:
+            self._failing = None  # no skip helps a consumer that does not open
+            raise
         self.openings += 1
         self.reached_ns, missed = self._consumer.reached_ns, self._skip
         if missed is not None and missed.first_event_seq == self.number + 1:

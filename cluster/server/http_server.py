@@ -48,7 +48,18 @@ logger = logging.getLogger(__name__)
 _of_strangers = LimitedLog(logger)
 _of_requests = logging.getLogger(f"{__name__}.requests")
 """aiohttp logs each request that it cannot read, with a traceback."""
+
+
+def _as_warning(record: logging.LogRecord) -> bool:
+    """A request that is no HTTP is its sender's mistake, and must not look like a bug."""
+    if record.exc_info and getattr(error := record.exc_info[1], "code", 0) == 400:
+        record.msg = f"{record.msg}: {type(error).__name__}"
+        record.levelno, record.levelname, record.exc_info = logging.WARNING, "WARNING", None
+    return True
+
+
 _of_requests.addFilter(LimitedRecords())
+_of_requests.addFilter(_as_warning)
 
 
 class HandlerFailed(web.HTTPServiceUnavailable):

@@ -327,7 +327,10 @@ def _check_ledger(config: Config, names: Sequence[str], quick: bool) -> int:
     if lines:
         raise Failed("the ledger has differences: see docs/operate/runbooks.md, The ledger differs")
     if is_behind:
-        raise Failed("the ledger is not up to date, so the accounts were not compared: try again")
+        raise Failed(
+            "the ledger is not up to date, so the accounts were not compared: try again, "
+            "unless `exchange status` says that clearing waits"
+        )
     return 0
 
 

@@ -185,7 +185,10 @@ def accept_gap(config: Config, yes: bool) -> None:
 
     reader = LedgerReader(config)
     if not reader.catch_up():
-        raise Failed("the ledger is not up to date, so nothing was changed: try again")
+        raise Failed(
+            "the ledger is not up to date, so nothing was changed: try again, "
+            "unless `exchange status` says that clearing waits"
+        )
     ledger = reader.one("clearing_status")
     if not (gap := ledger.get("open_gap")):
         report({"gap": 0, "released": []}, "the ledger has no gap that needs to be accepted")
@@ -346,7 +349,10 @@ def _penalties(config: Config) -> list[dict[str, Any]]:
     """Those that have accrued in one partition. Raises ExitWith."""
     reader = LedgerReader(config)
     if not reader.catch_up():
-        raise Failed("the ledger is not up to date, so the amounts are unknown: try again")
+        raise Failed(
+            "the ledger is not up to date, so the amounts are unknown: try again, "
+            "unless `exchange status` says that clearing waits"
+        )
     _, *accrued = reader.ask("clearing_penalties")
     return [
         each | ({"partition": config.partition} if config.partitions else {}) for each in accrued

@@ -289,7 +289,8 @@ class LedgerWriter(SkippingConsumer):
             self._fails_may_differ = False
         self._facts = _with_debts(facts, self.open_items.findings if self.open_items else NOTHING)
         ledger = state.ledger
-        self.last_event = (ledger.event_seq, ledger.time_ns) if ledger.event_seq else None
+        is_read = ledger.event_seq not in (0, self._gap)  # the time of a skipped event is unknown
+        self.last_event = (ledger.event_seq, ledger.time_ns) if is_read else None
 
     def facts(self) -> dict[str, Any]:
         return self._facts

@@ -83,6 +83,7 @@ def test_a_second_host_header_opens_nothing_and_fills_no_log(caplog: pytest.LogC
 
     uvloop.run(run())
     assert 1 <= len(caplog.records) <= 30
+    assert {(each.levelname, each.exc_info) for each in caplog.records} == {("WARNING", None)}
 
 
 def test_a_connection_that_asks_for_nothing_is_closed(monkeypatch: pytest.MonkeyPatch):

@@ -90,6 +90,25 @@ async def test_a_part_names_its_event_and_an_operator_leads_it_past_that(tmp_pat
         await until_waiting(exchange, (await trade(exchange, 20, clients=(3, 4)))[20])
 
 
+async def test_the_ledger_continues_after_two_whole_trades_were_skipped(tmp_path, bug):
+    """The last event of each gap is then one of which the ledger knows neither kind nor time."""
+    bug.into(
+        ClearingHouse,
+        "take",
+        lambda _, n, event, *rest: event[0] == EventKind.ORDER_EXECUTED and event[9] == 13,
+    )
+    async with embedded_exchange(tmp_path, with_pages=True) as exchange:
+        for clients in (1, 2), (3, 4):
+            events = await trade(exchange, 13, clients=clients)
+            await until_waiting(exchange, events[13], clearing="cannot take event")
+            await exchange.verb("recovery", "skip-gap", "--yes")
+            await until_waiting(exchange, events[13])
+        await trade(exchange, 14, clients=(5, 6))
+        await exchange.verb("clearing", "accept-gap", "--yes")
+        await exchange.verb("market", "end-day")
+        assert (await exchange.verb("clearing", "check"))["is_ok"]
+
+
 async def test_a_corrected_program_continues_without_a_loss(tmp_path, bug, monkeypatch):
     for each in PARTS.values():
         bug.into(*each, afterwards=True)
