@@ -1120,7 +1120,7 @@ STEADY = (
         "upgrade: commands of clients",
         "a new gateway's command enters the log, and stops the old programs",
         "queue",
-        "whole(MY(Replica, rules)) != whole(MY(Upgrades, newest))",
+        "whole(MY(Replica, rules)) < whole(MY(Upgrades, admits_all))",
         "false",
     ),
     Mutation(
