@@ -74,7 +74,7 @@ MISTAKES: Final = (
         "databases: rows with their position",
         "a database stores a position that is ahead of its rows",
         Writer,
-        "_commit",
+        "_try_commit",
         edited('?)", position)', '?)", (*position[:2], position.number + 40))'),
     ),
     Mutation(

@@ -327,6 +327,7 @@ MAY_ASK: Final = {
     "snapshot": {"operator"},
     "check": {"operator"},
     "bootstrap": {"operator"},
+    "accept_clock": {"operator"},
 }
 MAY_HEAR: Final = {
     # whose events: who gets them

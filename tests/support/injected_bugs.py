@@ -11,6 +11,8 @@ from cluster.server import bugs
 
 WITH_PROCESSES = ("processes", "chaos", "interop", "services")
 _read_bytes = {}
+_wanted = set()
+"""The sentences that tests have expected. Embedded services write them into logs too."""
 
 
 class InjectedBug(Exception):
@@ -29,6 +31,7 @@ class Injector(deque):
 
     def append(self, bug):
         if bug.sentence.startswith(tuple(self._expected)):
+            _wanted.add(bug.sentence)
             self.reported.append(bug.sentence.partition("): ")[2])
         else:
             super().append(bug)
@@ -68,7 +71,9 @@ def _logged(folder):
                 text = log.read().decode(errors="replace")
                 _read_bytes[path] = log.tell()
             lines = re.findall(rf"{re.escape(bugs.MARK)}.*", text)
-            yield from (f"{path}: {line}" for line in lines if not line.startswith(INJECTED))
+            yield from (
+                f"{path}: {line}" for line in lines if not line.startswith((INJECTED, *_wanted))
+            )
 
 
 def _check(logged=()):
