@@ -18,7 +18,7 @@ Raft assumes that index and term identify an entry. Three rules protect that:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -51,16 +51,24 @@ def _own_frame(commands: Sequence[Command]) -> ClientFrame:
     return ClientFrame("", 0, 0, pack_commands(list(commands)))
 
 
+def avoids_failure(before: Rehearsal, entry: Entry, remedies: list[Command]) -> bool:
+    """`before` has the state before the entry, and keeps it."""
+    return bool(remedies) and not failure_of(partial(apply_with_work, before, entry, remedies))
+
+
+def each_that_helps(before: Rehearsal, entry: Entry, remedies: list[Command]) -> Iterator[Command]:
+    """Yield the remedies that help alone, by bisection. One that fails itself may hide others."""
+    for half in remedies[: len(remedies) // 2], remedies[len(remedies) // 2 :]:
+        if avoids_failure(before, entry, half):
+            yield from half if len(half) == 1 else each_that_helps(before, entry, half)
+
+
 def fewest_remedies(
     before: Rehearsal, entry: Entry, candidates: Iterable[list[Command]]
 ) -> list[Command]:
     """Return a part of the first list that helps, or none. `before` has the state before the entry.
     The result follows from the log alone, so it is the same on all machines."""
-
-    def helps(remedies: list[Command]) -> bool:
-        amended = with_remedies(before.service, entry, remedies)
-        return bool(remedies) and not failure_of(partial(_apply_with_work, before, amended))
-
+    helps = partial(avoids_failure, before, entry)
     for remedies in candidates:
         if found := _first_that_help(remedies, helps):
             # Several may only be the counterparts of one that comes later in the list.
@@ -89,9 +97,9 @@ def _thinned(remedies: list[Command], start: int, end: int, helps: _Helps) -> li
     return _thinned(_thinned(remedies, middle, end, helps), start, middle, helps)
 
 
-def _apply_with_work(before: Rehearsal, entry: Entry) -> None:
+def apply_with_work(before: Rehearsal, entry: Entry, remedies: list[Command]) -> None:
     """Continue long work as a leader would, because a remedy may only postpone the failure."""
-    (command, index, term), replica = entry, before.replica
+    (command, index, term), replica = with_remedies(before.service, entry, remedies), before.replica
     before.apply(index, term, command[1:])
     for later in range(index + 1, index + _PIECES_TRIED):
         if (more := replica.service.continuation()) is None:

@@ -4,13 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster.amendment import fewest_remedies, was_passed, with_remedies
+from cluster.amendment import (
+    apply_with_work,
+    avoids_failure,
+    each_that_helps,
+    fewest_remedies,
+    was_passed,
+    with_remedies,
+)
 from cluster.codec import batch_payload
 from cluster.errors import RUNBOOK
-from cluster.failed_entry import FailedEntry, commands_in
+from cluster.failed_entry import FailedEntry, Rehearsal, commands_in
+from cluster.forks import in_child
 from cluster.snapshots.node_storage import EVENTS
 from cluster.snapshots.rebuild import read_journal
 from cluster.storage.day_files import DayFileError, blocks_from
@@ -21,9 +31,13 @@ from exchange.backups.holdings import answering_nodes, holding_of
 from exchange.config.file import Config
 from exchange.failed_nodes import rehearsal_of
 from exchange.service.replicated import ExchangeService
-from oms.remedies import REMEDY_KINDS, remedies, remedy_text
+from oms.commands import Command
+from oms.remedies import REMEDY_KINDS, is_narrow, remedies, remedy_text
 
 _DISK: Final = RealDisk()
+_ORDERS_TRIED: Final = 100_000
+"""Without --resting. Each costs a few cancels in Python, while the exchange is down."""
+_ORDERS_COMPARED: Final = 16
 
 
 class NoAmendment(Exception):
@@ -31,10 +45,11 @@ class NoAmendment(Exception):
 
 
 class Plan(NamedTuple):
-    """`effects` has a line for each remedy in the `amended` entry."""
+    """`effects` has a line for each remedy in the `amended` entry. `hint` names another way."""
 
     failed: FailedEntry
     effects: tuple[str, ...]
+    hint: str
     amended: Entry
 
 
@@ -58,17 +73,51 @@ def plan_for(config: Config, folder: Path, *, cancels_resting: bool) -> Plan | N
             )
         state = replica.service.state
         commands = [each for client, each in commands_in(ExchangeService, entry[0][1:]) if client]
-        candidates = remedies(state, commands, cancels_resting=cancels_resting)
-        if not (found := fewest_remedies(rehearsal, entry, candidates)):
-            tried, other = ("cancel", "without") if cancels_resting else ("rejection", "with")
-            raise NoAmendment(
-                f"{folder}: {failed.describe()}. No {tried} avoids the fault, and nothing was "
-                f"changed. Try it {other} --resting, or start the nodes with "
-                "EXCHANGE_PYTHON_ONLY=1. If neither helps, the fault is in the exchange's own "
-                f"work, and needs a corrected program ({RUNBOOK})"
+        found, hint = choose_remedies(rehearsal, entry, commands, cancels_resting=cancels_resting)
+        if not found:
+            hint = hint or (
+                f"Try it {'without' if cancels_resting else 'with'} --resting, or start the nodes "
+                "with EXCHANGE_PYTHON_ONLY=1. If neither helps, the fault is in the exchange's own "
+                "work, and needs a corrected program"
             )
-        effects = tuple(remedy_text(state, each) for each in found)
-        return Plan(failed, effects, with_remedies(ExchangeService, entry, found))
+            raise NoAmendment(
+                f"{folder}: {failed.describe()}. No {'cancel' if cancels_resting else 'rejection'} "
+                f"avoids the fault, and nothing was changed. {hint} ({RUNBOOK})"
+            )
+        effects = tuple(remedy_text(state, commands, each) for each in found)
+        return Plan(failed, effects, hint, with_remedies(ExchangeService, entry, found))
+
+
+def choose_remedies(
+    before: Rehearsal, entry: Entry, commands: list[Command], *, cancels_resting: bool
+) -> tuple[list[Command], str]:
+    """Return the remedies for an entry with these commands of clients, and a sentence on what
+    --resting would do instead. The cancel of one resting order goes before any remedy that costs
+    more than a member's request, such as a market that cannot open."""
+    state = before.replica.service.state
+    (cancels,) = remedies(state, commands, cancels_resting=True)
+    if cancels_resting:
+        return _best_cancel(before, entry, cancels) or fewest_remedies(before, entry, [cancels]), ""
+    found = fewest_remedies(before, entry, remedies(state, commands, cancels_resting=False))
+    if not avoids_failure(before, entry, cancels := cancels[:_ORDERS_TRIED]):
+        return found, ""
+    best = _best_cancel(before, entry, cancels)
+    if best and not (found and all(map(is_narrow, found))):
+        return best, ""
+    other = remedy_text(state, commands, best[0]) if best else "CANCEL: several orders"
+    return found, f"The fault may be in a resting order. With --resting the remedy is {other}"
+
+
+def _best_cancel(before: Rehearsal, entry: Entry, cancels: list[Command]) -> list[Command]:
+    """The one cancel with which the entry gets furthest, or none. The cancel of an innocent order
+    helps only because it keeps the entry from reaching the faulty one."""
+
+    def progress(cancel: Command) -> tuple[int, int]:
+        apply_with_work(before, entry, [cancel])
+        return before.replica.service.state.match_numbers.last, before.replica.next_event_seq
+
+    enough = islice(each_that_helps(before, entry, cancels), _ORDERS_COMPARED)
+    return sorted(enough, key=lambda each: in_child(partial(progress, each)), reverse=True)[:1]
 
 
 def _signs_of_passing(config: Config, index: int, event_seq: int) -> Iterator[str]:

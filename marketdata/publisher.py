@@ -132,7 +132,8 @@ class ItchPublisher:
         publisher = cls(FeedSettings(store_dir=scratch))
         publisher.restore(state)
         first, session = publisher.feed.next_sequence_number, publisher._settings.session
-        publisher._store = MessageStore(scratch, session, resume_at=first)
+        publisher._store = MessageStore(scratch, session)
+        publisher._store.begin_at(first)
         publisher._store.failed = "a rehearsal writes no file"
         return publisher
 

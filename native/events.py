@@ -20,7 +20,7 @@ else:
 
 Event: TypeAlias = tuple[Any, ...]
 
-_encode = msgspec.msgpack.Encoder().encode
+pack = msgspec.msgpack.Encoder().encode
 
 
 class _Kind(msgspec.Struct, array_like=True, gc=False):
@@ -94,7 +94,7 @@ class PackedEvents(_Packed):
 
     def extend(self, events: Iterable[Event]) -> None:
         """Append events that Python has made."""
-        self.add_packed(_encode(events))
+        self.add_packed(pack(events))
 
 
 class NumberedEvents(_Packed):

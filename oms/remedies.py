@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Final
 
+from matching.types import Side
 from oms.commands import Command, CommandKind, Withdrawn
 from oms.events import CancelReason, Event, EventKind, RejectReason
 from oms.handlers.rejections import FOR_OPERATORS, REFUSAL
 from oms.operators.turns import refuse_task
+from oms.price import format_price
 from oms.state.cancels import Cancel, CancelQueue
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.progress import Progress
-from oms.state.quarantine import WHOLE_GROUP, Group, digest_of, group_of, printable
+from oms.state.quarantine import WHOLE_GROUP, Group, digest_of, fields_of, group_of, printable
 from oms.state.work import JobKind
 from oms.trading import reports
 from oms.trading.auction_restart import can_restart, cancel_in_auction
@@ -22,6 +25,10 @@ from oms.trading.special_trading import SpecialTrading
 
 REMEDY_KINDS: Final = frozenset({CommandKind.QUARANTINE_COMMANDS, CommandKind.WITHDRAW_WORK})
 _SETTLE: Final = int(JobKind.SETTLE)
+_FORCED: Final = (CancelReason.HALTED_BY_STATUS, CancelReason.EMERGENCY_CLOSED, CancelReason.SYSTEM)
+"""The cancels of the exchange that can be given up. The clock tick would start those of an expiry
+or a liquidation again, and orders that outlive a corporate action would trade at wrong prices."""
+_MANY_CANCELS: Final = (Withdrawn.MASS_CANCELS, Withdrawn.FORCED_CANCELS)
 _NEVER: Final = (CommandKind.REJECT_COMMAND, CommandKind.CLOCK_TICK, CommandKind.END_QUARANTINE)
 
 
@@ -42,14 +49,12 @@ def quarantine_commands(state: ExchangeState, command: Command) -> list[Event]:
 
 def withdraw_work(state: ExchangeState, command: Command) -> list[Event]:
     _, subject, name, order_id = command
+    if subject in _MANY_CANCELS:
+        return _give_up(state, tuple(command))
     session = state.sessions[name]
     if subject == Withdrawn.CANCEL_ON_DISCONNECT:
         session.cancel_on_disconnect = False
         return []
-    if subject == Withdrawn.MASS_CANCELS:
-        pending = state.cancels.waiting
-        state.cancels.waiting = CancelQueue(each for each in pending if _asker(each) != name)
-        return [_given_up(each) for each in pending if _asker(each) == name and each.answer]
     order = session.open_orders.get(order_id)  # it may have ended with its list
     return [] if order is None else _cancel(state, order)
 
@@ -65,10 +70,29 @@ def _cancel(state: ExchangeState, order: Order) -> list[Event]:
     return trading.events
 
 
-def _asker(cancel: Cancel) -> str:
-    """The session that has asked for a mass cancel; "" for one of the exchange."""
-    is_asked = cancel.reason in (CancelReason.MASS_CANCEL, CancelReason.SESSION_CLOSED)
-    return cancel.session if is_asked and not cancel.is_for_all else ""
+def _remedy_for(state: ExchangeState, cancel: Cancel) -> Command | None:
+    """The WithdrawWork that gives up a pending mass cancel, if that leaves a sound state."""
+    name = "" if cancel.is_for_all else cancel.session
+    if name and cancel.reason in (CancelReason.MASS_CANCEL, CancelReason.SESSION_CLOSED):
+        return _withdrawal(Withdrawn.MASS_CANCELS, name)
+    is_gone = cancel.symbol in state.ended or (name and state.sessions[name].is_removed)
+    may_stay = cancel.reason in _FORCED and not is_gone
+    return _withdrawal(Withdrawn.FORCED_CANCELS, name) if may_stay else None
+
+
+def _give_up(state: ExchangeState, remedy: Command) -> list[Event]:
+    kept: list[Cancel] = []
+    ended: list[Cancel] = []
+    for cancel in state.cancels.waiting:
+        (ended if _remedy_for(state, cancel) == remedy else kept).append(cancel)
+    state.cancels.waiting = CancelQueue(kept)
+    state.note_leaving()
+    if any(each.reason == CancelReason.SESSION_CLOSED for each in ended):
+        session = state.sessions[remedy[2]]
+        if session.is_locked and not session.is_removed:  # a locked session has no day orders
+            session.cancel_on_disconnect = False
+            session.decide_whether_it_takes_orders()
+    return [_given_up(each) for each in ended if each.answer]
 
 
 def _given_up(cancel: Cancel) -> Event:
@@ -95,14 +119,25 @@ def remedies(
         resting = sorted(_resting(state), key=lambda one: (one.symbol not in named, -one.order_id))
         yield [*map(_withdrawal_of, resting)]
         return
-    waiting = (one.command for queue in state.waiting.queues.values() for one in queue)
-    tasks = (task.command for task in state.tasks.open.values())
-    # Of two commands that fail only together, the later one is that which has failed.
-    suspects = [one for one in (*tasks, *waiting, *commands) if one and one[0] not in _NEVER][::-1]
+    suspects = _suspects(state, commands)
     for is_silent in (False, True):
         rejections = [*dict.fromkeys(_quarantine_of(state, each, is_silent) for each in suspects)]
         yield rejections
         yield from (rejections + begun for begun in _begun_work(state) if begun)
+
+
+def _suspects(state: ExchangeState, commands: Sequence[Command]) -> list[Command]:
+    """The newest first: of two commands that fail only together, the later one has failed."""
+    waiting = (one.command for queue in state.waiting.queues.values() for one in queue)
+    tasks = (task.command for task in state.tasks.open.values())
+    return [one for one in (*tasks, *waiting, *commands) if one and one[0] not in _NEVER][::-1]
+
+
+def is_narrow(remedy: Command) -> bool:
+    """Whether a remedy costs only the request or the order of one member."""
+    if remedy[0] == CommandKind.QUARANTINE_COMMANDS:
+        return bool(Group(*remedy[1]).session)
+    return bool(remedy[1] == Withdrawn.ORDER)
 
 
 def _quarantine_of(state: ExchangeState, command: Command, is_silent: bool) -> Command:
@@ -113,12 +148,13 @@ def _quarantine_of(state: ExchangeState, command: Command, is_silent: bool) -> C
 
 
 def _begun_work(state: ExchangeState) -> Iterator[list[Command]]:
-    yield [*map(_withdrawal_of, _about_to_trade(state))]
-    askers = filter(None, dict.fromkeys(map(_asker, state.cancels.waiting)))
+    yield (orders := [*map(_withdrawal_of, _about_to_trade(state))])
+    cancels = dict.fromkeys(_remedy_for(state, each) for each in state.cancels.waiting)
     guarded = (one for one in state.sessions.values() if one.is_open and one.cancel_on_disconnect)
     yield [
-        *(_withdrawal(Withdrawn.MASS_CANCELS, name) for name in askers),
+        *filter(None, cancels),
         *(_withdrawal(Withdrawn.CANCEL_ON_DISCONNECT, one.name) for one in guarded),
+        *orders,
     ]
 
 
@@ -151,12 +187,14 @@ def _withdrawal(subject: Withdrawn, session: str, order_id: int = 0) -> Command:
     return int(CommandKind.WITHDRAW_WORK), int(subject), session, order_id
 
 
-def remedy_text(state: ExchangeState, remedy: Command) -> str:
-    """What a remedy does, for the operator. `state` is that before it."""
+def remedy_text(state: ExchangeState, commands: Sequence[Command], remedy: Command) -> str:
+    """What one of the `remedies` for this state and these commands does, for the operator."""
     if remedy[0] == CommandKind.QUARANTINE_COMMANDS:
         _, group, digest, is_silent = remedy
         what = Group(*group).describe()
-        what = f"{what}, and each repetition" if digest else f"every {what}"
+        of_group = (each for each in _suspects(state, commands) if group_of(each) == group)
+        met = next(each for each in of_group if digest in (WHOLE_GROUP, digest_of(each)))
+        what = f"{what}{_values_text(met)}, and each repetition" if digest else f"every {what}"
         return f"IGNORE without an answer: {what}" if is_silent else f"REJECT: {what}"
     _, subject, name, order_id = remedy
     if subject == Withdrawn.ORDER:
@@ -165,5 +203,30 @@ def remedy_text(state: ExchangeState, remedy: Command) -> str:
             f"CANCEL: order {order_id} ({printable(order.cl_ord_id)}) of session {name}, with "
             f"{order.leaves_qty:,} open shares of {order.symbol}"
         )
+    if subject == Withdrawn.FORCED_CANCELS:
+        ended = [each for each in state.cancels.waiting if _remedy_for(state, each) == remedy]
+        sessions = [state.sessions[name]] if name else state.sessions.values()
+        orders = (order for session in sessions for order in session.open_orders.values())
+        count = sum(any(each.fits(order) for each in ended) for order in orders)
+        reasons = ", ".join(dict.fromkeys(CancelReason(each.reason).name for each in ended))
+        return (
+            f"GIVE UP: the exchange's cancels ({reasons}) for "
+            f"{f'session {name}' if name else 'all sessions'}. ORDERS STAY OPEN AND CAN TRADE: "
+            f"{count:,}. `exchange orders{name and f' --session {name}'}` lists them"
+        )
     what = Withdrawn(subject).name.lower().replace("_", " ")
     return f"GIVE UP: the {what} of session {name}, whose remaining orders stay open"
+
+
+def _values_text(command: Command) -> str:
+    """For example " (buy 667 at 95.00, client order ID a7)". No handler has checked the values."""
+    get, words = fields_of(command).get, []
+    with suppress(ValueError):
+        words.append(Side(get("side", 0)).name.lower().replace("_", " "))
+    if quantity := get("quantity"):
+        words.append(f"{quantity:,}")
+    if price := get("price"):
+        words.append(f"at {'-' * (price < 0)}{format_price(abs(price))}")
+    name = get("cl_ord_id") or (get("number") if get("channel") is not None else "")
+    parts = " ".join(words), f"client order ID {printable(str(name))}" if name else ""
+    return f" ({', '.join(filter(None, parts))})" if any(parts) else ""

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 import native
-from native.events import PackedEvents, count_of, unpack
+from native.events import PackedEvents, count_of, pack, unpack
 from oms.commands import Command, CommandKind, ContinueWork
 from oms.compiled import core_bounds
 from oms.dispatch import Dispatcher
@@ -125,14 +125,14 @@ class ExchangeStateMachine:
         version = state.rules.version
         store, state.customers.wakes = state.store, True
         try:
-            quarantined = state.quarantine
-            if quarantined.groups and any(map(quarantined.rejection_of, unpack(commands))):
-                store = None  # the fault may be in the core
             if store is None or not SHARED_RULES_VERSION <= version <= native.core.RULES_VERSION:
                 unpacked = unpack(commands)
                 self.python_commands += len(unpacked)
                 events.extend(self._carry_out(unpacked, first_event_seq))
             else:
+                if state.quarantine.groups:
+                    # The others stay with the core, or any rejection would hide a fault there.
+                    commands = pack(state.quarantine.screened(unpack(commands)))
                 calls = self._carry_out_packed, self._serve_packed, self._finish
                 store.apply(state, commands, events, first_event_seq, core_bounds(state), calls)
         finally:
@@ -188,7 +188,7 @@ class ExchangeStateMachine:
         events: list[Event] = []
         match_numbers, lines = state.match_numbers, state.waiting
         if state.quarantine.groups:
-            commands = [state.quarantine.rejection_of(each) or each for each in commands]
+            commands = state.quarantine.screened(commands)
         for command in commands:
             traded = match_numbers.last
             events += self._note(dispatch(command), first_event_seq + len(events), traded)

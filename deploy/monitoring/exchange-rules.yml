@@ -161,6 +161,14 @@ groups:
     annotations:
       summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}A clock has jumped by {{ $value | humanizeDuration }}. If it is wrong, correct it now.'
       runbook_url: docs/operate/runbooks.md#the-clock-has-jumped
+  - alert: ExchangeCommandsQuarantined
+    expr: max by (exchange, partition) (exchange_node_quarantined_commands) > 0
+    for: 0s
+    labels:
+      severity: ticket
+    annotations:
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Commands are quarantined. `exchange status` names them.'
+      runbook_url: docs/operate/runbooks.md#a-command-stops-all-nodes
   - alert: ExchangeSnapshotDoesNotLoad
     expr: exchange_node_snapshot_unloadable == 1
     for: 0s

@@ -341,6 +341,8 @@ def emergency_close(config: Config, symbols: tuple[str, ...], yes: bool) -> None
     canceled = sum(OrdersCanceled(*e).canceled for e in events if _is_answer_for_all(e))
     what = listed(closed) or "nothing, all were already closed"
     sentence = f"closed in an emergency: {what}; {counted(canceled, 'order')} canceled"
+    if any(OrdersCanceled(*e).reason for e in events if _is_answer_for_all(e)):
+        raise Failed(f"{sentence}. The other cancels were given up: see `exchange orders`")
     report({"closed": closed, "canceled": canceled}, sentence)
 
 

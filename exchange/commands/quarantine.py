@@ -56,7 +56,8 @@ def quarantine(config: Config, resting: bool, undo: bool, force: bool, yes: bool
     with reraised(JournalError, Failed), reraised(OSError, Failed):
         entries, plans = _new_entries(config, folders, resting=resting, undo=undo)
         for plan in plans:
-            click.echo("\n  ".join((plan.failed.describe(), *plan.effects)), err=wants_json())
+            lines = filter(None, (plan.failed.describe(), *plan.effects, plan.hint))
+            click.echo("\n  ".join(lines), err=wants_json())
         if entries:
             risk = " If the lost voter has applied the entry, its answers are LOST." * force
             confirm(yes, f"Change the log of node {joined(entries)}?{risk}", "nothing was changed")
@@ -66,7 +67,7 @@ def quarantine(config: Config, resting: bool, undo: bool, force: bool, yes: bool
             forget_failure(config, node_id)
     done = f"node {joined(entries)}: done. Do the same on other machines, and start all nodes"
     nothing = "there is nothing to undo" if undo else "no entry fails"
-    found = [plan.failed._asdict() | {"effects": plan.effects} for plan in plans]
+    found = [plan.failed._asdict() | {"effects": plan.effects, "hint": plan.hint} for plan in plans]
     text = done if entries else f"{nothing} on node {joined(folders)}, so nothing was changed"
     report({"nodes": [*entries], "entries": found}, text)
 

@@ -193,6 +193,12 @@ ALERTS: Final = (
         "max by (exchange) (abs(exchange_clock_jump_seconds)) > 0",
     ),
     Alert(
+        "ExchangeCommandsQuarantined", TICKET, "0s", "a-command-stops-all-nodes",
+        "the exchange rejects commands that have stopped all nodes",
+        "Commands are quarantined. `exchange status` names them.",
+        "max by (exchange) (exchange_node_quarantined_commands) > 0",
+    ),
+    Alert(
         "ExchangeSnapshotDoesNotLoad", PAGE, "0s", "a-snapshot-does-not-load",
         "a snapshot of a node did not load, and the node has made no good one since",
         "A snapshot of {{ $labels.process }} does not load, so its journal grows.",

@@ -184,7 +184,9 @@ class ExchangeService(Service):
     def metrics(self) -> Sequence[tuple[str, str, str, int]]:
         state = self.state
         of_members = *call_metrics(state), *routing.routing_metrics(state), *signup_metrics(state)
-        return [*of_members, *partition_metrics(state)]
+        about = "Groups of commands that are rejected, because they have stopped all nodes"
+        quarantined = "quarantined_commands", about, "gauge", len(state.quarantine.groups)
+        return [*of_members, *partition_metrics(state), quarantined]
 
     def status(self) -> Mapping[str, Any]:
         """The zone is "" on an exchange that has none yet, and None before the first entry."""

@@ -36,11 +36,13 @@ class Withdrawn(IntEnum):
     ORDER = 1
     MASS_CANCELS = 2
     CANCEL_ON_DISCONNECT = 3
+    FORCED_CANCELS = 4
 
 
 class WithdrawWork(NamedTuple):
     """End what an earlier command of a session has left: the open order `order_id`, its unfinished
-    mass cancels, or the cancel on disconnect of its present logon."""
+    mass cancels, or the cancel on disconnect of its present logon. FORCED_CANCELS are the mass
+    cancels that the exchange has started for that session, or with "" for all sessions."""
 
     kind: int
     subject: int

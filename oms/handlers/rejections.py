@@ -29,8 +29,8 @@ from oms.trading import reports
 REFUSAL: Final = RejectReason.QUARANTINED, "", ""
 SENTENCE: Final = "the request is quarantined, because it has met a fault of the exchange"
 FOR_OPERATORS: Final = (
-    "this command is quarantined, because it has stopped all nodes. Install a corrected program, "
-    "and run `exchange recovery end-quarantine`"
+    "this command is quarantined, because it has stopped all nodes. Run `exchange recovery "
+    "end-quarantine` when the program is corrected, or to try another remedy of the runbook"
 )
 
 

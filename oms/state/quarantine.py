@@ -108,6 +108,10 @@ class Quarantine:
                 "end-quarantine`"
             )
 
+    def screened(self, commands: Iterable[Command]) -> list[Command]:
+        """The commands, with a RejectCommand in the place of each quarantined one."""
+        return [self.rejection_of(each) or each for each in commands]
+
     def rejection_of(self, command: Command) -> Command | None:
         """Return the RejectCommand that replaces a command, if that is quarantined."""
         sessions = self._sessions.get(_LATE.get(command[0]) or command[0])

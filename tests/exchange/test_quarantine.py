@@ -18,11 +18,14 @@ from support.web_lab import web_lab
 import native
 from cluster import system
 from cluster.errors import RUNBOOK, EntryFailed
+from exchange.failed_nodes import rehearsal_of
+from exchange.http_client import get_text
 from harness.local import WITH_OBSERVER, WITH_POST_TRADE, new_local_exchange, wait_for
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind
 from protocols import ouch50
 from protocols.ouch50_messages import EnterOrder
+from replicated_exchange.clients.fix_client import new_order_single
 from replicated_exchange.clients.ouch_client import OuchClient
 
 RECORDS = WITH_POST_TRADE | {"archive.folder": '"archive"', "audit.checkpoint_s": "3600"}
@@ -95,8 +98,10 @@ async def test_members_and_records_continue_after_the_runbook(tmp_path, monkeypa
         await exchange.verb("cluster", "snapshot")
         names = [member.order("1", quantity) for quantity in (10, UNLUCKY, 20)]
         lab.members[1].order("1")
-        effects = await recover(exchange, names=nodes)
-        assert effects == [f"REJECT: {ORDER}, and each repetition"]
+        (effect,) = await recover(exchange, names=nodes)
+        assert effect.startswith(f"REJECT: {ORDER} (buy 667 at ")
+        assert effect.endswith(f", client order ID {names[1]}), and each repetition")
+        assert "node_quarantined_commands 1" in await get_text(exchange.node_http[1], "/metrics")
         names.append(member.order("1", UNLUCKY))
         await check_members(lab)
         assert [member.answers(each)[0].get(150) for each in names] == ["0", "8", "0", "8"]
@@ -220,6 +225,31 @@ async def test_a_resting_order_is_canceled_on_request(tmp_path, monkeypatch):
         assert re.match(rf"CANCEL: order \d+ \({name}\) of session CLIENT1", effect)
         await check_members(lab)
         assert member.answers(name)[-1].get(150) == "4"
+
+
+@pytest.mark.embedded
+async def test_the_market_opens_without_the_order_that_makes_it_fail(tmp_path, monkeypatch):
+    async with trading(tmp_path) as (lab, exchange, member):
+        member.client.send("D", new_order_single("gtc", "AAPL", "2", 700, "101", time_in_force="1"))
+        await lab.answered(member, "gtc")
+        await lab.answered(lab.members[1], lab.members[1].order("1", 700 - UNLUCKY, "101"))
+        await exchange.verb("market", "end-day")
+        in_the_publisher(monkeypatch.setattr)
+        opening = await exchange.start_command("market", "open")
+        (effect,) = await recover(exchange)
+        assert re.match(r"CANCEL: order \d+ \(gtc\) of session CLIENT1, with 667 open", effect)
+        await opening.outcome()
+        await trade(lab)
+
+
+@pytest.mark.embedded
+async def test_a_rehearsal_after_a_snapshot_logs_nothing(tmp_path, monkeypatch):
+    async with trading(tmp_path) as (_, exchange, _):
+        await exchange.verb("cluster", "snapshot")
+        await exchange.terminate("node-1")
+        monkeypatch.delattr("cluster.storage.day_files.logger")
+        with rehearsal_of(exchange.config.data_dir / "node-1") as rehearsal:
+            assert rehearsal.first_failure() is None
 
 
 @pytest.mark.embedded

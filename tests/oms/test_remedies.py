@@ -6,21 +6,24 @@ import pytest
 from random_commands import LOAD, OPEN_MARKET
 from sample_commands import SAMPLES, open_exchange
 from support.driver import Check, Driver, of_kind
-from support.node_bugs import UNLUCKY, in_the_rules
+from support.node_bugs import UNLUCKY, in_the_core, in_the_rules
 
-from cluster.amendment import fewest_remedies, was_passed, with_remedies, without_remedies
+import native
+from cluster.amendment import was_passed, with_remedies, without_remedies
 from cluster.codec import ClientFrame, encode_batch, pack, unpack
 from cluster.failed_entry import Rehearsal, failed_entry, failure_of
+from exchange.quarantine import choose_remedies
 from exchange.service.replicated import ExchangeService
 from gateway.outage import expire_stale
 from marketdata.feed import ItchFeed
 from marketdata.validator import StreamValidator
+from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind as Kind
 from oms.credentials import command_without_secrets
 from oms.events import CancelReason, EventKind, RejectReason, TradingState
 from oms.events.table import decode
 from oms.handlers import rejections
-from oms.remedies import remedies, remedy_text
+from oms.remedies import _NEVER, remedies, remedy_text
 from oms.state.quarantine import digest_of, group_of
 from oms.state_machine import ExchangeStateMachine
 from oms.submissions import FIELDS
@@ -29,6 +32,8 @@ from oms.version import RULES_VERSION
 
 BUY, SELL, PRICE = 1, 2, 100_0000
 CONTINUE = (Kind.CONTINUE_WORK,)
+KILL = Kind.SET_STATUS, int(Scope.SESSION), "S1", "", int(Status.HALTED)
+EMERGENCY = Kind.SET_TRADING_STATE, "AAPL", int(TradingState.EMERGENCY_CLOSED), ""
 
 
 def order(session, name, side=BUY, quantity=10, price=PRICE):
@@ -64,10 +69,12 @@ class Log:
         texts = []
         if failure_of(lambda: self.node.apply(self.index, 1, entry[0][1:])):
             of_clients = [each for each in commands if each[0] in FIELDS]
-            candidates = remedies(state, of_clients, cancels_resting=resting)
-            if not (found := fewest_remedies(self.node, entry, candidates)):
+            found, self.hint = choose_remedies(
+                self.node, entry, of_clients, cancels_resting=resting
+            )
+            if not found:
                 return None
-            texts = [remedy_text(state, each) for each in found]
+            texts = [remedy_text(state, of_clients, each) for each in found]
             original, entry = entry, with_remedies(ExchangeService, entry, found)
             assert without_remedies(ExchangeService, entry) == original
         self.node.apply(self.index, 1, entry[0][1:])
@@ -99,13 +106,24 @@ def test_only_the_failing_commands_of_an_entry_are_rejected(log, monkeypatch):
     in_the_rules(monkeypatch.setattr)
     bad = [order(each, f"bad{each}", quantity=UNLUCKY) for each in ("S1", "S2")]
     assert log.run(order("S1", "a"), bad[0], order("S2", "b"), bad[1], order("S1", "c")) == [
-        f"REJECT: EnterOrder (limit) in AAPL of session {each}, and each repetition"
+        f"REJECT: EnterOrder (limit) in AAPL of session {each} (buy 667 at 100.00, client order "
+        f"ID bad{each}), and each repetition"
         for each in ("S2", "S1")
     ]
     assert log.names(EventKind.ORDER_ACCEPTED) == ["a", "b", "c"]
     assert log.run(bad[0], expire_stale(order("S1", "again", quantity=UNLUCKY))) == []
     reasons = [RejectReason(each.reason).name for each in log.of(EventKind.ORDER_REJECTED)]
     assert reasons == ["QUARANTINED", "QUARANTINED", "DUPLICATE_CL_ORD_ID", "QUARANTINED"]
+
+
+@pytest.mark.skipif(not native.IS_COMPILED, reason="needs the compiled core")
+def test_the_rejection_of_a_neighbour_does_not_hide_a_crash_of_the_core(log, monkeypatch):
+    in_the_core(monkeypatch.setattr)
+    bad = order("S1", "bad", quantity=UNLUCKY)
+    (text,) = log.run(bad, SAMPLES[Kind.DESCRIBE_ACCOUNT], order("S1", "a"))
+    assert "client order ID bad" in text
+    assert log.run(order("S1", "retry", quantity=UNLUCKY), order("S1", "b")) == []
+    assert (log.names(EventKind.ORDER_ACCEPTED), log.hint) == (["a", "b"], "")
 
 
 def test_a_group_that_fails_twice_is_quarantined_whole_until_the_end(log, monkeypatch):
@@ -132,6 +150,35 @@ def test_a_resting_order_is_canceled_in_place_of_the_order_that_meets_it(log):
     texts = log.run(order("S2", "innocent"), resting=True)
     assert texts == ["CANCEL: order 1 (r0) of session S1, with 10 open shares of AAPL"]
     assert log.names(EventKind.ORDER_EXECUTED) == ["r1", "innocent"]
+
+
+def shows(quantity):
+    return lambda event: event[0] == EventKind.BOOK_ADDED and event[5] == quantity
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_a_faulty_stop_order_is_canceled_and_not_the_order_whose_trade_triggers_it(log, step):
+    low, log.fails = PRICE - 1_0000, shows(668)
+    stop = *order("S3", "stop", SELL)[:7], 4, 0, 668, PRICE, tuple(Terms(stop_price=low))
+    log.run(*[stop, order("S1", "bid", BUY, 5, low)][::step])
+    (text,) = log.run(order("S2", "first", SELL, 6, low))
+    assert text.startswith("REJECT")
+    assert "--resting" in (hint := log.hint)
+    (text,) = log.run(order("S2", "second", SELL, 5, low), resting=True)
+    assert hint.endswith(text)
+    assert log.names(EventKind.ORDER_CANCELED) == ["stop"]
+    assert log.names(EventKind.ORDER_EXECUTED) == ["bid", "second"]
+
+
+def test_several_resting_orders_are_canceled_only_on_request(log):
+    log.run((Kind.SET_TRADING_STATE, "AAPL", int(TradingState.AUCTION_CALL), ""))
+    log.run(order("S3", "a", SELL, 668), order("S2", "b", SELL, 668), order("S2", "c", SELL))
+    log.fails = shows(668)
+    assert log.run(OPEN_MARKET) == ["REJECT: SetTradingState, and each repetition"]
+    assert log.hint.endswith("With --resting the remedy is CANCEL: several orders")
+    log.run((Kind.END_QUARANTINE,))
+    log.run(OPEN_MARKET, resting=True)
+    assert log.names(EventKind.ORDER_CANCELED) == ["b", "a"]
 
 
 def test_a_sweep_that_fails_in_a_later_entry_keeps_its_trades(log):
@@ -206,9 +253,47 @@ def test_a_mass_cancel_that_fails_in_a_later_entry_is_answered_as_rejected(log):
     assert (answer.canceled, answer.reason) == (200, RejectReason.QUARANTINED)
 
 
+@pytest.mark.parametrize("command", [KILL, EMERGENCY])
+def test_the_later_cancels_of_the_exchange_are_given_up_with_a_warning(log, command):
+    log.run(*(order("S1", f"r{number}") for number in range(300)))
+    log.fails = reports(EventKind.ORDER_CANCELED, "r290")
+    (text,) = log.run(command)
+    assert "ORDERS STAY OPEN AND CAN TRADE: 100." in text
+    log.run(order("S1", "still blocked"))
+    assert log.names(EventKind.ORDER_REJECTED) == ["still blocked"]
+    log.run((*EMERGENCY[:2], int(TradingState.TRADING), ""), order("S2", "a", SELL))
+    assert log.names(EventKind.ORDER_EXECUTED) == ["r200", "a"]
+    log.fails = lambda event: False  # a corrected program
+    log.run(command)
+    assert not log.service.state.sessions["S1"].open_orders
+
+
+def test_a_kill_switch_still_cancels_the_orders_of_its_other_sessions(log):
+    log.run(*(order(each, f"{each}-{number}") for each in ("S1", "S2") for number in range(300)))
+    log.fails = reports(EventKind.ORDER_CANCELED, "S1-290")
+    (text,) = log.run((Kind.SET_STATUS, int(Scope.EVERYBODY), "", "", int(Status.HALTED)))
+    assert "for session S1" in text
+    assert not log.service.state.sessions["S2"].open_orders
+
+
+@pytest.mark.parametrize("command", [SAMPLES[Kind.SPLIT_SHARES], (Kind.REMOVE_SESSIONS, ("S1",))])
+def test_no_order_outlives_a_split_or_its_session(log, command):
+    log.run(*(order("S1", f"r{number}") for number in range(300)))
+    log.run((Kind.SET_TRADING_STATE, "AAPL", int(TradingState.CLOSED), ""))
+    log.run(command, continues=False)
+    log.fails = is_canceled = reports(EventKind.ORDER_CANCELED, "r290")
+    assert log.run(CONTINUE) is None
+    log.fails = lambda event: is_canceled(event) and decode(event).reason != CancelReason.SYSTEM
+    (text,) = log.run(CONTINUE)
+    assert text.startswith("CANCEL: order 291")
+    assert not log.service.state.sessions["S1"].open_orders
+
+
+@pytest.mark.parametrize("earlier", [0, 300])
 @pytest.mark.parametrize("end", [(Kind.GATEWAY_LOST, "g"), (Kind.CLOSE_SESSION, "S1", "g")])
-def test_a_session_ends_although_its_cancel_on_disconnect_fails(log, end):
-    log.run((Kind.OPEN_SESSION, "S1", "g", True, False), order("S1", "a"))
+def test_a_session_ends_although_its_cancel_on_disconnect_fails(log, end, earlier):
+    log.run((Kind.OPEN_SESSION, "S1", "g", True, False))
+    log.run(*(order("S1", f"r{number}") for number in range(earlier)), order("S1", "a"))
     log.fails = reports(EventKind.ORDER_CANCELED, "a")
     assert len(log.run(end)) == len(log.of(EventKind.SESSION_CLOSED)) == 1
 
@@ -232,7 +317,10 @@ def test_every_command_of_a_client_can_be_kept_from_its_handler(monkeypatch):
         assert digest_of(command) == digest_of(command_without_secrets(expire_stale(command))) or (
             kind == Kind.ENTER_FILLED_ORDER  # it becomes a plain late order
         )
-        machine.apply((Kind.QUARANTINE_COMMANDS, group_of(command), digest_of(command), False), 3)
+        remedy = Kind.QUARANTINE_COMMANDS, group_of(command), digest_of(command), False
+        if kind not in _NEVER:
+            assert remedy_text(machine.state, [command], remedy).startswith("REJECT")
+        machine.apply(remedy, 3)
         machine = ExchangeStateMachine.restore(unpack(pack([*machine.snapshot_parts()])))
         with monkeypatch.context() as patch:
             in_the_rules(patch.setattr, command.__eq__)
@@ -259,6 +347,7 @@ def test_any_remedy_between_two_pieces_leaves_a_sound_state(monkeypatch, seed):
                 driver.restart()
             driver.apply(CONTINUE)
 
+    monkeypatch.setattr("oms.state.cancels.CANCELED_TOGETHER", 4)
     run(LOAD)
     for phase in (TradingState.TRADING, TradingState.AUCTION_CALL) * 3:
         run((Kind.SET_TRADING_STATE, "AAPL", int(phase), ""))
@@ -267,6 +356,9 @@ def test_any_remedy_between_two_pieces_leaves_a_sound_state(monkeypatch, seed):
             special = {"display_qty": 100}, {"kind": 4, "stop_price": price}, {"min_qty": 100}
             terms = chance.choice(({}, {}, {"tif": 4}, *special))
             run(driver.new_order("S2", chance.choice((BUY, SELL)), quantity, price, **terms))
+        if chance.random() < 0.5:
+            run(chance.choice((EMERGENCY, (*KILL[:2], "S2", *KILL[3:]))))
+            run((*KILL[:2], "S2", "", int(Status.ACTIVE)))
     assert CancelReason.SYSTEM in {one.reason for one in of_kind(driver.log, "ORDER_CANCELED")}
 
 
