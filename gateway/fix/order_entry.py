@@ -139,7 +139,7 @@ NOT_ENTERED: Final = (
 )
 _REMOVED: Final = "The exchange operator has removed this session"
 _OUTAGE_NEWS: Final = {
-    True: (_UNAVAILABLE, "Unanswered orders will be processed or rejected within the next seconds"),
+    True: (_UNAVAILABLE, "Unanswered orders will be processed or rejected when it is back"),
     False: (
         "The exchange is available again",
         "Requests that were rejected during the outage were not entered",
