@@ -17,6 +17,7 @@ import msgpack
 
 from cluster.clients.port import ClientConnection
 from cluster.codec import MAX_FRAME_BYTES, decode_raft_message
+from cluster.server.limited_log import LimitedLog
 from cluster.transport import _Link
 from harness.simulation.checks import Checks
 from harness.simulation.gateway import Pipe
@@ -149,6 +150,8 @@ async def play(seed: int, steps: int) -> tuple[dict, Counter]:
         patch("harness.simulation.run.Checks", NoChecks),
         patch.object(SimulatedNetwork, "arrived", autospec=True, side_effect=wire.from_peer),
         patch.object(Pipe, "_receive", autospec=True, side_effect=wire.from_client),
+        # Its limit would depend on the real time, and on the tests before this one.
+        patch.object(LimitedLog, "warning", logger.warning),
         patch.multiple(logger, handlers=[log], propagate=False),
     ):
         run, ending = Run(seed, options), ""
