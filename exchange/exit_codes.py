@@ -59,6 +59,8 @@ def _explain(error: BaseException) -> int:
             for sentence in details:
                 say(f"- {sentence}")
             return _EXIT_USAGE
+        case ConfigError(__cause__=OSError(errno=errno.ENOSPC | errno.EDQUOT)):
+            return end(str(error), _EXIT_USAGE)
         case ConfigError():
             return end(f"configuration: {error}", _EXIT_USAGE)
         case InvalidCommand():

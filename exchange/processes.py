@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import errno
 import fcntl
 import os
 import signal
@@ -68,6 +69,9 @@ def writing_to(path: Path) -> Iterator[None]:
         yield
     except OSError as error:
         problem = f"{path} cannot be written ({error.strerror})"
+        if error.errno in (errno.ENOSPC, errno.EDQUOT):
+            remedy = 'Make room: see "A disk is full" in docs/operate/runbooks.md'
+            raise ConfigError("data_dir", f"{problem}. {remedy}") from error
         raise ConfigError("data_dir", problem, '"data"') from error
 
 

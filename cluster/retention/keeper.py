@@ -44,6 +44,12 @@ def superfluous(times_ns: Mapping[int, int], newer: Sequence[int], floor: int) -
     return [index for index in times_ns if index != base and index not in firsts.values()]
 
 
+def fills_disk(backlog_bytes: int, room_bytes: int) -> bool:
+    """Whether a backlog takes much of the room above the reserve, which may be negative. It is not
+    the cause if the disk would be short without it too."""
+    return backlog_bytes * SHARE_OF_ROOM > backlog_bytes + room_bytes > 0
+
+
 class Keeper:
     """The constructor may raise OSError and DayFileError."""
 
@@ -154,7 +160,7 @@ class Keeper:
             return
         if found is not None:
             self._snapshots, self._older_bytes, free_bytes = found
-            self._room_bytes = max(0, free_bytes - self._reserve.bytes)
+            self._room_bytes = free_bytes - self._reserve.bytes
         warned, self.warning = self.warning, self._judge()
         if self.warning is not None and warned is None:
             logger.warning("%s", self.warning)
@@ -162,12 +168,12 @@ class Keeper:
             logger.info("the archive keeps up again")
 
     def _judge(self) -> str | None:
-        backlog, room = self.backlog_bytes, self._room_bytes
+        backlog, room = self.backlog_bytes, max(0, self._room_bytes)
         silent_s = self._runtime.time() - self._holder.heard_s
         if silent_s > self._warn_after_s:
             cause = f"the archive has not reported for {silent_s:.0f} s"
             remedy = "Start the post-trade process, or read the problem in its /status"
-        elif backlog * SHARE_OF_ROOM > backlog + room:
+        elif fills_disk(backlog, self._room_bytes):
             cause = "the archive is far behind, and its backlog is filling this disk"
             remedy = (
                 "Run `exchange records archive flush`, lower archive.part_bytes or enlarge the disk"

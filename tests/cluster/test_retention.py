@@ -7,7 +7,7 @@ import pytest
 from cluster.codec import OPERATE, ClientFrame, encode_batch, pack, pack_commands, unpack
 from cluster.replica import Replica
 from cluster.retention.command_store import CommandStore
-from cluster.retention.keeper import superfluous
+from cluster.retention.keeper import fills_disk, superfluous
 from cluster.retention.source import entry_without_secrets
 from cluster.storage.day_files import DayFiles
 from cluster.storage.disk import RealDisk
@@ -124,3 +124,8 @@ def test_a_snapshot_hides_the_secrets_of_commands_that_wait(command):
     hidden = list(service.secrets.snapshot(iter(parts)))
     assert (b"SECRET" in pack(parts), b"SECRET" in pack(hidden)) == (True, False)
     assert ExchangeService.restore(hidden).state_hash() == service.state_hash()
+
+
+def test_the_archive_is_blamed_only_for_a_disk_that_its_backlog_fills():
+    assert [fills_disk(1_000, room) for room in (3_000, 2_999, -256)] == [False, True, True]
+    assert not fills_disk(1, -256)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import signal
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner
@@ -14,6 +16,7 @@ from edited_files import set_key
 
 from exchange.cli import cli
 from exchange.config.differences import DIFFERS
+from exchange.exit_codes import _explain
 from exchange.new_folder import write_exchange_folder
 from harness.deadlines import scaled
 from replicated_exchange.embedded.ports import free_base_port
@@ -33,6 +36,15 @@ def test_a_folder_that_cannot_be_written_is_said_once(tmp_path: Path) -> None:
     assert stdout == ""
     assert len(stderr.splitlines()) == 1
     assert f"data_dir: {tmp_path / 'data' / 'log'} cannot be written" in stderr
+
+
+def test_a_full_disk_is_no_mistake_of_the_configuration(tmp_path, monkeypatch, capsys) -> None:
+    path, full = write_exchange_folder(tmp_path), OSError(errno.ENOSPC, "No space left")
+    monkeypatch.setattr("exchange.processes.tempfile", Mock(TemporaryFile=Mock(side_effect=full)))
+    done = CliRunner().invoke(cli, ["up", "--config", str(path)])
+    assert _explain(done.exception) == 2
+    assert (said := capsys.readouterr().err).startswith("exchange: data_dir: ")
+    assert said.endswith('see "A disk is full" in docs/operate/runbooks.md\n')
 
 
 @pytest.mark.processes
