@@ -33,6 +33,9 @@ from cluster.runtime import Network, Runtime, Timer
 
 MESSAGES: Final = ("clock_request", "clock")
 """Messages between nodes that belong here."""
+LONG_STOP_NS: Final = 4 * 86_400 * 10**9
+"""More than a long weekend."""
+_RUNBOOK: Final = '"A clock is wrong" in docs/operate/runbooks.md'
 _ASK_EVERY_NS: Final = 250_000_000
 _IDLE_ASK_EVERY_NS: Final = 1_000_000_000
 _SLOWER: Final = 20
@@ -356,7 +359,19 @@ class NodeClock:
 def _about_log(ahead_ns: int) -> str:
     return (
         f"the time of the log is {duration_text(ahead_ns)} ahead of the clocks: it is slowed by "
-        f"1/{_SLOWER} until they agree"
+        f"1/{_SLOWER} until they agree, which takes {duration_text(_SLOWER * ahead_ns)}. Check "
+        f"the clocks. To undo a wrong time instead of waiting, see {_RUNBOOK}"
+    )
+
+
+def about_long_stop(passed_ns: int) -> str:
+    """The warning for so much time since the last log entry; "" for an ordinary time."""
+    if passed_ns < LONG_STOP_NS:
+        return ""
+    return (
+        f"{duration_text(passed_ns)} have passed since the last log entry, by this machine's "
+        "clock. Orders expire, trades settle and old records are deleted accordingly. If that "
+        f"time is wrong, see {_RUNBOOK}"
     )
 
 

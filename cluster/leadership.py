@@ -16,7 +16,7 @@ from typing import Final, Protocol
 import native
 from cluster import system
 from cluster.applier import RECENT_COMMITS, Applier
-from cluster.clock import LeaderClock
+from cluster.clock import LeaderClock, about_long_stop
 from cluster.codec import GRANT, IDENTIFY, RENUMBER, START_SHARD, STOP, ClientFrame, pack_commands
 from cluster.consensus.member import Consensus
 from cluster.hash_points import MarkGate, StateHashes
@@ -312,7 +312,10 @@ class Leadership:
     def begin(self) -> None:
         """Start to lead: submit the first commands of the term, and call the clients."""
         logger.info("taking orders as leader of term %d", self.raft.term)
-        self.raft.clock.now_ns()  # a new log continues from this time, even if the clocks split now
+        # A new log continues from this time, even if the clocks split now.
+        passed_ns = self.raft.clock.now_ns() - self.replica.last_time_ns
+        if self.replica.last_time_ns and (warning := about_long_stop(passed_ns)):
+            logger.warning("%s", warning)
         self._in_flight = False
         service = self.service
         if self.settings.shard and self.replica.is_blank():

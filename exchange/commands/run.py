@@ -6,8 +6,9 @@ import contextlib
 import os
 import sys
 from collections.abc import Callable
+from datetime import UTC
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 import click
 
@@ -35,6 +36,7 @@ from exchange.processes import (
 from exchange.traders_status import guard_of
 from exchange.tuning import environment_of
 
+_ASKS_AFTER_NS: Final = 90 * 86_400 * 10**9
 _supervised_option = click.option("--supervised", type=int, default=None, hidden=True)
 """The pid of `exchange up`, which passes it to its children."""
 
@@ -81,6 +83,9 @@ def up(
     `exchange down`. With --detach it runs in the background, and this command returns when all
     processes are ready. If one of them fails to start, all are stopped again.
 
+    After a stop of four days it warns how much time has passed. After 90 days it asks whether the
+    clock is right, but only on a terminal and without --json.
+
     In a pipe, or with --json, each event is a line of JSON: {"event":"ready",...} lists slower
     processes in "not_ready", and "process_ready" follows for each. The other events are "exited",
     "restarted", "rolled", "added", "removed" and, last, "stopped". --detach --json prints only
@@ -111,6 +116,8 @@ def up(
             _check_ports(each)
     if traders:
         _check_traders(config)
+    if supervised is None and not in_background:
+        _check_time(partitions, may_ask=not as_json)
     if detach:
         flags = [*["--traders"] * traders, *["--restart"] * restart]
         flags += [] if named is None else ["--partition", str(named)]
@@ -149,6 +156,21 @@ def up(
             return system.run(supervisor.run(lambda: any(gone() for _, gone in held.values())))
     except lifecycle.AlreadyUp:
         raise _already_running(config, ["another `exchange up`"]) from None
+
+
+def _check_time(partitions: list[Config], *, may_ask: bool) -> None:
+    """An unattended start always continues, because the time may really have passed."""
+    from cluster.clock import about_long_stop
+    from exchange.long_stop import long_stop_ns
+
+    if passed_ns := long_stop_ns(
+        [one for each in partitions for one in each.data_dir.glob("node-*")]
+    ):
+        say(f"warning: {about_long_stop(passed_ns)}")
+    is_attended = all(each and each.isatty() for each in (sys.stdin, sys.stdout, sys.stderr))
+    if passed_ns >= _ASKS_AFTER_NS and may_ask and is_attended:
+        question = f"Is it {system.now(UTC):%Y-%m-%d %H:%M} UTC now?"
+        options.confirm(False, question, "nothing was started. Set the machine's clock first")
 
 
 def _already_running(config: Config, names: list[str]) -> ExitWith:

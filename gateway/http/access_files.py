@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import gzip
 import heapq
+import logging
 import os
 import zlib
 from collections import deque
@@ -84,6 +85,9 @@ def _files(folder: Path, series: str) -> list[Path]:
     return sorted([*plain, *(each for each in packed if each.with_suffix("") not in plain)])
 
 
+logger = logging.getLogger(__name__)
+
+
 class Series:
     """Writes one series of one process. One thread at a time may use it."""
 
@@ -133,8 +137,11 @@ class Series:
             self._path = None
         first_date = moment(max(0, now_ns - self._kept_ns))[:_DATE_LENGTH]
         for path in self._folder.glob(f"{self._name}_*_*.jsonl*"):
-            if _stamp_of(path) < first_date or path.suffix == ".tmp":
+            if path.suffix == ".tmp":
                 path.unlink()
+            elif _stamp_of(path) < first_date:
+                path.unlink()
+                logger.info("removed %s: the access log is kept from %s on", path.name, first_date)
         for path in _files(self._folder, self._name):
             if path.suffix == ".jsonl" and path != self._path:
                 write_file(_packed(path), gzip.compress(path.read_bytes(), 3, mtime=0), _MODE)

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
+from click.testing import CliRunner
 from support.embedded import (
     EmbeddedExchange,
     embedded_exchange,
@@ -14,6 +17,8 @@ from support.embedded import (
 
 from cluster import admin, system
 from cluster.admin import state_hash
+from exchange.cli import cli
+from exchange.commands import run
 from exchange.config.settings import node_addresses
 from exchange.http_client import get_text
 from exchange.machine_clock import guard_command
@@ -187,6 +192,40 @@ async def test_a_night_in_a_paused_machine_and_a_stop_of_a_month_need_no_operato
         assert await seconds_ahead(exchange) == {9 * HOUR + 60 * DAY}
 
 
+@pytest.mark.embedded
+async def test_a_start_reports_a_long_stop_and_asks_only_a_person(tmp_path, monkeypatch):
+    def up(*options, is_terminal=True, answer=False):
+        """Return whether it has warned, asked and started."""
+        ask, start = Mock(return_value=answer), Mock(side_effect=run.Failed("started"))
+        stream = Mock(isatty=lambda: is_terminal)
+        with monkeypatch.context() as patch:
+            patch.setattr(run, "sys", Mock(stdin=stream))
+            patch.setattr(run, "_check_ports", Mock())
+            patch.setattr(run, "_start_detached", start)
+            patch.setattr(system.current(), "time_ns", exchange.loop.clock.time_ns)
+            patch.setattr("click.confirm", ask)
+            done = CliRunner().invoke(cli, ["up", "--detach", str(tmp_path), *options])
+        return "days have passed" in done.stderr, ask.called, start.called
+
+    async with embedded_exchange(tmp_path) as exchange:
+        await exchange.verb("cluster", "snapshot")
+        await exchange.stop()
+        step(exchange, 3 * DAY)
+        assert up() == (False, False, True)
+        step(exchange, 27 * DAY)
+        assert up() == (True, False, True)
+        step(exchange, YEAR - 30 * DAY)
+        assert up() == (True, True, False)
+        assert up(answer=True) == (True, True, True)
+        assert up(is_terminal=False) == up("--json") == (True, False, True)
+        await exchange.start()
+        assert await seconds_ahead(exchange) == {YEAR}
+        await exchange.stop()
+        assert up() == (False, False, True)
+        logs = "".join(each.read_text() for each in exchange.config.data_dir.glob("log/node-?.log"))
+        assert re.findall(r"[\d.]+ days have passed", logs) == ["365.0 days have passed"]
+
+
 @pytest.mark.embedded(start="now")  # for the certificates
 async def test_gateways_and_commands_keep_the_time_until_an_operator_accepts_the_clock(tmp_path):
     async with embedded_exchange(tmp_path, tls=True) as exchange:
@@ -234,7 +273,8 @@ async def test_the_runbook_undoes_a_wrong_clock_that_was_accepted(tmp_path):
             await asyncio.sleep(2)
             await exchange.verb("cluster", "accept-clock", "--yes")
             await asyncio.sleep(6)
-        assert "365.0 days ahead of the clocks" in await exchange.output("status")
+        status = await exchange.output("status")
+        assert re.search('365.0 days ahead of the clocks.* see "A clock is wrong"', status)
         await exchange.verb("records", "archive", "flush")
         await exchange.stop()
         await exchange.verb("reset", "--for-restore", "--yes")

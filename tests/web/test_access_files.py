@@ -44,7 +44,8 @@ def folder(tmp_path):
     return tmp_path / "access" / "web"
 
 
-def test_a_line_is_kept_for_its_days_also_by_a_process_without_calls(tmp_path, folder):
+def test_a_line_is_kept_for_its_days_also_by_a_process_without_calls(tmp_path, folder, caplog):
+    caplog.set_level("INFO")
     series, midnight_ns = Series(folder, USERS, SMALL), NOON_NS + DAY_NS // 2
     write(series, NOON_NS, midnight_ns - 1, midnight_ns)
     assert len(found(tmp_path, moment(midnight_ns - 1), moment(midnight_ns))) == 1
@@ -55,6 +56,7 @@ def test_a_line_is_kept_for_its_days_also_by_a_process_without_calls(tmp_path, f
         series.tidy(midnight_ns + later_ns)
         left.append(len(found(tmp_path)))
     assert (left, series.removed_early) == ([3, 1, 0], [])
+    assert caplog.text.count("the access log is kept from") == 2
 
 
 def test_a_flood_of_strangers_pushes_out_only_its_own_series_and_keeps_the_size(tmp_path, folder):
