@@ -99,6 +99,7 @@ class Applier:
             trace.published(sampled, (index, term), proposed_s, committed_s, begun_s)
         if self._keeper is not None:
             self._keeper.applied(index, term, payload)
+        replica.applying_s += system.monotonic() - begun_s
         return batch
 
     def collect_garbage_if_due(self) -> None:

@@ -386,6 +386,7 @@ class Node:
             "hashes_running": core.hashes.running,
             "forks": self._forks.count,
             "longest_fork_ms": round(1000 * self._forks.longest_pause_s, 1),
+            "replaying": not self._has_replayed,
             "cpu_of_snapshots_s": round(self._forks.cpu_s["snapshot"], 3),
             "cpu_of_hashes_s": round(self._forks.cpu_s["hash"], 3),
             "executed_commands": replica.executed_commands,

@@ -141,6 +141,8 @@ class Replica:
         """The marks in the snapshot from which this replica comes, if an older program wrote it."""
         self.on_mark: Callable[[str, int, int], None] = lambda mark_id, event_seq, log_index: None
         """Called in the middle of an entry, while the service has the state at the mark."""
+        self.applying_s = 0.0
+        """The time that this process has spent on entries, with their sinks. Not replicated."""
         self.log_index = 0
         """The entry that is being applied or was applied last; 0: none since the snapshot."""
         self.next_event_seq = 1

@@ -89,7 +89,8 @@ class ReplicationSettings:
     """Size of a journal segment file."""
     snapshot_after_bytes: Annotated[int, Meta(ge=1 << 16, le=1 << 40)] = 128 << 20
     """A node takes a snapshot when its journal has grown by this much since the last one. A restart
-    replays up to this much; memory and disk hold up to three times as much."""
+    replays up to this much; memory and disk hold up to three times as much. It also takes one after
+    a minute of applying entries, or a minute for each 128 MiB of a larger value."""
     replay_check_interval_s: Annotated[int, Meta(ge=0, le=31 * 86_400)] = 3_600
     """How often each node replays its journal in a second process and compares the result with its
     state. The nodes take turns, and a node that differs stops. 0: only for `exchange cluster

@@ -50,7 +50,8 @@ from cluster.steady import NO_WAY
 from cluster.storage.epoch_entries import proven_commit_index
 from cluster.timings import PEER_STALL_FACTOR, Pauses
 
-_REPLAY_ENTRIES_PER_TURN: Final = 500
+_REPLAY_ENTRIES_PER_TURN: Final = 10
+"""Few, so that the node answers for its status also if each entry is full of long work."""
 _LEADER_SILENCE_S: Final = 1.0
 _ANNOUNCE_AFTER_S: Final = 0.002
 """The leader waits this long for a next batch, which announces the commit index at no cost."""

@@ -1,9 +1,10 @@
 """Decides when a node takes a snapshot, has it made, and trims the journal afterwards.
 
-A snapshot is due when the journal has grown by a set size since the last one. A forked child writes
-it as a draft, and loads it again. The node publishes the draft once its own journal has that entry
-on disk, so a snapshot is never ahead of the log, the term or the vote. Older snapshots and log
-entries go only after that, so a draft that does not load costs none of them.
+A snapshot is due when the journal has grown by a set size since the last one, or when a replay of
+these entries would take long. A forked child writes it as a draft, and loads it again. The node
+publishes the draft once its own journal has that entry on disk, so a snapshot is never ahead of the
+log, the term or the vote. Older snapshots and log entries go only after that, so a draft that does
+not load costs none of them.
 """
 
 from __future__ import annotations
@@ -30,6 +31,10 @@ _LOOK_EVERY_S: Final = 0.25
 _TRIM_EVERY_S: Final = 0.005
 _DURABLE_EVERY_S: Final = 0.005
 _RETRY_AFTER_S: Final = 60.0
+_APPLYING_S: Final = 60.0
+_APPLYING_BYTES: Final = 128 << 20
+"""A snapshot is also due once the entries have taken so long to apply. The time grows with a size
+that is set above this one, so ordinary orders always reach the size first."""
 _BUSY_FACTOR: Final = 4
 """A snapshot that is in use is kept until the journal exceeds its limit by this factor."""
 _TURN_S: Final = 3.0
@@ -77,6 +82,8 @@ class SnapshotKeeper:
     def __post_init__(self) -> None:
         self._begun_at_bytes = 0
         self._begun_s = 0.0
+        self._begun_at_applying_s = self._covered_s = 0.0
+        """The replica's `applying_s` at the latest attempt, and at the newest snapshot."""
         self._retry_s = float("-inf")
         journal, base_index = self.storage.journal, self.storage.base_index
         indexes = range(base_index + 1, journal.last_index + 1)
@@ -119,6 +126,7 @@ class SnapshotKeeper:
         self._make_sure_of_room()
         self.is_running = True
         self._begun_at_bytes = self.storage.journal.bytes_written
+        self._begun_at_applying_s = self.replica.applying_s
         self._begun_s = self.runtime.time()
         logger.info("taking a snapshot after entry %d", index)
         entry = self.storage.journal.entry(index)
@@ -188,8 +196,10 @@ class SnapshotKeeper:
         if self._closed:
             return
         self.start()
-        due_bytes = self.after_bytes * (_BUSY_FACTOR if self.is_in_use() else 1)
-        if self.is_running or self.bytes_since < due_bytes:
+        due_s = _APPLYING_S * max(1, self.after_bytes / _APPLYING_BYTES)
+        replay_s = self.replica.applying_s - self._covered_s
+        share = max(self.bytes_since / self.after_bytes, replay_s / due_s)
+        if self.is_running or share < (_BUSY_FACTOR if self.is_in_use() else 1):
             return
         try:
             if self.turns.since_own_began_s(_TURN_S) < _TURN_OPEN_S or self._room() < _SMALL_BYTES:
@@ -249,6 +259,7 @@ class SnapshotKeeper:
         self.last_made = SnapshotMade(index, size, round(self.runtime.time() - self._begun_s, 3))
         self.last_index = index
         self._bytes_before = -self._begun_at_bytes
+        self._covered_s = self._begun_at_applying_s
         if len(kept) > 1:
             self._trim(kept[-2])
         self.on_taken()

@@ -113,6 +113,8 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
     ]
     answering.sort(key=lambda node: node["node_id"] != facts["leader"])
     for node in answering:
+        if node.get("replaying"):
+            lines.append(f"node {node['node_id']} is replaying its journal, and joins afterwards")
         for sentence in filter(
             None, map(node.get, ("clock_warning", "disk_warning", "snapshot_problem"))
         ):

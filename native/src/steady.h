@@ -88,7 +88,7 @@
     X(RealDiskFile, _descriptor)                                                                   \
     X(Replica, _rules_version) X(Replica, applied_commands) X(Replica, clients)                    \
     X(Replica, last_gaps) X(Replica, last_time_ns) X(Replica, log_index)                           \
-    X(Replica, next_event_seq) X(Replica, rules)                                                   \
+    X(Replica, next_event_seq) X(Replica, rules) X(Replica, applying_s)                            \
     X(SegmentFile, highest_index) X(SegmentFile, number) X(SegmentFile, used_bytes)                \
     X(SegmentWriter, _file) X(SegmentWriter, _segments) X(SegmentWriter, _written_end)             \
     X(Sequencer, _arrivals) X(Sequencer, _clients) X(Sequencer, _forget_at_ns)                     \

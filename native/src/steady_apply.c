@@ -216,8 +216,8 @@ typedef struct {
     double proposed_s, committed_s, begun_s;
 } Times;
 
-/* Applier.apply, after the replica. */
-static void store_and_sink(Steady *way, const Entry *entry, PyObject *batch, Times times)
+/* Applier.apply, after the replica. Returns the time of its end. */
+static double store_and_sink(Steady *way, const Entry *entry, PyObject *batch, Times times)
 {
     PyObject *time_ns = OF(batch, AppliedBatch, time_ns), *sink;
     PyObject *sampled = sampled_commands(way, entry->frames, time_ns);
@@ -232,6 +232,9 @@ static void store_and_sink(Steady *way, const Entry *entry, PyObject *batch, Tim
     if (MY(Applier, _keeper) != Py_None)
         SEND(MY(Applier, _keeper), applied, entry->index, entry->term, entry->payload);
     log_reached(way, entry->time_ns);
+    double applied_s = read_clock(way, way->monotonic);
+    set_real(&MY(Replica, applying_s), real(MY(Replica, applying_s)) + applied_s - times.begun_s);
+    return applied_s;
 }
 
 /* --- the clients --- */
@@ -322,8 +325,7 @@ static void apply_and_publish(Steady *way, const Entry *entry, double begun_s)
     int64_t *costs_ns = (int64_t *)PyByteArray_AS_STRING(room);
     int64_t begun_cpu_ns = read_clock_ns(way, MY(Leadership, _cpu_clock_ns));
     PyObject *batch = apply_frames(way, entry, costs_ns, begun_cpu_ns);
-    store_and_sink(way, entry, batch, times);
-    double applied_s = read_clock(way, way->monotonic);
+    double applied_s = store_and_sink(way, entry, batch, times);
     publish(way, entry->frames, batch);
     for (Py_ssize_t i = 0; i < PyList_GET_SIZE(MY(Replica, last_gaps)); i++)
         SEND(way->ClientPort, cut, PyList_GET_ITEM(MY(Replica, last_gaps), i));

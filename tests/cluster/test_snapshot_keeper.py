@@ -51,6 +51,20 @@ def test_the_next_one_comes_after_as_many_bytes_again():
     assert lab.keeper.status()["snapshots_taken"] == 2
 
 
+@pytest.mark.parametrize(("after_bytes", "due_s"), [(1 << 20, 60), (128 << 20, 60), (1 << 30, 480)])
+def test_a_snapshot_is_due_when_few_entries_have_taken_long(after_bytes, due_s):
+    lab = Lab()
+    lab.keeper.after_bytes = after_bytes
+    for index in (5, 10):
+        lab.grow(index)
+        for took_s, is_due in ((due_s - 1, False), (1, True)):
+            lab.storage.replica.applying_s += took_s
+            lab.runtime.advance(1)
+            assert lab.keeper.is_running is is_due
+        lab.runtime.run_jobs()
+    assert lab.snapshots() == [5, 10]
+
+
 def test_one_at_a_time():
     lab = Lab()
     index = lab.grow_until_due()
