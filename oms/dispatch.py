@@ -20,6 +20,7 @@ from oms.compiled import is_ordinary
 from oms.events import OF_THE_RELAY, Event, EventKind
 from oms.handlers.accounts import RefusedError
 from oms.handlers.fair_access import release_orders, release_until
+from oms.handlers.sessions import ONLY_CANCELS, open_ahead
 from oms.handlers.targets import by_number
 from oms.members import MEMBER_COMMANDS
 from oms.operators.declaration import Handler
@@ -32,7 +33,7 @@ from oms.state.sessions import Session
 from oms.state.waiting import Waiter
 from oms.state.work import JobKind
 from oms.trading import commitments
-from oms.trading.cancels import continue_cancels
+from oms.trading.cancels import continue_cancels, finish_cancels
 from oms.trading.kill_switch import watch_limits
 from oms.trading.moving_cash import end_requests
 from oms.trading.work import continue_jobs, finish_instrument, room_left, spend, take_turn
@@ -52,6 +53,7 @@ _OF_SESSIONS: Final = {kind: each for kind, each in MEMBER_COMMANDS.items() if e
 
 _CONTINUE_WORK: Final = int(CommandKind.CONTINUE_WORK)
 _GATEWAY_LOST: Final = int(CommandKind.GATEWAY_LOST)
+_OPEN_SESSION: Final = int(CommandKind.OPEN_SESSION)
 _CLOSE_SESSION: Final = int(CommandKind.CLOSE_SESSION)
 _SESSION_WAITS: Final = int(EventKind.SESSION_WAITS)
 _SESSION_CONTINUES: Final = int(EventKind.SESSION_CONTINUES)
@@ -74,7 +76,7 @@ class Dispatcher:
         state = self._state
         is_of_session = command[0] in _OF_SESSIONS
         has_queues = state.work.busy or state.waiting.count or state.waiting.paused
-        if has_queues or state.fair_access.waiting:
+        if has_queues or state.waiting.reserved or state.fair_access.waiting:
             if is_of_session and (events := self._queue_if_needed(command)) is not None:
                 return events
             if command[0] == _GATEWAY_LOST:
@@ -113,10 +115,10 @@ class Dispatcher:
         session = state.sessions.get(name)
         if session is None or not state.rules.works_in_pieces:
             return []
-        self._charge(session, event_count)
-        return [(_SESSION_WAITS, name)] if name in state.waiting.queues else []
+        events = self._charge(session, event_count)
+        return [*events, (_SESSION_WAITS, name)] if name in state.waiting.queues else events
 
-    def _charge(self, session: Session, event_count: int, *, ends_job: bool = False) -> None:
+    def _charge(self, session: Session, event_count: int, *, ends_job: bool = False) -> list[Event]:
         """`ends_job` marks the end of a command that a job has continued."""
         state = self._state
         if event_count > work.FEW_EVENTS:
@@ -125,8 +127,25 @@ class Dispatcher:
             state.waiting.pause(session.name, state.last_time_ns)
             if state.rules.drains_lines:
                 state.waiting.leave_lines(session.name, state.listings)
+        was_costly = ends_job or session.name in state.waiting.paused
+        mass_cancels = self._give_way(session) if was_costly and state.rules.bursts_give_way else ()
         state.waiting.go_on(session.name, state.last_time_ns, state.work.unfinished)
         session.waits = state.waiting.has(session.name)
+        return [event for each in mass_cancels for event in self._cancel_early(session, each)]
+
+    def _give_way(self, session: Session) -> list[Command]:
+        """Let the other sessions go first, and this one's cancels of open orders. Return its new
+        mass cancels of one instrument, which may have found that busy."""
+        state, mass_cancels = self._state, []
+
+        def passes(command: Command) -> bool:
+            declared = _OF_SESSIONS[command[0]]
+            if declared.cancels_many and declared.symbol(state, session, command):
+                mass_cancels.append(command)
+            return bool(declared.cancels_one and declared.cancels_one(state, session, command))
+
+        state.waiting.give_way(session.name, passes)
+        return mass_cancels
 
     def _has_used_its_share(self, session: Session) -> bool:
         """Add the units of the current command to the debts, and judge them."""
@@ -152,12 +171,15 @@ class Dispatcher:
     # --- commands that wait -----------------------------------------------------------------------
 
     def _queue_if_needed(self, command: Command) -> list[Event] | None:
-        """Queue a session's command if it must wait, and return the events; otherwise None. The
-        cancel of an order in a free instrument goes ahead of the session's other commands."""
+        """Queue a session's command if it must wait, and return the events; otherwise None. A
+        logon, and the cancel of an order in a free instrument, go ahead of the session's others."""
         state = self._state
         session = state.sessions.get(command[1])
         if session is None:
             return None
+        may_pass = command[0] == _OPEN_SESSION and session.waits and state.rules.logons_pass
+        if may_pass and (events := open_ahead(state, session, command)):
+            return events
         symbol = self._symbol_for(session, command)
         is_busy = self._is_busy(symbol)
         may_join = not (state.rules.drains_lines and session.name in state.waiting.paused)
@@ -218,7 +240,11 @@ class Dispatcher:
         state, declared, order_id = self._state, _OF_SESSIONS[command[0]], 0
         if not state.fair_access.waiting:
             return ""
-        if declared.cancels_many and (command[0] != _CLOSE_SESSION or session.cancel_on_disconnect):
+        if declared.cancels_many and (
+            command[0] != _CLOSE_SESSION
+            or session.cancel_on_disconnect
+            or command[2] == ONLY_CANCELS
+        ):
             symbol = declared.symbol(state, session, command)
             order_id = commitments.awaited_by_mass_cancel(state, session, symbol, time_ns)
         elif command[0] == CommandKind.ALLOCATE_SHARES:
@@ -230,7 +256,7 @@ class Dispatcher:
 
     def _is_busy(self, symbol: str) -> bool:
         listing = self._state.listings.get(symbol)
-        return listing is not None and listing.is_busy
+        return listing is not None and (listing.is_busy or symbol in self._state.waiting.reserved)
 
     def _busy_symbol(self, name: str, waiter: Waiter) -> str:
         """The line that blocks a command: a busy instrument, a delayed order, or lacking cash."""
@@ -285,8 +311,8 @@ class Dispatcher:
 
     def _end(self, name: str, event_count: int, *, ends_job: bool) -> list[Event]:
         state = self._state
-        self._charge(state.sessions[name], event_count, ends_job=ends_job)
-        return [] if name in state.waiting.queues else [(_SESSION_CONTINUES, name)]
+        events = self._charge(state.sessions[name], event_count, ends_job=ends_job)
+        return events if name in state.waiting.queues else [(_SESSION_CONTINUES, name)]
 
     def _make_room(self) -> list[Event]:
         """Carry out one waiting command, however long that takes."""
@@ -294,10 +320,12 @@ class Dispatcher:
         count = state.waiting.count
         events = self._serve(1)
         if state.waiting.count >= count:
-            if not (state.work.busy or state.waiting.paused):
+            if not (state.work.busy or state.waiting.paused or state.waiting.reserved):
                 events += release_until(state, 2**64, b"") + end_requests(state, 2**64)
             for _, symbol in state.work.of_instruments():
                 events += finish_instrument(state, symbol)
+            if state.waiting.reserved:
+                events += finish_cancels(state)
             self.end_pauses(of_all=True)
         return events
 

@@ -86,6 +86,8 @@ def _give_up(state: ExchangeState, remedy: Command) -> list[Event]:
     for cancel in state.cancels.waiting:
         (ended if _remedy_for(state, cancel) == remedy else kept).append(cancel)
     state.cancels.waiting = CancelQueue(kept)
+    for cancel in ended:
+        state.waiting.end_reservations(cancel.lane)
     state.note_leaving()
     if any(each.reason == CancelReason.SESSION_CLOSED for each in ended):
         session = state.sessions[remedy[2]]

@@ -206,6 +206,11 @@ class Rules:
         are part of that."""
         self.rations_work = since_6
         """A session is paused while its firm has caused more than its share of costly work."""
+        self.bursts_give_way = since_7
+        """After a costly command, its session's cancels and the waiting commands of other sessions
+        go first. A mass cancel keeps the instruments for which it competes until it is done."""
+        self.logons_pass = since_7
+        """A logon does not wait for the earlier commands of its session."""
 
         # Operators
         self.lists_what_passes_alone = since_5

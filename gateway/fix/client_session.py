@@ -83,6 +83,11 @@ class Unanswered:
         later = takewhile(lambda run: run[1] > number, reversed(self._runs))
         return sum(min(count, last_number - number) for count, last_number, _, _ in later)
 
+    def forget_seqs(self) -> None:
+        """The numbers restart. The commands still count against the limits of the session, and no
+        new message counts as processed before them."""
+        self._runs = deque((count, number, count, ns) for count, number, _, ns in self._runs)
+
     def answer(self, answered: int) -> int:
         """Remove the commands up to this number. Returns the arrival time of the first; 0: none."""
         runs, first_received_ns = self._runs, 0
@@ -174,6 +179,8 @@ class ClientSession:
         """The MsgSeqNum of the first message that a test exchange delays; 0: none."""
         self.waits = False
         """Whether commands wait in the state machine (SessionWaits). None counts as answered."""
+        self.logon_has_passed = False
+        """Whether the OpenSession has its answer all the same (LogonPassed)."""
         self.notes = Notes(has_extension_packs=settings.extension_packs)
         self.notes.names_partitions = gateway.is_partitioned
         self.listings = Listings()
@@ -317,6 +324,7 @@ class ClientSession:
             self.store.continue_in(self.redelivery.finish(now_ns), event_seq, numbering)
             self.redelivery, self.redelivered_through = None, self.store.next_out - 1
         self.receipt.lost = []
+        self.unanswered.forget_seqs()
         self.fix.speak(version)
         self.fix.restart_numbers()
         self._describe_sender()

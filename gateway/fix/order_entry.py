@@ -122,6 +122,7 @@ _SESSION_REFUSED: Final = int(EventKind.SESSION_REFUSED)
 _SESSION_CLOSED: Final = int(EventKind.SESSION_CLOSED)
 _SESSION_WAITS: Final = int(EventKind.SESSION_WAITS)
 _SESSION_CONTINUES: Final = int(EventKind.SESSION_CONTINUES)
+_LOGON_PASSED: Final = int(EventKind.LOGON_PASSED)
 _SESSION_REMOVED: Final = int(EventKind.SESSION_REMOVED)
 _SESSION_RESTORED: Final = int(EventKind.SESSION_RESTORED)
 _TRADING_DAY_STARTED: Final = int(EventKind.TRADING_DAY_STARTED)
@@ -632,7 +633,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         address = session.connection.peer if session.connection else ""
         session.opening = self._queue.submit((*command, address))
         session.opening_since_ns = now_ns
-        session.verdict = None
+        session.verdict, session.logon_has_passed = None, False
         session.is_open_in_cluster = True
         session.close_pending = False
         self._waiting[session] = None
@@ -751,7 +752,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self.last_event_seq = batch.last_event_seq
         for session in list(self._waiting):
             touched[session] = None
-            if not session.waits:
+            if not session.waits or session.opening is not None:
                 self._on_answered(session, batch.answered, now_ns)
         for session in touched:
             self._flush(session, now_ns)
@@ -769,7 +770,10 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             if event[0] in (_SESSION_WAITS, _SESSION_CONTINUES):
                 session.waits = event[0] == _SESSION_WAITS and event[1] == session.settings.comp_id
                 if not session.waits:
+                    session.logon_has_passed = False
                     self._read_ahead.end(session)
+            elif event[0] == _LOGON_PASSED:
+                session.logon_has_passed = True
             elif session.opening is None:
                 self._on_event(session, event_seq, event, times)
             else:
@@ -850,8 +854,10 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
 
     @native.twin
     def _on_answered(self, session: ClientSession, answered: int, now_ns: int) -> None:
-        """The cluster has applied all commands up to number `answered`."""
-        first_received_ns = session.unanswered.answer(answered)
+        """The cluster has applied all commands up to number `answered`, or has queued them."""
+        if session.waits and not session.logon_has_passed:
+            return
+        first_received_ns = 0 if session.waits else session.unanswered.answer(answered)
         if first_received_ns:
             self._observe_latency_s((now_ns - first_received_ns) / NS_PER_SECOND)
         if session.opening is not None and session.opening <= answered:

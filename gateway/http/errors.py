@@ -180,7 +180,7 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
     ),
     Code.TOO_MANY_LOGINS: ("Too many login attempts", "Wait a minute and log in again."),
     Code.EXCHANGE_AWAY: (
-        "The exchange cannot be reached",
+        "The exchange is unavailable or busy",
         "This request has changed nothing. Send it again.",
     ),
     Code.NO_MARKET_DATA: (

@@ -113,6 +113,8 @@ class ClientSession:
         """Command number of the unanswered OpenSession."""
         self.room_while_waiting: int | None = None
         """While its commands wait in the state machine: how many more messages it may send."""
+        self.login_has_passed = False
+        """Whether the OpenSession has its answer all the same (LogonPassed)."""
         self.holder = saved.holder
         """The gateway that holds the session according to the events; "" for none."""
         self.reader: Connection | None = None

@@ -496,7 +496,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         head = kind, settings.username, gateway_id
         command = OpenSession(*head, settings.cancel_on_disconnect, False)
         session.opening = self._queue.submit((*command, connection.peer))
-        session.close_pending = False
+        session.close_pending = session.login_has_passed = False
         self._opening[session] = None
         connection.enter(ConnectionState.OPENING, self.clock_ns())
 
@@ -552,9 +552,8 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
     def _resume_connections(self, answered: int) -> None:
         """Continue with those that have waited for an answer, or for room in the queue."""
         for session in list(self._opening):
-            if session.opening is None or (
-                answered >= session.opening and session.room_while_waiting is None
-            ):
+            is_queued = session.room_while_waiting is not None and not session.login_has_passed
+            if session.opening is None or (answered >= session.opening and not is_queued):
                 del self._opening[session]
                 self._opened(session)
         if self._stalled and self._room > 0:
@@ -619,8 +618,10 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             self._restored_s = max(self._restored_s, restored.restored_s)
             session.rename(session_of_day(self.settings.session, session.day, restored.previous_s))
         elif event[0] == _SESSION_CONTINUES:
-            session.room_while_waiting = None
+            session.room_while_waiting, session.login_has_passed = None, False
             self._read_ahead.end(session)
+        elif event[0] == EventKind.LOGON_PASSED:
+            session.login_has_passed = True
         elif event[0] == _SESSION_WAITS and session.room_while_waiting is None:
             session.room_while_waiting = _ROOM_WHILE_WAITING
         if _SESSION_OPENED <= event[0] <= _SESSION_REFUSED:

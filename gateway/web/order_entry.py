@@ -33,6 +33,7 @@ PATIENCE_S: Final = 10.0
 DOUBT_S: Final = 2.0
 """With a command unanswered for this long, the gateway assumes that it may be missing events."""
 _RETRY: Final = {"Retry-After": "1"}
+_QUEUED: Final = "earlier requests of this account are still queued"
 _NAME: Final = 2
 """Index of the request's name in most events that answer one."""
 _ALLOCATED: Final = int(EventKind.ALLOCATION_ANSWERED)
@@ -66,8 +67,8 @@ def allocation_name(alloc_id: str) -> str:
 class NotSent(ApiError):
     """A command was not sent, and will not be."""
 
-    def __init__(self) -> None:
-        detail = "the exchange cannot be reached, so this request was not sent: send it again"
+    def __init__(self, cause: str = "the exchange cannot be reached") -> None:
+        detail = f"{cause}, so this request was not sent: send it again"
         super().__init__(Code.EXCHANGE_AWAY, detail, headers=_RETRY)
 
 
@@ -209,6 +210,9 @@ class WebOrderEntry:
                 request.events.append((seq, event))
                 if change is not None:
                     request.changes.append(change)
+                    if request.command[0] == _CANCEL and request in self._in_log.get(event[1], ()):
+                        self._in_log[event[1]].remove(request)  # it has passed the others
+                        self._unanswered.appendleft(request)
                 elif request.on_event is not None:
                     request.on_event(seq, time_ns, event)
                 elif kind == request.last_kind:
@@ -315,8 +319,10 @@ class WebOrderEntry:
         waiting = self._in_log.get(key[0], ())
         if command[0] in _CANCELS and len(waiting) >= _WAITING_MAX:
             waiting = [each for each in waiting if each.command[0] in _CANCELS]
-        if self._outage.is_long or len(waiting) >= _WAITING_MAX:
+        if self._outage.is_long:
             raise NotSent
+        if len(waiting) >= _WAITING_MAX:
+            raise NotSent(_QUEUED)
         try:
             number = self.cluster.submit(command)
         except (QueueFull, ClientRefused) as error:
@@ -348,7 +354,8 @@ class WebOrderEntry:
             raise Unanswered(
                 name, "check at this gateway whether it has taken effect before you send it again"
             )
-        detail = "the exchange does not answer, and this request changes nothing: send it again"
+        cause = self._cause(command[1], "the exchange does not answer")
+        detail = f"{cause}, and this request changes nothing: send it again"
         raise ApiError(Code.EXCHANGE_AWAY, detail, headers=_RETRY)
 
     async def catch_up(self, account: str) -> None:
@@ -361,10 +368,15 @@ class WebOrderEntry:
                 return
         except NotSent:
             pass
+        cause = self._cause(query.session, "it cannot reach the exchange")
         raise NotKnown(
-            "this gateway has found nothing, but it cannot reach the exchange and its data may "
-            "be out of date: ask again"
+            f"this gateway has found nothing, but {cause} and its data may be out of date: "
+            "ask again"
         )
+
+    def _cause(self, session: str, otherwise: str) -> str:
+        """Why a request of a session has no answer."""
+        return _QUEUED if session in self._waiting and self.is_current else otherwise
 
 
 def _name_of(event: Event) -> str:

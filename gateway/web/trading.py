@@ -440,7 +440,7 @@ class Trading:
 def _result_unknown(name: str, request: Request | None) -> NotKnown:
     if request is None:
         return NotKnown(
-            "the exchange cannot be reached, so this request was not sent. An earlier attempt "
+            "the exchange is unavailable or busy, so this request was not sent. An earlier attempt "
             f"may have arrived: send it again with the same client order ID, {name}"
         )
     return NotKnown(

@@ -238,7 +238,7 @@ static bool on_batch(Ref entry, const Ref *values)
     Ref waiting = CALL(GET(entry, _waiting), copy), answered = item_at(batch, BATCH_ANSWERED);
     for (Py_ssize_t at = 0; next_item(waiting, &at, &session, &own);) {
         add_key(touched, session.object);
-        if (!HAS(session, waits))
+        if (!HAS(session, waits) || !is_none(GET(session, opening)))
             CALL(entry, _on_answered, session.object, answered.object, now.object);
     }
     for (Py_ssize_t at = 0; next_item(touched, &at, &session, &own);)

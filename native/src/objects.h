@@ -54,7 +54,7 @@
     X(Listing, trading_state) X(Listing, busy_jobs) X(Session, waits)                             \
     X(ExchangeState, waiting) X(ExchangeState, work) X(Waiting, count) X(Waiting, lines)           \
     X(Waiting, paused) X(Work, busy) X(Waiting, queues) X(Waiting, owed) X(Waiting, _ready)        \
-    X(Waiting, _last_number) X(Waiting, _stopped) X(ExchangeState, listings)                       \
+    X(Waiting, _last_number) X(Waiting, _stopped) X(Waiting, reserved) X(ExchangeState, listings)  \
     X(ExchangeState, fair_access) X(FairAccess, of_sessions)                                       \
     X(ExchangeState, mark_rules) X(Listing, kept_price) X(MarkRules, min_value)                    \
     X(Listing, small_shares) X(Listing, small_value)                                               \

@@ -34,7 +34,8 @@ bool some_wait(PyObject *state)
     bool fits = true;
     PyObject *waiting = FIELD(state, ExchangeState, waiting);
     return NUMBER(FIELD(state, ExchangeState, work), Work, busy) ||
-           NUMBER(waiting, Waiting, count) || HAS_ITEMS(waiting, Waiting, paused);
+           NUMBER(waiting, Waiting, count) || HAS_ITEMS(waiting, Waiting, paused) ||
+           HAS_ITEMS(waiting, Waiting, reserved);
 }
 
 /* --- the instrument of a command -------------------------------------------------------------- */
@@ -75,10 +76,13 @@ static bool find_subject(Run *run, const Command *command, Subject *subject)
            !(subject->order && has_access_rule(store, subject->order->book));
 }
 
-static bool is_busy(PyObject *listing)
+/* Dispatcher._is_busy */
+static bool is_busy(PyObject *waiting, PyObject *listing)
 {
     bool fits = true;
-    return listing && NUMBER(listing, Listing, busy_jobs) != 0;
+    PyObject *reserved = FIELD(waiting, Waiting, reserved);
+    return listing && (NUMBER(listing, Listing, busy_jobs) != 0 ||
+                       PyDict_GetItem(reserved, FIELD(listing, Listing, symbol)));
 }
 
 /* oms.members.MemberCommand.cancels_one */
@@ -163,7 +167,7 @@ Outcome queue_if_needed(Run *run, const Command *command, Way *way)
     PyObject *session = run->store->sessions[command->session]->object;
     PyObject *symbol = subject.listing ? FIELD(subject.listing, Listing, symbol) : python.no_symbol;
     bool has_others = PyDict_GetItem(FIELD(waiting, Waiting, lines), symbol) != NULL;
-    bool has_line = has_others || is_busy(subject.listing);
+    bool has_line = has_others || is_busy(waiting, subject.listing);
     if (!has_line && !IS_TRUE(session, Session, waits))
         return handle(run, command);
     if (!has_line && cancels_an_open_order(command, subject.order)) {
@@ -175,7 +179,7 @@ Outcome queue_if_needed(Run *run, const Command *command, Way *way)
     /* The first command of a line gives the instrument's job the next turn. */
     if ((has_line && !has_others) || NUMBER(waiting, Waiting, count) >= run->most_waiting)
         return LEFT_TO_PYTHON;
-    if (!is_busy(subject.listing))
+    if (!is_busy(waiting, subject.listing))
         SET_NUMBER(waiting, Waiting, owed, NEWCOMER_UNITS);
     return join(run, command, has_line ? symbol : python.no_symbol) ? QUEUED : RAISED;
 }
@@ -209,7 +213,7 @@ Outcome start_waiter(Run *run, PyObject *name, PyObject *waiter, Command *comman
     PyObject *listing = PyDict_GetItem(FIELD(run->state, ExchangeState, listings), symbol);
     bool awaits_an_order = listing == NULL && PyUnicode_GET_LENGTH(symbol) > 0;
     if (command->kind == FOR_PYTHON || awaits_an_order || !find_subject(run, command, &subject) ||
-        is_busy(subject.listing) || is_busy(listing))
+        is_busy(waiting, subject.listing) || is_busy(waiting, listing))
         return LEFT_TO_PYTHON;
     Outcome outcome = handle(run, command);
     if (outcome == LEFT_TO_PYTHON || outcome == RAISED)

@@ -19,3 +19,10 @@ class SessionContinues(NamedTuple):
 
     kind: int
     owner: str
+
+
+class LogonPassed(NamedTuple):
+    """The session's latest OpenSession has been answered, although earlier commands still wait."""
+
+    kind: int
+    owner: str

@@ -2,12 +2,28 @@
 
 from __future__ import annotations
 
-from oms.commands import Command
+from collections import deque
+from typing import Final
+
+from oms.commands import Command, CommandKind
 from oms.events import CancelReason, Event, EventKind, RejectReason
 from oms.events.sessions import RECORDS_PREFIX
 from oms.state.exchange_state import ExchangeState
 from oms.state.sessions import Session
+from oms.state.waiting import Waiter
+from oms.submissions import FIELDS
 from oms.trading.cancels import answer_now, start_cancel
+
+ONLY_CANCELS: Final = "\ncancels"
+_NO_GATEWAY: Final = "\n"
+"""The gateway of a waiting CloseSession that a logon has passed, with and without orders to cancel.
+No gateway has such a name."""
+_SEQ_AT: Final = {
+    kind: 1 + names.index("msg_seq_num") for kind, names in FIELDS.items() if "msg_seq_num" in names
+}
+_CLOSE: Final = int(CommandKind.CLOSE_SESSION)
+_NOT_PASSED: Final = int(CommandKind.OPEN_SESSION), int(CommandKind.REJECT_COMMAND)
+"""Logons keep their order. A quarantined command may be a logon or a logout."""
 
 
 def open_session(state: ExchangeState, command: Command) -> list[Event]:
@@ -32,9 +48,40 @@ def open_session(state: ExchangeState, command: Command) -> list[Event]:
     return events
 
 
+def open_ahead(state: ExchangeState, session: Session, command: Command) -> list[Event]:
+    """Open a session ahead of its waiting commands. Without events, the logon must wait as well.
+
+    Their message numbers count now, so the client resends none of them, and after a reset they have
+    none. A waiting CloseSession ends its connection now, and cancels orders at its own place."""
+    name, is_reset = session.name, command[4]
+    waiters = [(each, each.command) for each in state.waiting.queues.get(name, ())]
+    if not waiters:
+        return open_session(state, command)
+    if any(waiting and waiting[0] in _NOT_PASSED for _, waiting in waiters):
+        return []
+    events: list[Event] = []
+    queue = state.waiting.queues[name] = deque()
+    for waiter, waiting in waiters:
+        request, kind = waiter.request, waiting[0] if waiting else 0
+        if (at := _SEQ_AT.get(kind)) and waiting[at]:
+            session.last_msg_seq_num = max(session.last_msg_seq_num, waiting[at])
+            request = (*waiting[:at], 0, *waiting[at + 1 :]) if is_reset else request
+        elif kind == _CLOSE and waiting[2] != ONLY_CANCELS:
+            ends = session.is_open and session.gateway_id == waiting[2] and not events
+            if ends:
+                events.append((int(EventKind.SESSION_CLOSED), name, session.gateway_id, 0))
+            cancels = ends and session.cancel_on_disconnect
+            request = _CLOSE, name, ONLY_CANCELS if cancels else _NO_GATEWAY
+        queue.append(waiter if request is waiter.request else Waiter(*waiter[:-1], request))
+    events += open_session(state, command)
+    return [*events, (int(EventKind.SESSION_WAITS), name), (int(EventKind.LOGON_PASSED), name)]
+
+
 def close_session(state: ExchangeState, command: Command) -> list[Event]:
     _, owner, gateway_id = command
     session = state.sessions.get(owner)
+    if session is not None and gateway_id == ONLY_CANCELS and state.rules.logons_pass:
+        return start_cancel(state, CancelReason.SESSION_CLOSED, session=owner, spares_lasting=True)
     if session is None or not session.is_open or session.gateway_id != gateway_id:
         return []
     return _end_session(state, session)

@@ -42,6 +42,9 @@ def check_invariants(state: ExchangeState) -> None:
     )
     assert expiring == list(state.expiries), f"{expiring} expire, not {list(state.expiries)}"
     _check_routing(state)
+    lanes = {cancel.lane for cancel in state.cancels.waiting.heads()}
+    for symbol, awaited in state.waiting.reserved.items():
+        assert awaited.keys() <= lanes, f"{symbol} waits for {[*awaited]}, of which one has ended"
     for (owner, list_id), (first, members) in state.lists.open.items():
         is_open = state.sessions[owner].open_orders.__contains__
         assert any(map(is_open, range(first, first + len(members)))), f"list {list_id} has ended"

@@ -10,8 +10,9 @@ work". The compiled core adds and takes the frequent commands in the same fields
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Hashable, Iterable, Iterator, Sequence
 from heapq import heapify, heappop, heappush
+from itertools import takewhile
 from typing import Any, NamedTuple, TypeAlias
 
 from native.events import unpack
@@ -26,7 +27,8 @@ class Waiter(NamedTuple):
     """One waiting command, or with the command () the rest of one that has begun."""
 
     number: int
-    """Counts the commands in the order of the log. One that has begun has 0."""
+    """Counts the commands in the order of the log. One that has begun has 0, and one that gives way
+    gets a new number."""
     time_ns: int
     symbol: str
     """The instrument in whose line it stands; "" if it only waits for its session."""
@@ -54,6 +56,7 @@ class Waiting:
 
     __slots__ = (
         "_blocked",
+        "_gave_way",
         "_last_number",
         "_paused_ns",
         "_ready",
@@ -65,6 +68,7 @@ class Waiting:
         "owed",
         "paused",
         "queues",
+        "reserved",
     )
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
@@ -72,7 +76,14 @@ class Waiting:
         rest = iter(rows)
         self._last_number: int
         self._paused_ns: int
-        self._last_number, self._paused_ns, paused, early = next(rest, (0, 0, (), ()))
+        self._last_number, self._paused_ns, paused, early, *more = next(rest, (0, 0, (), ()))
+        gave_way, reserved = as_tuples(more) or ((), ())
+        self._gave_way: dict[str, int] = dict(gave_way)
+        """By session: the last number when it gave way."""
+        self.reserved: dict[str, dict[Hashable, None]] = {
+            symbol: dict.fromkeys(lanes) for symbol, lanes in reserved
+        }
+        """The instruments whose commands wait for mass cancels, with the lanes of these."""
         self.canceled_early: dict[tuple[str, str], int] = {(s, symbol): n for s, symbol, n in early}
         """By session and the request's symbol: the orders that were canceled ahead of a waiting
         mass cancel, for its answer (oms.handlers.early_cancels)."""
@@ -96,13 +107,16 @@ class Waiting:
         """By instrument: the number of the paused command that stops its line."""
 
     def rows(self) -> Iterator[tuple[Any, ...]]:
-        if self._last_number or self.paused or self.queues:
+        if self._last_number or self.paused or self.queues or self.reserved:
+            reserved = tuple((symbol, tuple(lanes)) for symbol, lanes in self.reserved.items())
+            since_7 = tuple(self._gave_way.items()), reserved
             early = tuple((*key, count) for key, count in self.canceled_early.items())
             yield (
                 self._last_number,
                 self._paused_ns if self.paused else 0,
                 tuple(self.paused),
                 early,
+                *(since_7 if any(since_7) else ()),
             )
             for session, queue in self.queues.items():
                 yield from ((session, *each[:-1], each.command) for each in queue)
@@ -180,6 +194,25 @@ class Waiting:
                 leaves = waiter.request and waiter.symbol in symbols
                 self._append(session, waiter._replace(symbol="") if leaves else waiter)
 
+    def give_way(self, session: str, passes: Callable[[Command], bool]) -> None:
+        """Put a session's next command behind all that wait now, and its commands that pass in
+        front of that one. `passes` gets each command only once. `go_on` must follow."""
+        queue, seen = self.queues.get(session), self._gave_way.get(session, 0)
+        if not queue or not queue[0].number:
+            return
+        new = [*takewhile(lambda each: each.number > seen, reversed(queue))]
+        for _ in new:
+            queue.pop()
+        ahead: list[Waiter] = []
+        for waiter in reversed(new):
+            (ahead if passes(waiter.command) else queue).append(waiter)
+        self._last_number += 1
+        if queue:
+            queue[0] = queue[0]._replace(number=self._last_number)
+        queue.extendleft(reversed(ahead))
+        self._gave_way = {name: n for name, n in self._gave_way.items() if name in self.queues}
+        self._gave_way[session] = self._last_number
+
     def go_on(self, session: str, time_ns: int, unfinished: str) -> None:
         """Note that a session's command has run. If it has left work in the instrument
         `unfinished`, the session waits for that."""
@@ -196,6 +229,14 @@ class Waiting:
         """Note that an instrument is no longer busy."""
         for first in self._blocked.pop(symbol, ()):
             heappush(self._ready, first)
+
+    def end_reservations(self, lane: Hashable) -> None:
+        """Note that the first mass cancel of a lane has ended, or has been replaced."""
+        for symbol in [symbol for symbol, lanes in self.reserved.items() if lane in lanes]:
+            del self.reserved[symbol][lane]
+            if not self.reserved[symbol]:
+                del self.reserved[symbol]
+                self.release(symbol)
 
     def pause(self, session: str, now_ns: int) -> None:
         """Let a session wait for the next entry."""

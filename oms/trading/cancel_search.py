@@ -6,7 +6,7 @@ replicated state alone, so it stops at the same order with and without the compi
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from operator import attrgetter
 from typing import Final, NamedTuple
@@ -31,13 +31,14 @@ class Part(NamedTuple):
     is_last: bool
     units: int = 0  # the cost of the search
     awaits: str = ""  # the busy instrument, if all remaining orders are in busy ones
+    busy: Iterable[str] = ()  # all busy instruments that the search has met
 
 
 def next_part(state: ExchangeState, cancel: Cancel, room: int, units: int) -> Part:
     """Find up to `room` orders for about `units`. Orders of busy instruments are left for a further
     pass, which starts at the first of them."""
     if cancel.symbol and state.listings[cancel.symbol].is_busy:
-        return Part([], cancel, False, 1, cancel.symbol)
+        return Part([], cancel, False, 1, cancel.symbol, (cancel.symbol,))
     search = _Search(state, cancel, room, units)
     if cancel.expired_by_ns:
         is_through = search.among_expiries()
@@ -47,12 +48,12 @@ def next_part(state: ExchangeState, cancel: Cancel, room: int, units: int) -> Pa
         is_through = search.in_its_session()
     rest, used = search.cancel, max(units - search.units, 1)
     if not is_through or not rest.skipped:
-        return Part(search.found, rest, is_through, used)
+        return Part(search.found, rest, is_through, used, "", search.busy)
     symbol, session, after_ns, after = rest.skipped
     if state.listings[symbol].is_busy:
-        return Part(search.found, rest, False, used, symbol)
+        return Part(search.found, rest, False, used, symbol, (*search.busy, symbol))
     rest = rest._replace(session=session, after_ns=after_ns, after=after, turns_after=0, skipped=())
-    return Part(search.found, rest, False, used)
+    return Part(search.found, rest, False, used, "", search.busy)
 
 
 class _Search:
@@ -63,6 +64,7 @@ class _Search:
         self._state, self._room = state, room
         self.cancel, self.units = cancel, units
         self.found: list[Order] = []
+        self.busy: dict[str, None] = {}
 
     def among_expiries(self) -> bool:
         cancel = self.cancel
@@ -174,6 +176,7 @@ class _Search:
         """Whether an order may be canceled now. If not, remember the cursor that leads to it."""
         if not self._state.listings[order.symbol].is_busy:
             return True
+        self.busy[order.symbol] = None
         if not self.cancel.skipped:
             self.cancel = self.cancel._replace(skipped=(order.symbol, session, after_ns, after))
         return False

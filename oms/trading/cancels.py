@@ -16,8 +16,9 @@ from oms.state.cancels import Cancel
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.sessions import Session
+from oms.state.work import JobKind
 from oms.trading import reports
-from oms.trading.cancel_search import all_orders_of, next_part, next_part_of_rules_4
+from oms.trading.cancel_search import Part, all_orders_of, next_part, next_part_of_rules_4
 from oms.trading.end_of_day import end_trading_day
 from oms.trading.exit_sizes import is_tied
 from oms.trading.linked_orders import count_with_lists, keeps_exits
@@ -118,6 +119,7 @@ def queue_halts(state: ExchangeState, sessions: list[str], symbol: str) -> None:
     for name in reversed(sessions):
         cancel = _new_cancel(state, CancelReason.HALTED_BY_STATUS, session=name, symbol=symbol)
         state.cancels.waiting.put_first(cancel)
+        state.waiting.end_reservations(cancel.lane)
         if cancel.has_lane:
             _note_leaving(state, cancel, cancel.through)
     if sessions and not state.rules.bounds_cancels:
@@ -196,6 +198,7 @@ def _start(state: ExchangeState, cancel: Cancel) -> list[Event]:
     pending, now_ns = state.cancels, state.last_time_ns
     if not pending.waiting.put_first(cancel):
         return []
+    state.waiting.end_reservations(cancel.lane)
     room, units = pending.room(now_ns), pending.units(now_ns)
     if room <= 0 or units <= 0:
         pending.waiting.end_turn(cancel)
@@ -219,8 +222,21 @@ def _take_turn(state: ExchangeState, room: int, units: int) -> tuple[list[Event]
     count = count_with_lists(state, orders, spares_exits)
     cancel = part.rest._replace(canceled=cancel.canceled + count)
     state.cancels.waiting.end_turn(None if part.is_last else cancel)
+    if part.is_last:
+        state.waiting.end_reservations(cancel.lane)
+    elif state.rules.bursts_give_way:
+        _reserve(state, cancel, part)
     events = cancel_open_orders(state, orders, cancel.reason, spares_exits=spares_exits)
     return (_finished(state, cancel, events) if part.is_last else events), part.awaits
+
+
+def _reserve(state: ExchangeState, cancel: Cancel, part: Part) -> None:
+    """Let commands wait for a cancel in the instruments in which it competes with them. Otherwise
+    one costly order after another could keep it out, and later orders would meet its orders."""
+    trading = (symbol for symbol in part.busy if state.work.has(JobKind.SETTLE, symbol))
+    awaited = (order.symbol for order in part.orders if order.symbol in state.waiting.lines)
+    for symbol in (*trading, *awaited):
+        state.waiting.reserved.setdefault(symbol, {})[cancel.lane] = None
 
 
 def _finished(state: ExchangeState, cancel: Cancel, events: list[Event]) -> list[Event]:

@@ -107,6 +107,7 @@ OF_A_SESSION: Final = {
     EventKind.MESSAGES_DUE,  # of the relays
     EventKind.SESSION_WAITS,
     EventKind.SESSION_CONTINUES,
+    EventKind.LOGON_PASSED,
     EventKind.SESSION_REMOVED,
     EventKind.SESSION_RESTORED,
     EventKind.FIRM_REQUEST_ANSWERED,  # of all web gateways

@@ -104,6 +104,7 @@ def test_a_client_is_told_of_everything_but_what_the_gateway_or_another_protocol
         "SESSION_WAITS",
         "MESSAGES_DUE",
         "SESSION_CONTINUES",
+        "LOGON_PASSED",
         "SESSION_REMOVED",
         "SESSION_RESTORED",
         "EXCHANGE_RESTORED",

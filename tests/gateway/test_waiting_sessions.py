@@ -7,6 +7,7 @@ from ouch_script import OuchScriptPlayer
 from gateway import read_ahead
 from matching.types import DAY, LIMIT, SELL
 from oms.commands import CommandKind
+from oms.version import RULES
 
 ORDERS = 600
 FIX_BUY = "35=D|11={name}|55=AAPL|54=1|38={quantity}|40=2|44=100|60=20240102-09:30:00"
@@ -50,8 +51,9 @@ def test_a_fix_logout_is_answered_after_the_last_fill(tmp_path):
     assert "35=5" in received(player, "")[-1]
 
 
-def test_a_fix_logon_at_a_restarted_gateway_waits_for_the_session(tmp_path):
+def test_under_rules_6_a_fix_logon_waits_for_the_session(tmp_path):
     player = fix_sweep(tmp_path)
+    player.cluster.machine.state.rules = RULES[6]
     player.play(["kill", "-> 35=A|34=3|98=0|108=30"])
     assert len(received(player, "35=A")) == 1
     finish(player)
@@ -61,6 +63,7 @@ def test_a_fix_logon_at_a_restarted_gateway_waits_for_the_session(tmp_path):
 
 def test_a_fix_logon_that_waits_too_long_is_logged_with_that_reason(tmp_path, caplog):
     player = fix_sweep(tmp_path)
+    player.cluster.machine.state.rules = RULES[6]
     with caplog.at_level("INFO"):
         player.play(["kill", "-> 35=A|34=3|98=0|108=30", "advance 11"])
     assert "earlier requests of the session are still queued" in caplog.text
@@ -76,10 +79,13 @@ def ouch_sweep(tmp_path):
     return player
 
 
-def test_an_ouch_login_waits_for_the_session(tmp_path):
+@pytest.mark.parametrize("end", ["drop", "kill"])
+@pytest.mark.parametrize(("rules", "logins"), [(6, 1), (7, 2)])
+def test_an_ouch_login_waits_for_the_session_only_under_rules_6(tmp_path, end, rules, logins):
     player = ouch_sweep(tmp_path)
-    player.play(["drop", "-> login from=1"])
-    assert len(received(player, "accepted")) == 1
+    player.cluster.machine.state.rules = RULES[rules]
+    player.play([end, "-> login from=1"])
+    assert len(received(player, "accepted")) == logins
     finish(player)
     assert len(received(player, "accepted")) == 2
     assert not received(player, "rejected")
@@ -154,6 +160,30 @@ def test_a_killed_gateway_requests_none_of_the_waiting_orders_again(tmp_path):
     player.play(["kill", "-> 35=A|34=904|98=0|108=30"])
     finish(player)
     assert [len(received(player, each)) for each in ("35=A", "35=2")] == [2, 0]
+
+
+@pytest.mark.parametrize("end", ["drop", "kill"])
+@pytest.mark.parametrize(("seq", "reset"), [(904, ""), (1, "|141=Y")])
+def test_a_fix_client_logs_on_and_cancels_behind_its_burst(tmp_path, end, seq, reset):
+    player = fix_burst(tmp_path, buys(900))
+    cancel = f"35=F|34={seq + 1}|11=c|41=OTHER|55=MSFT|54=1|60=20240102-09:30:00"
+    player.play([end, f"-> 35=A|34={seq}|98=0|108=30{reset}", f"-> {cancel}"])
+    assert [len(received(player, each)) for each in ("35=A", "150=4")] == [2, 1]
+    player.play(["kill", f"-> 35=A|34={seq + 2}|98=0|108=30"])
+    finish(player)
+    player.play(["kill", f"-> 35=A|34={seq + 3}|98=0|108=30"])
+    counts = [len(received(player, each)) for each in ("35=A", "150=0", "150=8", "35=2", "35=5")]
+    assert counts == [4, 902, 0, 0, 0]
+
+
+def test_a_reset_gives_a_session_no_further_room(tmp_path, monkeypatch):
+    monkeypatch.setattr(read_ahead, "SESSION_MAX", 200)
+    player = fix_burst(tmp_path, buys(690))
+    orders = (f"-> {text}|34={seq}" for seq, text in enumerate(buys(720)[690:], 2))
+    player.play(["drop", "-> 35=A|34=1|98=0|108=30|141=Y", *orders])
+    assert player.cluster.machine.state.waiting.count == 500 + 200 + 1  # with the CloseSession
+    finish(player)
+    assert len(received(player, "150=0")) == 722
 
 
 def test_reading_ahead_waits_for_the_rate_limit(tmp_path):

@@ -380,6 +380,7 @@ DESCRIPTIONS = {
     EventKind.MESSAGES_DUE: lambda owner, *_: f"{owner} has messages",
     EventKind.TURNOVER_STATED: lambda _, account, *rest: f"{account} has traded elsewhere",
     EventKind.SESSION_WAITS: lambda owner: f"{owner} waits",
+    EventKind.LOGON_PASSED: lambda owner: f"{owner} has logged on ahead",
     EventKind.SESSION_CONTINUES: lambda owner: f"{owner} continues",
     EventKind.SESSION_REFUSED: lambda owner, gateway, reason: (
         f"{owner} refused on {gateway}, {RejectReason(reason).name}"

@@ -80,20 +80,21 @@ def play(seed, count, version):
     return waits, in_python + twins.compiled.python_commands
 
 
-@pytest.mark.parametrize("version", [5, 6])
+@pytest.mark.parametrize("version", [5, 6, 7])
 @pytest.mark.parametrize("seed", range(4))
 def test_the_core_agrees_with_python_beside_costly_orders(seed, version):
     _, in_python = play(seed, 2_000, version)
     assert in_python < 2_000
 
 
+@pytest.mark.parametrize("version", [6, 7])
 @pytest.mark.parametrize(("few", "most_waiting"), [(1, 200_000), (1, 30)])
 @pytest.mark.parametrize("seed", range(10, 14))
-def test_the_core_agrees_with_python_in_lines(monkeypatch, seed, few, most_waiting):
+def test_the_core_agrees_with_python_in_lines(monkeypatch, seed, few, most_waiting, version):
     monkeypatch.setattr(stages, "SMALL_MARKET", 0)
     monkeypatch.setattr(waiting, "WAITING_MAX", most_waiting)
     for name, value in ("FEW_ORDERS", few), ("FEW_PEGS", 4), ("FEW_EVENTS", 5):
         monkeypatch.setattr(work, name, value)
     monkeypatch.setattr(work, "UNITS_TOGETHER", 150)
-    waits, _ = play(seed, 1_500, 6)
+    waits, _ = play(seed, 1_500, version)
     assert waits > 10

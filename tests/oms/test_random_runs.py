@@ -388,6 +388,7 @@ def test_runs_meet_every_event_and_every_reason():
     never |= {"MARGIN_RULES_SET", "MARGIN_RATES_SET", "LIQUIDATION_ORDERED"}
     never |= {"ACCOUNT_MARGIN_SET"}  # test_own_margin.py has it
     never |= {"SESSION_WAITS", "SESSION_CONTINUES"}  # test_waiting.py has them
+    never |= {"LOGON_PASSED"}  # in test_bursts.py
     never |= {"SESSION_RECORDED"}  # test_fix_spares.py has it
     never |= {"FAULT_ORDERED", "ORDER_PROVOKED"}  # test_provoked_orders.py has them
     # test_fair_access.py has these.

@@ -14,7 +14,7 @@ from oms.commands import ALL_GROUPS
 from oms.commands import CommandKind as Kind
 from oms.events import CancelReason, EventKind, RejectReason
 from oms.operators.limits import limits_change
-from oms.state import waiting, work
+from oms.state import cancels, waiting, work
 from oms.state.debts import Debts
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction
@@ -315,8 +315,10 @@ def play_with_interruptions(seed: int, count: int) -> int:
     return waits
 
 
+@pytest.mark.parametrize("canceled_together", [200, 1])
 @pytest.mark.parametrize("seed", [0, 1, 4])
-def test_random_commands_between_tiny_pieces(monkeypatch, seed):
+def test_random_commands_between_tiny_pieces(monkeypatch, seed, canceled_together):
+    monkeypatch.setattr(cancels, "CANCELED_TOGETHER", canceled_together)
     monkeypatch.setattr(stages, "SMALL_MARKET", 0)
     set_pieces(monkeypatch, 1, 30)
     assert play_with_interruptions(seed, 800) > 10

@@ -100,7 +100,7 @@ LISTED_KINDS: Final = {
 
 
 class Listings:
-    """The open queries of one connection. Submitted commands are answered before the next Logon."""
+    """The open queries of one connection. Those of an earlier one get no further pages."""
 
     def __init__(self) -> None:
         self._counts: Counter[str] = Counter()

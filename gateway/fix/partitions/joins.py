@@ -74,8 +74,8 @@ def unavailable(partitions: Iterable[int]) -> str:
 
 class Join:
     """`commands` has those that are not submitted yet, by partition. `numbers` has the last
-    submitted command of each partition that has not finished. `seq` becomes 0 when the session's
-    numbers restart."""
+    submitted command of each partition that has not finished, or 0 for one of an earlier process.
+    `seq` becomes 0 when the session's numbers restart."""
 
     runs_once = True
     key: Hashable = None

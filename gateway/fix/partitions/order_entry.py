@@ -241,6 +241,8 @@ class CommonOrderEntry(Merging):
             del join.commands[leg.number]
             if (answer := leg.unclaimed.pop(join.key, None)) is not None:
                 join.take(leg.number, answer)
+            elif leg.waits:
+                join.numbers[leg.number], self._busy[leg.number][session] = 0, None
             self._go_on(session, join, now_ns)
         elif join is not None:
             commands = tuple(join.commands.pop(leg.number))
@@ -298,7 +300,9 @@ class CommonOrderEntry(Merging):
         legs = cast(CommonSession, session).legs
         leg = legs[self._link.number]
         self._queue, session.waits = self._link.client, leg.waits
+        session.logon_has_passed = leg.logon_has_passed
         super()._on_events(session, events, place, time_ns, now_ns)
+        leg.logon_has_passed = session.logon_has_passed
         if leg.waits and not session.waits:
             self._read_ahead.end(leg)
         self._queue, leg.waits = cast(Any, self._all), session.waits
@@ -368,12 +372,17 @@ class CommonOrderEntry(Merging):
             assert isinstance(session, CommonSession), "_session_class has made it"
             leg = session.legs[link.number]
             if leg.waits:
+                if leg.logon_has_passed and leg.opening is not None and leg.opening <= answered:
+                    self._on_verdict(session, leg, now_ns)
                 continue
             if received_ns := leg.unanswered.answer(answered):
                 self._observe_latency_s((now_ns - received_ns) / NS_PER_SECOND)
             for join in list(session.joins):
                 if join.numbers.get(leg.number, answered + 1) <= answered:
-                    join.on_applied(leg.number)
+                    if join.numbers[leg.number]:
+                        join.on_applied(leg.number)
+                    else:  # its answer may have gone to the earlier process
+                        del join.numbers[leg.number]
                     self._go_on(session, join, now_ns)
             if leg.canceling is not None and leg.canceling <= answered:
                 leg.canceling = None
@@ -409,7 +418,7 @@ class CommonOrderEntry(Merging):
         command = OpenSession(*head, session.cancels_on_disconnect, leg.is_reset)
         address = session.connection.peer if session.connection else ""
         leg.opening = self._submit(session, leg, (*command, address))
-        leg.verdict, leg.may_be_open = None, True
+        leg.verdict, leg.may_be_open, leg.logon_has_passed = None, True, False
 
     def _on_verdict(self, session: CommonSession, leg: Leg, now_ns: int) -> None:
         """A partition has applied the OpenSession."""

@@ -54,7 +54,7 @@ class Leg:
         self.covered: int | None = None
         self.canceling: int | None = None
         """The number of the CloseSession that makes up for a cancel on disconnect."""
-        self.waits = False
+        self.waits = self.logon_has_passed = False
         self.unanswered = Unanswered()
         self.parked: deque[Request] = deque()
         self.unclaimed: dict[Hashable, TimedEvent] = {}
@@ -163,6 +163,9 @@ class CommonSession(ClientSession):
 
     def _forget_numbers(self) -> None:
         for leg in self.legs:
-            leg.unanswered = Unanswered()
+            if leg.waits:
+                leg.unanswered.forget_seqs()
+            else:
+                leg.unanswered = Unanswered()
         for join in self.joins:
             join.seq = 0

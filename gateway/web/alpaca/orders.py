@@ -141,7 +141,7 @@ class OrderHandlers:
             if await self._lookup.use_today(account, name) is not None:
                 return sale._replace(is_any_sale=True)  # a copy, which gets the first result
             raise NotKnown(
-                "the exchange cannot be reached, so this request was not sent. An earlier "
+                "the exchange is unavailable or busy, so this request was not sent. An earlier "
                 "attempt may have arrived: send it again with the same client_order_id, {name}"
             ) from error
         is_long = any(row[0] == sale.symbol and row[1] > 0 for row in report.positions)

@@ -527,3 +527,14 @@ def brief_work(market: LogWriter) -> None:
         market.next_second()
         market.do(*market.crowd(20, ()), (Kind.WORK_BRIEFLY, True, units))
         market.amid((Kind.WORK_BRIEFLY, False, units))
+
+
+@scenario(since=6)
+def logon_and_cancels_behind_a_burst(market: LogWriter) -> None:
+    logon = Kind.OPEN_SESSION, "TAKER", "fix-1", True
+    market.do((*logon, False))
+    market.in_entries(market.order("MAKER", SELL, 1, PRICE) for _ in range(1_500))
+    terms = {"tif": FOK, "self_trade_group": 7, "self_trade_action": 1}
+    market.do(*(market.order("TAKER", BUY, 10**5, PRICE, **terms) for _ in range(10)))
+    market.do((Kind.CLOSE_SESSION, "TAKER", "fix-1"), (*logon, True))
+    market.amid(market.request(Kind.CANCEL_ORDERS, "MAKER", "", 0))
