@@ -111,7 +111,8 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
         for node in facts["nodes"]
         if "answered_by" in node
     ]
-    answering.sort(key=lambda node: node["node_id"] != facts["leader"])
+    # An elected node that may not take orders is the only one that knows why.
+    answering.sort(key=lambda node: node["node_id"] != (facts["leader"] or node.get("leader_id")))
     for node in answering:
         if node.get("replaying"):
             lines.append(f"node {node['node_id']} is replaying its journal, and joins afterwards")
