@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from typing import Final
+from weakref import WeakKeyDictionary
 
 from cluster import system
 
@@ -16,19 +17,16 @@ class LimitedRecords(logging.Filter):
 
     def __init__(self) -> None:
         super().__init__()
-        self._allowed = float(_AT_ONCE)
-        self._counted_s = system.monotonic()
+        self._allowed: WeakKeyDictionary[system.System, tuple[float, float]] = WeakKeyDictionary()
+        """The number of lines, and when it was counted. Each embedded service has its own."""
 
     def filter(self, record: logging.LogRecord | None = None) -> bool:
         """Whether one more line may be written now."""
-        now_s = system.monotonic()
-        passed_s = max(0.0, now_s - self._counted_s)  # embedded exchanges have their own clocks
-        self._allowed = min(_AT_ONCE, self._allowed + passed_s * _PER_S)
-        self._counted_s = now_s
-        if self._allowed < 1:
-            return False
-        self._allowed -= 1
-        return True
+        service, now_s = system.current(), system.monotonic()
+        lines, counted_s = self._allowed.get(service, (_AT_ONCE, now_s))
+        lines = min(_AT_ONCE, lines + max(0.0, now_s - counted_s) * _PER_S)
+        self._allowed[service] = lines - (lines >= 1), now_s
+        return lines >= 1
 
 
 class LimitedLog:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import errno
 import fcntl
 import logging
@@ -15,6 +16,7 @@ from typing import Any
 
 import pytest
 
+from cluster import system
 from cluster.server.limited_log import LimitedLog
 from exchange import log
 from exchange.config.file import load
@@ -110,6 +112,17 @@ def test_strangers_cause_a_line_a_second(
     assert len(caplog.records) == 19
     assert "(and 9980 more" not in caplog.text
     assert re.search(r"\(and \d+ more since the last such line\)", caplog.text)
+
+
+def test_each_embedded_service_has_its_own_limit(monkeypatch, caplog):
+    monkeypatch.setattr("cluster.system.monotonic", lambda: 0.0)
+    limited = LimitedLog(logging.getLogger("port"))
+    for _ in range(2):
+        context = contextvars.copy_context()
+        context.run(system.CURRENT.set, system.System())
+        for _ in range(100):
+            context.run(limited.warning, "nonsense")
+    assert len(caplog.records) == 20
 
 
 class UnreadLogs(SeparateExchange):
