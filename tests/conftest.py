@@ -28,6 +28,7 @@ from support.stories import Story, rewrite_story
 import native
 from cluster.server import tls
 from cluster.server.admission import passwords
+from cluster.server.disk_reserve import RESERVE
 from cluster.settings import TlsSettings
 from exchange.loading import loading
 from oms.calendar import Calendar
@@ -276,6 +277,12 @@ def reserved_growth(monkeypatch: pytest.MonkeyPatch) -> None:
         return reserve(sorted({each.port for each in addresses})) and _is_free(config)
 
     monkeypatch.setattr("exchange.commands.add_partition._is_free", reserved)
+
+
+@pytest.fixture(autouse=True)
+def empty_disk_reserve() -> None:
+    """The gateway of an earlier test must not rescue a write that this test lets fail."""
+    RESERVE._bytes, RESERVE.is_in_use = 0, False
 
 
 @pytest.fixture(scope="session", autouse=True)
