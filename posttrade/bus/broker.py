@@ -42,7 +42,7 @@ _NO_LEADER: Final = (
 """A new partition has no leader for a moment, and the admin client does not retry."""
 _OF_DATA: Final = {"cleanup.policy": "delete"}
 _OF_POSITION: Final = {"cleanup.policy": "compact", "segment.bytes": str(16 << 20)}
-_VARYING: Final = re.compile(r" \(after \d+ms in state [^)]*\)|, \d+ identical error\(s\) \w+")
+_VARYING: Final = re.compile(r" \(after \d+ms in state (\(s\)|[^)])*\)|, \d+ identical \S+ \w+")
 _AWAY: Final = "check the brokers, kafka.brokers and kafka.tls"
 _ADVICE: Final = {
     "AUTHENTICATION": "check kafka.sasl, kafka.user and kafka.password_file",

@@ -263,6 +263,14 @@ def test_a_broker_that_is_away_is_reported(bus, refusing_ports):
     assert refusal(bridge) == sentence, "the log repeats a problem only when it changes"
 
 
+@pytest.mark.services
+@pytest.mark.parametrize("repeats", ["", ", 3 identical error(s) suppressed"])
+def test_a_problem_reads_the_same_each_time(repeats):
+    from posttrade.bus.broker import _VARYING  # noqa: PLC0415 - it needs the extra
+
+    assert _VARYING.sub("", f"refused (after 2ms in state CONNECT{repeats})") == "refused"
+
+
 def test_scram_is_refused_with_a_library_whose_login_kafka_4_refuses(bus, monkeypatch):
     monkeypatch.setattr("importlib.metadata.version", lambda name: "2.6.0")
     login = {"user": bus.server.user, "password_file": bus.server.folder / "password"}
