@@ -12,7 +12,7 @@ import pytest
 from bus_lab import ROOT, accounts_of, check_records, committed, random_history, validate
 
 from cluster.gaps import Gaps
-from harness.deadlines import scaled
+from harness.deadlines import scaled, strict
 from posttrade.bus.bridge import Bridge
 from posttrade.bus.nodes import History
 from posttrade.bus.settings import BusSettings
@@ -49,9 +49,11 @@ class Lab:
         self.batches, self.accounts = ListedNodes().batches, ListedNodes().accounts
         self.admin = AdminClient({"bootstrap.servers": server.address, "log_level": 0})
 
-    def bridge(self, nodes=None, timeout_s=20, fence=None, **changes):
+    def bridge(self, nodes=None, timeout_s=None, fence=None, **changes):
+        """`timeout_s` is for a bridge that must fail, and may wait for all of that time."""
+        timeout_s = strict(timeout_s) if timeout_s else scaled(20)
         settings = BusSettings((self.server.address,), self.prefix, PARTITIONS)._replace(**changes)
-        bridge = Bridge(settings, nodes or ListedNodes(), scaled(timeout_s), fence=fence)
+        bridge = Bridge(settings, nodes or ListedNodes(), timeout_s, fence=fence)
         self.stack.callback(bridge.close)
         return bridge
 
