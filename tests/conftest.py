@@ -10,10 +10,11 @@ import resource
 import signal
 import socket
 import ssl
+import subprocess
 import sys
 import time
 import uuid
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from functools import lru_cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -36,7 +37,7 @@ from oms.calendar import Calendar
 if TYPE_CHECKING:
     from support.client_certificates import ClientCertificates
 
-pytest_plugins = ["services.fixtures", "support.injected_bugs", "support.shares"]
+pytest_plugins = ["services.fixtures", "support.injected_bugs", "support.selection"]
 
 # No test and no child process may ask a cloud's metadata service, or use the developer's account.
 for _name in [name for name in os.environ if name.startswith("AWS_")]:
@@ -53,8 +54,6 @@ CALM = {"cluster.heartbeat_ms": "50", "cluster.suspect_after_ms": "400"}
 """With the default heartbeats, nodes that wait would use a sixth of the suite's CPU time."""
 NEVER_CALM = {"cluster", "sites"}
 """Folders whose subject is the failure of nodes."""
-SEEDS_OF_EACH_RUN = 2
-"""The further seeds of a random test are `long`, unless it has a make target of its own."""
 RARE_COLLECTIONS = (50_000, 10, 10)
 """Python would scan the young objects 70 times as often. Each test file ends with a collection."""
 DESCRIPTORS_NEEDED = 4_096
@@ -62,7 +61,8 @@ DESCRIPTORS_NEEDED = 4_096
 DESCRIPTORS_LEFT_MAX = 100
 SEGMENT_BYTES = 1 << 20
 """Of the journals. With the default, each exchange would reserve 193 MB."""
-BEFORE_MIDNIGHT_S = 180
+FILE_S, TEST_S = 420, 120
+"""The time before midnight in which no file, and no further test, starts on the real clock."""
 _BEGUN: set[Path] = set()
 
 # No deadline: the time of one example says more about the machine's other work than about ours.
@@ -95,15 +95,13 @@ def pytest_collection() -> Generator[None, object, object]:
         return (yield)
 
 
-@pytest.hookimpl(tryfirst=True)  # before -m and --long-share select, and xdist reads the groups
+@pytest.hookimpl(tryfirst=True)  # before -m and --part select, and xdist reads the groups
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Add the markers that follow from a test's fixtures and parameters, and its group.
+    """Add the markers that follow from a test's fixtures, and its group.
 
     One worker runs all tests of a group. The tests of a file are a group, because they share
     fixtures, unless they name a group themselves. Tests with processes come last, because tests
     that compute would take the processors from exchanges that have timeouts."""
-    seeds_of: dict[str, list[object]] = {}
-    with_variants: set[str] = set()
     for item in items:
         if PROCESSES in getattr(item, "fixturenames", ()):
             item.add_marker(PROCESSES)
@@ -111,19 +109,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.fixturenames = [*item.fixturenames, EMBEDDED_LOOP]  # variants share the list
         elif EMBEDDED_LOOP in item.fixturenames and not item.get_closest_marker("embedded"):
             item.add_marker("embedded")
-        parameters = item.callspec.params if hasattr(item, "callspec") else {}
-        if "seed" in parameters:
-            seeds = seeds_of.setdefault(item.nodeid.partition("[")[0], [])
-            if parameters["seed"] not in seeds:
-                seeds.append(parameters["seed"])
-            if place := seeds.index(parameters["seed"]):
-                item.add_marker("slow")
-            if place >= SEEDS_OF_EACH_RUN and not any(map(item.get_closest_marker, OWN_TARGETS)):
-                item.add_marker("long")
-        if item.get_closest_marker("long_variants"):
-            if (name := item.nodeid.partition("[")[0]) in with_variants:
-                item.add_marker("long")
-            with_variants.add(name)
         if not item.get_closest_marker("xdist_group"):
             kind = " with processes" if item.get_closest_marker(PROCESSES) else ""
             item.add_marker(pytest.mark.xdist_group(f"{item.path}{kind}"))
@@ -132,13 +117,16 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)  # outside the test's timeout
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
-    """An exchange on the real clock closes its books at midnight in the default zone. A file of
-    tests with processes does not start shortly before that, since its tests may share one."""
-    if any(map(item.get_closest_marker, MAY_START_AN_EXCHANGE)) and item.path not in _BEGUN:
+    """An exchange on the real clock closes its books at midnight in the default zone. Its test
+    does not start shortly before that. A file keeps more distance: its tests may share one."""
+    embedded = item.get_closest_marker("embedded")
+    has_real_clock = embedded is not None and embedded.kwargs.get("start", "") in {None, "now"}
+    if has_real_clock or any(map(item.get_closest_marker, MAY_START_AN_EXCHANGE)):
+        needed_s = TEST_S if item.path in _BEGUN else FILE_S
         _BEGUN.add(item.path)
         calendar, now_ns = Calendar(ZoneInfo("America/New_York")), time.time_ns()
         left_s = (calendar.bounds(calendar.date_of(now_ns))[1] - now_ns) / 1e9
-        if left_s < BEFORE_MIDNIGHT_S:
+        if left_s < needed_s:
             time.sleep(left_s + 1)
     return (yield)
 
@@ -174,14 +162,20 @@ class ExchangeGuard:
 
     def __init__(self) -> None:
         self._is_allowed = True
-        sys.addaudithook(self._audit)
+        start = subprocess.Popen.__init__
+
+        def checked_start(process: Any, args: Any, *more: Any, **options: Any) -> None:
+            self._check(args if isinstance(args, list | tuple) else [args])
+            start(process, args, *more, **options)
+
+        subprocess.Popen.__init__ = checked_start
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         self._is_allowed = any(each.name in MAY_START_AN_EXCHANGE for each in item.iter_markers())
 
-    def _audit(self, event: str, details: tuple[Any, ...]) -> None:
-        if event == "subprocess.Popen" and not self._is_allowed and starts_an_exchange(details[1]):
+    def _check(self, line: Sequence[object]) -> None:
+        if not self._is_allowed and starts_an_exchange(line):
             pytest.fail(
                 "this test starts an exchange: add @pytest.mark.processes to it, or let the "
                 "fixture that starts the exchange request the fixture `processes`"
@@ -296,8 +290,8 @@ def priority_stays() -> Iterator[None]:
 
 @pytest.fixture(scope="session", autouse=True)
 def quick_handshakes() -> Iterator[None]:
-    """Clients of the nodes in this process agree on keys with P-256. An embedded exchange makes a
-    thousand connections, and each takes three times as long where OpenSSL prefers P-384. All other
+    """Clients of the nodes in this process agree on keys with P-256. An embedded exchange makes
+    hundreds of connections, each three times as costly where OpenSSL prefers P-384. All other
     clients, all servers and all real processes keep the machine's preference."""
     usual = tls._context
 

@@ -8,6 +8,8 @@ from support.typed_commands import commands, problems_in, texts_in_python
 
 from exchange.installation import PACKAGES
 
+pytestmark = pytest.mark.slow
+
 FOLDERS = (*PACKAGES, "docs", "deploy", "examples", "bench")
 TEXTS = {".md", ".js", ".html", ".toml", ".yml", ".yaml", ".tpl", ".txt", ".tf", ".json"}
 FOR_EARLIER_RELEASES = {

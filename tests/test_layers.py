@@ -168,6 +168,7 @@ def wrong_imports(is_wrong: Callable[[str, str], bool]) -> list[str]:
     ]
 
 
+@pytest.mark.slow
 def test_a_package_imports_only_packages_below_it() -> None:
     def is_wrong(module: str, name: str) -> bool:
         package = module.partition(".")[0]
@@ -195,6 +196,7 @@ def test_nothing_imports_tests() -> None:
     assert found == ["replicated_exchange.pytest_plugin imports pytest"]
 
 
+@pytest.mark.slow
 def test_services_take_clocks_chance_and_threads_from_their_system() -> None:
     """Otherwise they would not run in an embedded exchange (cluster/system.py)."""
     found = {
@@ -207,6 +209,7 @@ def test_services_take_clocks_chance_and_threads_from_their_system() -> None:
     assert not found
 
 
+@pytest.mark.slow
 def test_only_the_calendar_turns_times_into_dates() -> None:
     """A second computation gives some trade a second date. Ask oms.calendar.Calendar, and give
     options the types of exchange/commands/dates.py."""

@@ -45,6 +45,7 @@ def later_syntax(source):
     return [found[0] for text in of_sql if (found := LATER_SYNTAX.search(text))]
 
 
+@pytest.mark.slow
 def test_no_statement_has_later_syntax():
     planted = 'f"INSERT INTO {t} VALUES (1) ON CONFLICT DO UPDATE SET a = 1", "SELECT unixepoch()"'
     assert len(later_syntax(planted)) == 2

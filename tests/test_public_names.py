@@ -27,6 +27,7 @@ def missing(holder, names):
     return [name for name in names.split() if not hasattr(holder, name)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("record", RECORDS, ids=lambda path: path.stem)
 def test_each_name_of_a_release_takes_the_calls_that_it_took_then(record):
     released = json.loads(record.read_text())

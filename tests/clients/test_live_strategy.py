@@ -15,6 +15,8 @@ from replicated_exchange import Exchange, OutcomeUnknown, Strategy, StrategyErro
 from replicated_exchange.backtest import Settings, loading, result
 from replicated_exchange.live.strategy_link import StrategyLink
 
+pytestmark = pytest.mark.slow
+
 QUOTER = Path(__file__).parents[2] / "examples" / "backtest_quoter.py"
 
 

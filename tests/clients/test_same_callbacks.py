@@ -1,7 +1,11 @@
 """One strategy gets the same callbacks in a backtest and on a running exchange."""
 
+import pytest
+
 from replicated_exchange import Strategy, backtest
 from replicated_exchange.backtest import Settings
+
+pytestmark = pytest.mark.slow
 
 
 def bid(s, **options):

@@ -9,6 +9,8 @@ import pytest
 from replicated_exchange import Exchange, ExchangeError, Rejected
 from replicated_exchange.clients import async_trader, stream
 
+pytestmark = pytest.mark.slow
+
 
 def events(updates):
     return [(each.event, each.filled) for each in updates]

@@ -31,6 +31,8 @@ from replicated_exchange import (
 )
 from replicated_exchange.clients.gateways import OrderSocket
 
+pytestmark = pytest.mark.slow
+
 
 def key_of(exchange, account="ACC1"):
     return exchange.credentials(account)[2:]

@@ -31,7 +31,7 @@ ALSO_IN_PROCESSES = pytest.mark.parametrize(
     "cluster",
     [
         pytest.param("embedded", marks=pytest.mark.embedded),
-        pytest.param("processes", marks=[pytest.mark.processes, pytest.mark.long]),
+        pytest.param("processes", marks=[pytest.mark.processes, pytest.mark.drill]),
     ],
     indirect=True,
 )

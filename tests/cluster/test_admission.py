@@ -36,6 +36,7 @@ def test_a_hash_is_the_one_of_the_rfc() -> None:
     assert str(stored) == RFC_7914
 
 
+@pytest.mark.slow
 def test_a_password_has_another_hash_each_time_and_fits_them_all() -> None:
     first, second = hash_password("secret"), hash_password("secret")
     assert first != second

@@ -66,6 +66,7 @@ _VALUES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(_VALUES)
 def test_what_is_packed_are_the_bytes_that_msgpack_makes(value):
     assert codec.pack(value) == msgpack.packb(value, use_bin_type=True)
@@ -142,6 +143,7 @@ def test_no_field_of_a_command_is_left_open():
         assert "Any" not in str(get_type_hints(command_class)), command_class
 
 
+@pytest.mark.slow
 @settings(max_examples=500)
 @given(
     st.sampled_from([tuple(ORDER), (*ORDER, (0, 0, 9)), PROTECTION, *NUMBERED, *QUERIES]),
@@ -437,6 +439,7 @@ def test_a_command_of_the_journal_is_a_batch_or_the_empty_entry_of_a_leader():
     assert codec.batch_payload(b"") is None
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(st.binary(max_size=200) | _VALUES.map(msgpack.packb))
 def test_hostile_bytes_raise_nothing_but_codec_errors(data):
@@ -451,6 +454,7 @@ def test_hostile_bytes_raise_nothing_but_codec_errors(data):
             decode(data)
 
 
+@pytest.mark.slow
 @settings(max_examples=200)
 @given(
     st.sampled_from(SNAPSHOT_MESSAGES),

@@ -18,7 +18,10 @@ from harness.simulation.run import run_seed, steady_kind
 from oms.commands import CommandKind, EnterOrder, OpenSession
 from replicated_exchange.embedded.ports import free_base_port
 
-pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason="needs the compiled core")
+pytestmark = [
+    pytest.mark.skipif(not native.IS_COMPILED, reason="needs the compiled core"),
+    pytest.mark.slow,
+]
 
 
 @pytest.mark.parametrize(
@@ -39,7 +42,6 @@ def test_damaged_frames_get_the_answers_of_python():
     assert counts["offered"] > 1_000
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(bool(why_not()), reason=why_not())
 @pytest.mark.xdist_group("mutants")
 def test_the_doubled_frames_of_that_comparison_reveal_a_missing_check_of_their_numbers():

@@ -10,6 +10,7 @@ from random import Random
 from unittest.mock import Mock
 
 import pytest
+from support.seeds import seeds
 
 from cluster.codec import Position
 from cluster.storage import database
@@ -77,7 +78,7 @@ def test_a_failed_migration_leaves_the_file_as_it_was(tmp_path, as_text):
         assert connection.execute("SELECT * FROM numbers").fetchall() == []
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", seeds([1, 2, 3]))
 def test_readers_see_exactly_the_rows_up_to_the_position_while_it_is_written(tmp_path, seed):
     async def run():
         random, path = Random(seed), tmp_path / "a.db"

@@ -11,6 +11,7 @@ from client_port_lab import Client, Lab
 from local_cluster import until
 from port_lab import port_lab
 from support.odd_nodes import ODD_ANSWERS, odd_node
+from support.seeds import seeds
 from tls_lab import Certificates
 
 import native
@@ -75,7 +76,8 @@ class Following:
         await asyncio.gather(self.task, return_exceptions=True)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(4), in_ci=2))
 async def test_any_part_of_the_log_comes_with_its_entries_and_filtered(seed):
     chance = random.Random(seed)
     async with port_lab() as lab:
@@ -315,6 +317,7 @@ async def test_a_reader_gathers_longer_after_a_large_piece(monkeypatch):
     assert waits == [77, 77, 5 * 77]
 
 
+@pytest.mark.slow
 async def test_roles_apply_to_readers(tmp_path):
     certificates = Certificates(tmp_path)
     async with port_lab(certificates=certificates) as lab:

@@ -61,6 +61,7 @@ def expected(
     return found
 
 
+@pytest.mark.slow
 @given(
     counts=st.lists(st.integers(0, 5), max_size=60),
     recent_records=st.integers(1, 10),
@@ -97,6 +98,7 @@ def test_every_batch_can_be_read_from_every_number_in_chunks_of_any_size(
     store.close()
 
 
+@pytest.mark.slow
 @given(
     lives=st.lists(
         st.tuples(st.lists(st.integers(0, 4), max_size=30), st.floats(0, 1)), min_size=2, max_size=5
@@ -360,6 +362,7 @@ def read_all_once(store: EventStore) -> None:
         list(store.read_from(store.first_event_seq))
 
 
+@pytest.mark.slow
 def test_every_flipped_bit_is_found_at_the_start_or_by_the_first_read(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -64,6 +64,7 @@ def test_objects_that_are_kept_do_not_stay_young(as_in_a_node: None) -> None:
     assert len(gc.get_objects(generation=0)) < 10_000
 
 
+@pytest.mark.slow
 def test_garbage_is_found_also_when_it_was_in_use_while_other_garbage_was_found(
     as_in_a_node: None,
 ) -> None:
@@ -76,6 +77,7 @@ def test_garbage_is_found_also_when_it_was_in_use_while_other_garbage_was_found(
     assert Ring.alive == 0
 
 
+@pytest.mark.slow
 def test_many_connections_are_frozen_and_a_leak_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     calls: list[str] = []
     for name in ("collect", "freeze", "unfreeze"):

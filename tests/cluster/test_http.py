@@ -25,6 +25,8 @@ from exchange.service.replicated import ExchangeService
 from harness.deadlines import scaled
 from replicated_exchange.embedded.ports import free_base_port, free_port
 
+pytestmark = pytest.mark.slow
+
 LEADING = Progress("leader", True, True, 3, 1, 10, 10, 0, 10, 10, 5, 5, (2, 3))
 
 

@@ -289,6 +289,7 @@ def test_opening_again_and_again_does_not_grow_the_journal() -> None:
     assert list(disk.names) == ["wal/000000000001.seg"]
 
 
+@pytest.mark.slow
 def test_destroy_flushes_what_is_left_and_refuses_what_comes_after() -> None:
     disk = new_disk()
     journal = Journal(WAL, disk=disk)

@@ -71,6 +71,7 @@ def with_byte(content: bytes, offset: int, value: int) -> bytes:
     return content[:offset] + bytes([value]) + content[offset + 1 :]
 
 
+@pytest.mark.slow
 def test_a_single_flipped_bit_never_loses_a_synced_entry_or_vote() -> None:
     disk, promised = small_journal()
     refused = kept = 0
@@ -91,6 +92,7 @@ def test_a_single_flipped_bit_never_loses_a_synced_entry_or_vote() -> None:
     assert kept > 500, "flips in the unused end of a file do no harm"
 
 
+@pytest.mark.slow
 def test_a_flip_in_a_flush_that_was_never_confirmed_loses_nothing_before_it() -> None:
     disk, promised = small_journal()
     journal = reopen(disk)
@@ -459,4 +461,4 @@ JournalOnABadDisk.TestCase.settings = settings(
     deadline=None,
     suppress_health_check=list(HealthCheck),
 )
-TestJournalOnABadDisk: Callable[..., object] = JournalOnABadDisk.TestCase
+TestJournalOnABadDisk: Callable[..., object] = pytest.mark.slow(JournalOnABadDisk.TestCase)

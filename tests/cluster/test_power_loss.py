@@ -25,6 +25,7 @@ from power_loss_lab import (
     let_journals_take_notes,
     put,
 )
+from support.seeds import seeds
 
 from cluster.storage.journal import Journal, JournalError
 
@@ -131,7 +132,7 @@ def check_journals(run: JournalRun, work: Path) -> int:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", seeds([1, 2, 3], in_ci=2))
 def test_a_journal_keeps_what_it_promised_whenever_the_power_goes(
     tmp_path: Path, seed: int
 ) -> None:

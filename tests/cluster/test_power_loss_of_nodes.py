@@ -33,6 +33,8 @@ from harness.deadlines import scaled
 from oms.commands import CommandKind, EnterOrder
 from replicated_exchange.embedded.ports import free_base_port
 
+pytestmark = pytest.mark.slow
+
 SEGMENT_BYTES = 4096
 
 
@@ -329,8 +331,7 @@ def test_a_node_starts_again_with_all_it_promised_whenever_the_power_goes(
     assert opened > 300, "the day is too quiet to prove anything"
 
 
-@pytest.mark.long_variants
-@pytest.mark.slow
+@pytest.mark.mutation
 @pytest.mark.parametrize(
     "left_out",
     [

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 import uvloop
+from support.seeds import seeds
 
 from cluster.server import repeated_requests
 from cluster.server.http_library import web
@@ -165,7 +166,7 @@ def test_a_known_request_inside_a_body_is_no_request(wrap):
     uvloop.run(run())
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", seeds(range(20)))
 def test_answers_keep_the_order_of_requests_however_the_bytes_are_cut(seed: int):
     draw = random.Random(seed)
 

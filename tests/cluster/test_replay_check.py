@@ -148,6 +148,7 @@ def folders(tmp_path: Path) -> NodeFolders:
     return folders
 
 
+@pytest.mark.slow
 def test_the_process_gives_the_state_or_one_sentence(folders):
     process = ReplayProcess(ExchangeService, folders)
     assert process.run(15, scaled(60)) == (STORY.next_event_seqs[15] - 1, STORY.hashes[15], 0)

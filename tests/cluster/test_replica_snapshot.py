@@ -47,6 +47,7 @@ def everything(replica: Replica) -> list[bytes]:
     return [pack(part) for part in replica.snapshot_parts()]
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(seed=st.integers(0, 2**32), entries=st.integers(0, 60), cut=st.floats(0, 1))
 def test_a_replica_restored_anywhere_goes_on_like_one_that_was_never_stopped(seed, entries, cut):

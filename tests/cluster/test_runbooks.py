@@ -186,7 +186,6 @@ async def test_a_node_with_a_damaged_segment_refuses_and_is_replaced(cluster):
     await load.finish()
 
 
-@pytest.mark.long_variants
 @pytest.mark.parametrize(
     ("fault", "sentence"),
     [

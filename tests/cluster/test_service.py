@@ -60,6 +60,7 @@ class Running:
         return state_hash
 
 
+@pytest.mark.slow
 def test_a_register_survives_a_restart_by_its_snapshot_and_its_journal(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -319,6 +319,7 @@ def test_after_a_trim_either_snapshot_may_be_damaged_or_neither(damaged: int):
     assert again.storage.replica.service.state_hash() == STORY.hashes[LENGTH]
 
 
+@pytest.mark.slow
 def test_power_loss_at_any_call_of_a_snapshot_leaves_a_node_that_starts():
     call, ended = 0, False
     while not ended:

@@ -41,6 +41,8 @@ from harness.simulation.disk import PowerLoss
 from harness.simulation.options import Options
 from harness.simulation.run import Run, as_it_was
 
+pytestmark = pytest.mark.slow
+
 
 def said_hello(store: EventStore) -> FakeTransport:
     """What a client is told that asks for all events from the first on."""

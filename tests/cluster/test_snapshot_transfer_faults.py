@@ -225,6 +225,7 @@ def test_a_damaged_marker_is_refused_with_what_to_do():
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("last", [0, 12, 30])
 def test_power_loss_at_any_call_of_a_start_on_what_arrived_changes_nothing(last: int):
     """The whole start of a node: files put in place, snapshot read, journal begun anew or kept."""

@@ -151,6 +151,7 @@ def test_a_journal_without_the_snapshots_entry_begins_anew_and_the_vote_stays(sc
     again.journal.add(b"\0", 21, 9)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scene", [*FITTING, *ANEW])
 def test_power_loss_at_any_call_of_a_start_changes_nothing(scene: Scene):
     made = MemoryDisk()
@@ -255,6 +256,7 @@ def test_trim_keeps_what_lies_between_the_two_snapshots():
     assert facts(open_storage(disk)) == expected(30, range(20, 41))
 
 
+@pytest.mark.slow
 def test_power_loss_at_any_call_of_a_trim_never_loses_an_entry_that_is_needed():
     made = disk_with(20, 30)
     call, ended = 0, False
@@ -294,6 +296,7 @@ def test_a_rebuilt_state_is_that_of_a_replica_that_was_never_stopped(snapshots: 
         assert (rebuilt.base_index, rebuilt.replayed) == (base, index - base)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("snapshots", [(), (15,), (15, 28)])
 def test_at_an_event_the_state_is_the_one_after_the_entry_that_brought_it(
     snapshots: tuple[int, ...],

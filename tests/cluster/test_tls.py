@@ -28,6 +28,8 @@ from exchange.service.replicated import ExchangeService
 from harness.deadlines import scaled
 from replicated_exchange.embedded.ports import free_base_port
 
+pytestmark = pytest.mark.slow
+
 MESSAGE = {"type": "higher_term", "term": 7}
 
 
@@ -221,7 +223,7 @@ def test_a_handshake_that_does_not_end_is_broken_off(
     run(scenario())
 
 
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 async def test_a_client_that_cannot_start_logs_the_reason_for_each_node(certificates, caplog):
     silent = await asyncio.get_running_loop().create_server(asyncio.Protocol, "127.0.0.1", 0)
     nodes = {1: Address(*silent.sockets[0].getsockname()), 2: free_address()}

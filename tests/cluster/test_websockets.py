@@ -184,6 +184,7 @@ class Wire:
         return 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("readers", "orders_per_s", "share", "rounds"),
     [

@@ -424,6 +424,7 @@ def test_every_command_query_and_event_is_in_the_table() -> None:
     assert set(MAY_ASK) == set(known_queries(ExchangeService))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("who", CREDENTIALS)
 def test_a_credential_submits_the_commands_of_its_role_and_no_other(who: str) -> None:
     allowed = {

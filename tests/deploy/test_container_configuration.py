@@ -66,6 +66,7 @@ def test_the_files_for_partitions_have_what_their_generator_writes(tmp_path: Pat
         assert found == path.read_text(), "run python -m deploy.partitioned 2"
 
 
+@pytest.mark.slow
 def test_each_process_of_each_partition_gets_a_container_and_a_certificate(tmp_path: Path) -> None:
     partitioned.write(tmp_path, 3)
     file = tmp_path / "exchange.toml"

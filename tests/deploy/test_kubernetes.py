@@ -309,6 +309,7 @@ async def test_trading_continues_when_the_machine_of_the_leader_is_lost(venue: V
     venue.wait_for_equal_hashes()
 
 
+@pytest.mark.long
 @long_only
 def test_the_feed_follows_market_data_to_its_new_address(venue: Venue) -> None:
     old = venue.pod("marketdata-1")
@@ -323,6 +324,7 @@ def test_the_feed_follows_market_data_to_its_new_address(venue: Venue) -> None:
     venue.until(gateway_hears_both_lines, "the market-data gateway hears both lines")
 
 
+@pytest.mark.long
 @long_only
 def test_a_login_holds_at_both_web_gateways(venue: Venue) -> None:
     user = json.loads(venue.command("node-1", "users", "add", "ann", "--account=ACC7", "--json"))
@@ -344,6 +346,7 @@ def test_a_login_holds_at_both_web_gateways(venue: Venue) -> None:
         venue.until(lambda: answer("gateway-web-2", path, headers=headers), path)  # noqa: B023
 
 
+@pytest.mark.long
 @long_only
 def test_each_process_has_only_its_own_keys(venue: Venue) -> None:
     def files(pod: str) -> set[str]:
@@ -356,6 +359,7 @@ def test_each_process_has_only_its_own_keys(venue: Venue) -> None:
     assert files("gateway-fix-1") == {"tls/client-fix-1.key", "tls/members.key"}
 
 
+@pytest.mark.long
 @long_only
 def test_the_kyc_webhook_takes_a_new_secret_without_a_restart(venue: Venue) -> None:
     def deliver(secret: str, state: str) -> int:
@@ -380,6 +384,7 @@ def test_the_kyc_webhook_takes_a_new_secret_without_a_restart(venue: Venue) -> N
     assert deliver(old, "REJECTED") == 401
 
 
+@pytest.mark.long
 @long_only
 def test_personal_data_stays_in_its_pod_and_survives_a_volume(venue: Venue) -> None:
     store = ("kyc", "store", "ACC3", "-")
@@ -393,6 +398,7 @@ def test_personal_data_stays_in_its_pod_and_survives_a_volume(venue: Venue) -> N
     assert "Example Ltd" in venue.command("personal-data-1", "kyc", "person", "ACC3")
 
 
+@pytest.mark.long
 @long_only
 def test_the_pod_monitor_gives_each_process_its_labels(venue: Venue) -> None:
     """The test takes the place of the Prometheus Operator, and of the discovery of pods."""
@@ -433,6 +439,7 @@ def test_the_pod_monitor_gives_each_process_its_labels(venue: Venue) -> None:
         assert "exchange_build_info" in fetch(f"http://{each['__address__']}/metrics", scaled(10.0))
 
 
+@pytest.mark.long
 @long_only
 async def test_an_upgrade_adds_a_member_and_restarts_only_changed_pods(venue: Venue) -> None:
     secrets, before = venue.secrets(), dict(venue.kubelet.pods)
@@ -485,6 +492,7 @@ def _admits(policies: Any, side: str, pod: Any, peer: Any, port: int, protocol: 
     return not own or any(fits(rule) for each in own for rule in each.get(side, ()))
 
 
+@pytest.mark.long
 @long_only
 def test_the_network_policies_admit_the_connections_that_were_seen_and_no_stranger(
     venue: Venue,
@@ -517,6 +525,7 @@ def test_the_network_policies_admit_the_connections_that_were_seen_and_no_strang
         assert not _admits(policies, "ingress", target, peer, port, protocol), port
 
 
+@pytest.mark.long
 @long_only
 @pytest.mark.parametrize(
     "values",
@@ -541,6 +550,7 @@ def test_the_api_server_accepts_other_values(venue: Venue, values: str) -> None:
     assert "statefulset.apps/" in venue.plane.output(*line.split(), stdin=rendered)
 
 
+@pytest.mark.long
 @long_only
 def test_certificates_are_renewed(venue: Venue) -> None:
     old = venue.secrets()
@@ -557,6 +567,7 @@ def test_certificates_are_renewed(venue: Venue) -> None:
     venue.wait_for_equal_hashes()
 
 
+@pytest.mark.long
 @long_only
 async def test_a_backup_is_restored(venue: Venue) -> None:
     def copy(source: str, name: str, target: str) -> None:

@@ -53,6 +53,7 @@ def test_links_fit_the_site(root, written, shown):
     assert manual.for_site(root, page) == shown
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("link", "fails"),
     [("../README.md#start", False), ("gone.md", True), ("../README.md#gone", True)],

@@ -49,7 +49,7 @@ from replicated_exchange.embedded.ports import free_port
 
 pytestmark = [
     pytest.mark.docker,
-    pytest.mark.skipif("DOCKER_DRILL" not in os.environ, reason="make docker-drill runs it"),
+    pytest.mark.drill,
     pytest.mark.skipif(not engine_is_there(), reason="no Docker engine answers"),
 ]
 

@@ -27,7 +27,6 @@ from oms.version import RULES_VERSION
 
 pytestmark = [
     pytest.mark.docker,
-    pytest.mark.long,
     pytest.mark.skipif(not engine_is_there(), reason="no Docker engine answers"),
 ]
 

@@ -11,7 +11,6 @@ from support.guide_reader import GUIDES, ROOT, Reader
 
 pytestmark = [
     pytest.mark.docker,
-    pytest.mark.long,
     pytest.mark.skipif(not engine_is_there(), reason="no Docker engine answers"),
 ]
 

@@ -24,6 +24,8 @@ from harness.deadlines import scaled
 from protocols import fix
 from replicated_exchange import CommandFailed, EmbeddedError, Exchange
 
+pytestmark = pytest.mark.slow
+
 PAGE = Path(__file__).parents[2] / "docs/use/python-tests.md"
 MONDAY = "2027-03-01T10:00"
 
@@ -283,7 +285,6 @@ def test_a_service_that_fails_is_reported_with_its_log(tmp_path):
     assert re.search(r"^2027-03-01T15:00:\S+ ERROR .*in use", log, re.MULTILINE)
 
 
-@pytest.mark.slow
 def test_the_fixture_is_fresh_reports_events_and_costs_other_runs_no_import(tmp_path):
     example = re.search(r"```python\n(import pytest.*?)```", PAGE.read_text(), re.DOTALL)[1]
     (tmp_path / "test_b.py").write_text(

@@ -243,7 +243,7 @@ CASES = [
 ]
 
 
-@pytest.mark.long_variants
+@pytest.mark.slow
 @pytest.mark.parametrize(("zone", "first_day", "has_schedule"), CASES)
 def test_every_view_gives_each_trade_the_same_date(tmp_path, zone, first_day, has_schedule):
     schedule = AROUND_THE_CLOCK if has_schedule else None
@@ -264,7 +264,7 @@ def test_every_view_gives_each_trade_the_same_date(tmp_path, zone, first_day, ha
         assert views.differences() == {}, views.expected
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "dates"),
     [

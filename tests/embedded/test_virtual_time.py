@@ -10,6 +10,8 @@ import pytest
 
 from replicated_exchange import Exchange
 
+pytestmark = pytest.mark.slow
+
 SCHEDULE = {"trading_day.enabled": True}
 
 
@@ -39,7 +41,6 @@ def test_a_seed_repeats_exactly_and_another_one_differs():
     assert a_morning(2)["events"] != first["events"]
 
 
-@pytest.mark.slow
 def test_a_seed_repeats_in_a_process_with_other_hashes_of_strings():
     surroundings = os.environ | {"PYTHONHASHSEED": "4711"}
     printed = subprocess.check_output([sys.executable, __file__], env=surroundings)

@@ -28,7 +28,6 @@ async def list_instrument(exchange, symbol):
     await exchange.verb("market", "open", symbol)
 
 
-@pytest.mark.long
 @AT_ANY_DATE
 @pytest.mark.usefixtures("reserved_growth")
 async def test_the_cash_of_a_release_pays_for_a_trade_in_a_new_partition(tmp_path):
@@ -61,8 +60,7 @@ async def test_the_cash_of_a_release_pays_for_a_trade_in_a_new_partition(tmp_pat
         assert 100 * 50_0000 <= cash - shown["cash"] < 101 * 50_0000  # with the fee
 
 
-@pytest.mark.long
-@pytest.mark.embedded(start="now")  # for the certificates
+@pytest.mark.embedded
 @pytest.mark.usefixtures("reserved_growth")
 async def test_two_partitions_with_tls_become_three_and_none_can_be_removed(tmp_path):
     async with embedded_exchange(tmp_path, tls=True, partitions=2) as two:

@@ -9,7 +9,7 @@ from support.embedded import embedded_exchange
 from support.new_members import NEW, reports_of_a_trade
 
 
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 @pytest.mark.parametrize("tls", [False, True], ids=["plain", "with roles"])
 async def test_what_is_new_in_the_file_takes_part_at_once(tls: bool, tmp_path: Path) -> None:
     async with embedded_exchange(tmp_path / "x", tls=tls) as local:

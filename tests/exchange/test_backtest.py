@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 from support.recorded_flow import itch_file
+from support.seeds import seeds
 
 from exchange.cli import cli
 from harness.deadlines import scaled
@@ -248,7 +249,7 @@ def test_a_mistake_of_the_strategy_ends_the_run_with_its_time(flow, mistake, sen
     assert sentence in str(failure.value.__cause__)
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", seeds([1, 2]))
 def test_result_strategy_and_ledger_agree_after_random_orders(seed, monkeypatch):
     class Gambler(Strategy):
         def on_start(self):
@@ -397,7 +398,7 @@ def wall(my, quote):
         my.buy("AAPL", 5_000, quote.bid)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize(("push", "dumps"), [(small_trades, 1), (wash_trades, 1), (wall, 0)])
 def test_pushing_the_simulated_traders_does_not_pay(push, dumps):
     result = backtest(Pump(push, dumps), Settings(minutes=1, seed=3, cash=10_000_000))
@@ -493,6 +494,7 @@ class S(Strategy):
 """
 
 
+@pytest.mark.slow
 def test_each_of_several_runs_starts_with_fresh_code(tmp_path, flow):
     (tmp_path / "helper.py").write_text("runs = 0\n")
     (tmp_path / "mine.py").write_text(STATEFUL)
@@ -522,6 +524,7 @@ def test_a_failure_of_one_of_several_runs_names_its_seed(tmp_path, line, sentenc
     assert (done.exception.code, sentence in str(done.exception)) == (1, True)
 
 
+@pytest.mark.slow
 def test_a_failure_shows_only_the_lines_of_the_user(tmp_path):
     path = tmp_path / "mine.py"
     path.write_text(

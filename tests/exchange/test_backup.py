@@ -141,7 +141,7 @@ def test_a_backup_is_for_its_owner_alone(production: Production) -> None:
     )
 
 
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 async def test_restored_elsewhere_it_is_what_the_exchange_was_at_that_event(
     production: Production, tmp_path: Path
 ) -> None:
@@ -334,7 +334,7 @@ def test_another_exchange_is_made_only_as_a_copy_with_names_of_its_own(
     assert "marketdata.feed_session" in refusal(confusing, backup, "--as-copy")
 
 
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 async def test_nodes_restored_one_by_one_are_one_cluster_and_refuse_one_that_was_left_out(
     production: Production, target: Path
 ) -> None:

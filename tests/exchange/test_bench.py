@@ -177,7 +177,7 @@ PROMISED = {
 """Of every throughput run, by docs/internals/performance.md."""
 
 
-@pytest.mark.long_variants
+@pytest.mark.long
 @pytest.mark.processes
 @pytest.mark.parametrize("entry", ["fix", "ouch"])
 def test_throughput_prints_what_the_contract_says(entry: str) -> None:

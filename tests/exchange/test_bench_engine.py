@@ -83,6 +83,7 @@ def test_an_order_is_spoken_of_by_the_number_that_it_has(flow):
             orders[message.order_id] = message._replace(number=number)
 
 
+@pytest.mark.slow
 def test_commands_of_a_flow_are_what_the_exchange_expects():
     flow = CommandFlow(instruments=5, open_orders=1_000)
     machine = ExchangeStateMachine()
@@ -111,6 +112,7 @@ def test_everything_is_measured():
     assert all(cost > 0 for cost in costs.values())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", ["crossing-all-or-none", "all-or-none-in-a-group", "all-or-none-pegs-that-cross"]
 )
@@ -119,6 +121,7 @@ def test_the_orders_that_a_member_leaves_in_the_books_keep_the_others_in_the_cor
     assert facts["python_share"] < 0.01 if native.IS_COMPILED else facts["python_share"] >= 1
 
 
+@pytest.mark.slow
 def test_a_member_that_asks_too_much_gets_few_answers():
     answered = measure_members(["order-queries"], 10_000)["order-queries"]["answered"]
     assert 3 <= answered <= 6, "of 100: three at once, and then one in five entries"

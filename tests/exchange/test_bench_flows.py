@@ -10,6 +10,7 @@ from collections import Counter
 from types import SimpleNamespace
 
 import pytest
+from support.seeds import seeds
 
 import native
 from cluster.settings import Address
@@ -59,7 +60,7 @@ def test_the_self_trade_flow_is_the_plain_one_with_a_group_on_every_order():
     assert [step._replace(self_trade_group=0) for step in steps] == Flow("1", SYMBOLS).steps
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(range(3)))
 def test_mixed_crossing_orders_find_their_shares_however_sessions_are_mixed(seed):
     chooser = random.Random(seed)
     flows = [iter(Flow(f"{seed}/{n}", SYMBOLS, MIXED).steps) for n in range(3)]
@@ -76,6 +77,7 @@ def test_mixed_crossing_orders_find_their_shares_however_sessions_are_mixed(seed
     assert not any(near.values())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("entry", ["fix", "ouch"])
 def test_the_mixed_flow_trades_prevents_refills_and_moves_the_pegs(entry):
     node = state_machine_load.Node(Market(entry=entry, clients=2, symbols=5, flow="mixed"))
@@ -97,6 +99,7 @@ def test_the_mixed_flow_trades_prevents_refills_and_moves_the_pegs(entry):
     assert node.events[EventKind.ORDER_REJECTED] + node.events[EventKind.NUMBER_REJECTED] == 0
 
 
+@pytest.mark.slow
 def test_a_flow_is_measured_with_its_share_in_python():
     try:
         facts = state_machine_load.measure_flow("plain", "ouch", 1_000, clients=1)
@@ -119,6 +122,7 @@ def test_a_sweep_trades_the_orders_of_its_round():
     assert sizes == {100: 98, 50: 2}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("entry", ["fix", "ouch"])
 def test_under_rules_5_a_sweep_makes_the_other_clients_wait(entry):
     node = state_machine_load.Node(

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from support.seeds import seeds
 
 from cluster.settings import Address
 from exchange.config import file as configuration
@@ -91,7 +92,7 @@ def test_numbers_go_on_from_cycle_to_cycle(flow: Flow) -> None:
     assert flow.cancel_of(flow.target(number) + CYCLE) == number + CYCLE
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(range(3)))
 def test_crossing_orders_find_what_they_take_however_sessions_are_mixed(seed: int) -> None:
     chooser = random.Random(seed)
     flows = [Flow(f"{seed}/{n}", SYMBOLS) for n in range(3)]
@@ -141,6 +142,7 @@ def test_ouch_frames_of_any_cycle_are_what_the_flow_says(flow: Flow, first: int)
                 assert names == (flow.target(number) + 1, number + 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", BEGIN_STRINGS)
 @pytest.mark.parametrize("first", [0, CYCLE + 4_000, 99_001, 10**6 - 700, FIX_REQUESTS_MAX - 1_500])
 def test_fix_frames_are_the_bytes_of_the_encoder(first: int, version: str) -> None:

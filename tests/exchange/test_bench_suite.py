@@ -61,6 +61,7 @@ def facts() -> dict[str, Any]:
     }
 
 
+@pytest.mark.slow
 def test_the_machine_is_calibrated(tmp_path: Path) -> None:
     found = calibrate(tmp_path)
     assert found.keys() == {
@@ -170,6 +171,7 @@ def test_a_history_that_is_none_is_refused_with_a_sentence(
     assert "line 1: not a line of schema 1" in refusal({"schema": 0})
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(find_spec("matplotlib") is None, reason="matplotlib is not installed")
 def test_a_page_holds_everything_itself(facts: dict[str, Any]) -> None:
     page = make_page(facts)
@@ -182,6 +184,7 @@ def test_a_page_holds_everything_itself(facts: dict[str, Any]) -> None:
     assert 'href="http' not in without_names.replace("https://matplotlib.org/", "")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(find_spec("matplotlib") is None, reason="matplotlib is not installed")
 def test_a_plot_without_its_measurement_is_left_out(facts: dict[str, Any]) -> None:
     facts["results"] = {"ouch window 100": result(1_000)}

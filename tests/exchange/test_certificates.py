@@ -23,6 +23,8 @@ from exchange.config.settings import tls_settings
 from exchange.new_folder import write_exchange_folder
 from exchange.wiring.running import run_process
 
+pytestmark = pytest.mark.slow
+
 NAMES = {
     "node-1",
     "node-2",

@@ -335,6 +335,7 @@ def test_a_node_is_found_however_its_number_was_given(arguments: str, tmp_path: 
             process.kill()
 
 
+@pytest.mark.slow
 def test_the_check_of_a_container_without_a_process_fails(tmp_path: Path) -> None:
     write_exchange_folder(tmp_path / "x")
     done = subprocess.run(
@@ -547,6 +548,7 @@ def test_bust_says_where_the_number_of_a_trade_is(nobody: str) -> None:
         assert "TrdMatchID(880)" in refused.stderr
 
 
+@pytest.mark.slow
 def test_a_verb_that_needs_no_state_machine_starts_without_loading_it() -> None:
     program = "import sys, exchange.cli, exchange.commands.run; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()

@@ -12,7 +12,6 @@ CHANGES = {"addresses.web": '["127.0.0.1:8080"]', "addresses.web_http": '["127.0
 UP, PASTE = "\x1b[A", "\x1b[200~{}\x1b[201~"
 
 
-@pytest.mark.long
 @pytest.mark.embedded(start=None)
 async def test_keys_updates_and_ends_in_an_ordinary_and_a_dumb_terminal(tmp_path) -> None:
     async with embedded_exchange(tmp_path, CHANGES) as exchange:

@@ -118,11 +118,13 @@ def test_verify_can_open_every_format():
     assert opened == {kind.format for kind in KINDS}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("archive", ["4fe7170-killed", "d73f73d-killed"])
 def test_the_files_of_each_release_have_a_kind(archive, tmp_path):
     assert list(unknown_files(unpacked(archive, tmp_path) / "data")) == []
 
 
+@pytest.mark.slow
 def test_a_backup_and_verify_name_unknown_files(data):
     strangers = [data / name for name in ("gateway-fix/notes", "node-2/wal/x.bak", "reports")]
     for path in strangers[:2]:
@@ -139,6 +141,7 @@ def test_a_backup_and_verify_name_unknown_files(data):
     assert "gateway-fix/notes" not in read_manifest(Path("part")).files
 
 
+@pytest.mark.slow
 def test_a_reset_sets_everything_aside_but_logs_and_unknown_files(data):
     (data / "log").mkdir()
     (data / "log" / "node-1.log").write_text("a line")
@@ -153,6 +156,7 @@ def test_a_reset_sets_everything_aside_but_logs_and_unknown_files(data):
     assert "has no data" in typed("reset", "--yes").text
 
 
+@pytest.mark.slow
 def test_a_rescue_copies_by_the_table_and_names_folders_that_are_ahead(data):
     for name in ("snapshots/00000000000000000005.damaged", "events/notes"):
         (data / "node-1" / name).write_text("?")
@@ -171,6 +175,7 @@ def test_a_rescue_copies_by_the_table_and_names_folders_that_are_ahead(data):
 # --- verify ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_verify_changes_nothing(data, backup):
     def stored():
         """The shared memory of SQLite holds no data."""
@@ -217,6 +222,7 @@ DAMAGE = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", DAMAGE)
 def test_verify_finds_damage_in_a_data_folder(data, what):
     name, damage = DAMAGE[what]
@@ -299,6 +305,7 @@ def test_a_restore_names_the_database_that_its_backup_lacks(data, backup):
         assert f"{JOURNAL} is NOT in this backup (damaged)" in answer.text
 
 
+@pytest.mark.slow
 def test_verify_refuses_unfinished_work_and_names_files_outside_the_manifest(data, backup):
     (backup / "gateway-fix/CLIENT77.store").write_text("hi")
     answer = typed("verify", backup)
@@ -339,6 +346,7 @@ def test_a_restore_on_a_full_disk_names_the_room_that_it_needs(data, backup, wor
 # --- restore --------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("session", ["8B7ZIQB51Y", "NEXTFEED01"])
 def test_a_restore_in_place_cuts_back_the_candles_that_a_backup_lacks(data, backup, session):
     last, rows = read_manifest(backup).feed_message, "SELECT * FROM candles"
@@ -448,6 +456,7 @@ def test_wrong_keys_are_refused_with_a_sentence(data, encrypted, key):
         assert secret[:-1] not in answer.text
 
 
+@pytest.mark.slow
 def test_changed_and_missing_bytes_are_refused_and_the_whole_is_restored(data, encrypted, key):
     remove_nodes_and_gateways(data)
     whole, before, piece = encrypted.read_bytes(), files_in(data), 65_536 + 16
@@ -488,6 +497,7 @@ def test_an_archive_can_only_have_plain_files_inside(name, kind, key, tmp_path):
     assert not (tmp_path / "out").exists()
 
 
+@pytest.mark.slow
 def test_a_large_file_passes_in_bounded_memory(key, tmp_path):
     (tmp_path / "large").write_bytes(Random(1).randbytes(1 << 20) * 24)
     keys = read_keys(key)

@@ -51,7 +51,7 @@ def test_months_and_times_count_from_the_date_at_the_exchange():
     assert dates.time_option("--from", "0:01", AUCKLAND) == start_ns + 60 * 10**9
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_today_is_that_of_the_nodes_or_the_store_and_not_of_the_file():
     settings = {"trading_day.time_zone": "Pacific/Auckland"}
     with Exchange(start="2027-01-01T01:00", settings=settings) as exchange:

@@ -84,6 +84,7 @@ def test_each_difference_names_the_key_both_values_and_what_to_do(tmp_path: Path
     assert differences(config, held_by(load(path), command)) == []
 
 
+@pytest.mark.slow
 def test_thousands_of_differences_are_a_sentence_for_each_key() -> None:
     instruments = [{"symbol": f"S{n}"} for n in range(8_000)]
     held = held_by(parse({"instruments": instruments}))

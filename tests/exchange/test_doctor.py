@@ -392,6 +392,7 @@ def test_peers_that_differ(tmp_path, changes, builds, expected):
 # --- the verb -------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_the_verb_finds_real_limits_and_a_real_port(tmp_path):
     def lower_limits():
         resource.setrlimit(resource.RLIMIT_NOFILE, (512, 512))

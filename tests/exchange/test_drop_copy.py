@@ -65,7 +65,7 @@ async def test_every_report_is_copied_once_whoever_is_killed(tmp_path: Path) -> 
         await run(exchange)
 
 
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 async def test_the_copy_of_all_web_sessions_has_the_customers_who_sign_up(tmp_path: Path) -> None:
     more = READER.replace('"CLIENT1", "CLIENT2"', '"web-*"')
     async with signup_lab(tmp_path, more=more) as site:

@@ -54,7 +54,7 @@ async def lines(local, *words):
     ]
 
 
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 async def test_events_as_lines_with_roles(tmp_path):
     async with embedded_exchange(tmp_path, tls=True) as local:
         await trade(local, "OUCH1", "CLIENT1", 1)
@@ -124,6 +124,7 @@ async def test_the_consumer_of_the_guide_continues_and_notices_a_restore(tmp_pat
         assert "the exchange was restored or rescued" in await consume()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["schema", "reference"])
 def test_output_to_a_full_disk_ends_with_a_sentence(name):
     with Path("/dev/full").open("w") as full:

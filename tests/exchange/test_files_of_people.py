@@ -264,6 +264,7 @@ def test_a_password_from_a_file_of_windows_is_hashed():
     assert PasswordHash.parse(done.stdout.strip()).fits("sesame")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("foreign", ["gateway.py", "marketdata/__init__.py"])
 def test_a_start_names_a_foreign_package_and_does_not_run_it(tmp_path, foreign):
     (tmp_path / foreign).parent.mkdir(exist_ok=True)

@@ -50,6 +50,7 @@ def test_the_first_word_of_an_old_name_kills_nothing():
     assert output("kill", "--help") == output("cluster", "kill-leader", "--help")
 
 
+@pytest.mark.slow
 def test_no_help_says_verb():
     texts = {name: output(*name.split(), "--help").lower() for name in all_commands()}
     assert [name for name, text in texts.items() if re.search(r"\bverbs?\b", text)] == []
@@ -101,6 +102,7 @@ def test_a_split_has_both_names():
     assert "Example: exchange instruments split" in output("instruments", "split", "--help")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("bash"), reason="needs bash")
 @pytest.mark.parametrize(
     ("typed", "offered"),
@@ -163,10 +165,12 @@ def test_help_version_and_the_completion_of_names_load_no_command():
     assert not among(loaded, {*_HEAVY, "asyncio", "cluster", "oms", "exchange.commands", "harness"})
 
 
+@pytest.mark.slow
 def test_the_help_of_a_command_loads_no_heavy_library():
     assert not among(loaded_by(*(f"{name} --help" for name in all_commands())), _HEAVY)
 
 
+@pytest.mark.slow
 def test_status_loads_little(tmp_path):
     """The configuration imports commands and events from their own modules (oms/exports.py)."""
     write_exchange_folder(tmp_path, base_port=free_base_port())

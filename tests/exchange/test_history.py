@@ -22,6 +22,8 @@ from harness.local import new_local_exchange
 from oms.events import EventKind
 from oms.state.invariants import check_invariants
 
+pytestmark = pytest.mark.slow
+
 OPEN_ORDERS, COMMANDS, SPECIAL_PERCENT, NAMES = 700, 1_200, 15, 300
 
 

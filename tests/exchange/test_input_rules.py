@@ -34,6 +34,7 @@ def with_values():
     return [each for each in all_parameters() if not getattr(each[2], "is_flag", False)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ["", " \t"])
 def test_no_value_may_be_empty_unless_its_help_says_what_that_means(text):
     assert len(with_values()) > 800
@@ -47,6 +48,7 @@ def test_no_value_may_be_empty_unless_its_help_says_what_that_means(text):
             assert refusal.value.param is parameter, name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("typed", [b"St\xf6rung", b"half of \xe2\x82"])
 def test_only_the_name_of_a_file_may_have_bytes_that_are_not_utf_8(typed):
     text = typed.decode(errors="surrogateescape")

@@ -5,6 +5,7 @@ import subprocess
 import sys
 import tomllib
 
+import pytest
 from support.operations_lab import ADDRESS
 from support.web_lab import TWO_GATEWAYS
 
@@ -76,6 +77,7 @@ def test_a_port_in_use_is_not_given() -> None:
         assert not is_locked(port)
 
 
+@pytest.mark.slow
 def test_a_long_run_releases_its_oldest_ports(monkeypatch) -> None:
     monkeypatch.setattr(ports, "_is_free", lambda port: True)
     first = 1_000_000 + 1_000 * ports.free_port()  # no port, so no other run has it

@@ -15,7 +15,7 @@ from harness.report import settle
 from harness.trading.traders import Trader
 from protocols.fix_dictionary import VERSIONS
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 GATEWAY = "gateway-market-data"
 SYMBOLS = ("AAPL", "MSFT")

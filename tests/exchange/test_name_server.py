@@ -14,7 +14,6 @@ from harness.machines import missing
 LAB = Path(__file__).with_name("name_server_lab.py")
 
 
-@pytest.mark.long
 @pytest.mark.processes
 @pytest.mark.slow
 @pytest.mark.skipif(missing() is not None, reason=str(missing()))

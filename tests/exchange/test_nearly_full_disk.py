@@ -98,7 +98,6 @@ async def operators_see_it(lab):
 @pytest.mark.processes
 @pytest.mark.slow
 @needs_mounts
-@pytest.mark.long
 async def test_orders_are_refused_while_the_disk_of_any_node_is_nearly_full(tmp_path):
     local = new_local_exchange(tmp_path / "x", WITH_WEB | ADDRESS)
     folder = local.config.data_dir / "node-3"

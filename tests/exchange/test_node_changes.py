@@ -66,7 +66,6 @@ def pauses_in_logs(exchange: LocalExchange) -> Iterator[str]:
             yield f"{ending.split(': ', 1)[1]}: no leader for {pause_ms:.0f} ms"
 
 
-@pytest.mark.long
 @pytest.mark.processes
 async def test_the_leader_is_replaced_under_exchange_up(tmp_path: Path):
     async with local_exchange(tmp_path / "exchange") as exchange:
@@ -86,7 +85,6 @@ async def test_the_leader_is_replaced_under_exchange_up(tmp_path: Path):
             exchange.config.process(NODE, old)
 
 
-@pytest.mark.long
 @pytest.mark.processes
 async def test_a_node_that_is_killed_while_it_is_removed_is_forgotten(tmp_path: Path):
     async with local_exchange(tmp_path / "exchange") as exchange:
@@ -101,7 +99,7 @@ async def test_a_node_that_is_killed_while_it_is_removed_is_forgotten(tmp_path: 
         assert f"node {old} is not connected" not in str(await verb(exchange, "status"))
 
 
-@pytest.mark.long
+@pytest.mark.drill
 @pytest.mark.processes
 def test_three_nodes_become_five_and_three_again_under_load(tmp_path: Path, capsys):
     async def story(drill: Drill) -> None:

@@ -232,7 +232,6 @@ async def test_a_process_without_a_configured_spare_is_no_warning(tmp_path):
         assert "WARNING" not in shown
 
 
-@pytest.mark.long
 @pytest.mark.embedded
 async def test_the_operations_page_shows_who_serves(tmp_path):
     async def look():
@@ -248,7 +247,7 @@ async def test_the_operations_page_shows_who_serves(tmp_path):
         assert await look() == ([], [f"{SPARE} has no spare"])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_embedded_exchange_gives_the_address_that_serves():
     with Exchange(start="2027-03-01T10:00", spares=True) as exchange:
         first, spare = exchange.fix_addresses
@@ -288,7 +287,6 @@ async def test_a_spare_starts_from_the_backup_of_the_other_folder(tmp_path):
         assert not (lab.folder(SPARE) / "before-rebuild").exists()
 
 
-@pytest.mark.long
 @pytest.mark.embedded
 @pytest.mark.parametrize("lost", [None, FIRST, SPARE])
 async def test_a_restored_exchange_has_its_spares(tmp_path, lost):

@@ -72,7 +72,7 @@ def test_each_command_with_json_is_in_the_tour_or_left_out_by_name():
             assert any(f"{name} ".startswith(f"{each} ") for each in LEFT_OUT), name
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_new_keys_name_their_units_and_tables_have_one_style(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "teams.csv").write_text("team\nBulls\nBears\n")
@@ -96,6 +96,7 @@ def faults_of_tables(text):
             yield f"no zone in {title!r}"
 
 
+@pytest.mark.slow
 def test_both_lists_of_trades_look_alike():
     with traded() as exchange:
         exchange.settle()

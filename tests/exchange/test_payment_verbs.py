@@ -69,7 +69,6 @@ async def test_a_script_can_repeat_a_payment_and_a_person_is_asked(tmp_path, mon
         assert "is an equal payment" in await exchange.refusal("approvals", "approve", change)
 
 
-@pytest.mark.long
 async def test_a_dividend_and_its_dates_are_corrected_by_one_command(tmp_path):
     async with embedded_exchange(tmp_path / "x", with_pages=True) as exchange:
 

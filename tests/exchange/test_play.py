@@ -142,7 +142,6 @@ async def test_two_firms_keep_the_recorded_order_through_a_leader_kill(tmp_path)
 
 
 @pytest.mark.slow
-@pytest.mark.long
 @pytest.mark.parametrize("entry", ENTRIES)
 async def test_the_hour_of_aapl_with_a_leader_kill(tmp_path, entry):
     path = public_file(AAPL_HOUR)
@@ -308,7 +307,6 @@ async def test_hidden_executions_fill_a_better_order_and_are_trades(tmp_path, en
         await user.stop()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("entry", ENTRIES)
 async def test_a_play_follows_the_orderbook_file_and_warns_without_it(tmp_path, entry):
     day = Flow({"XYZ": 1_000_000}, 200, is_itch=False, halts=False).lines
@@ -343,7 +341,6 @@ async def test_a_play_follows_the_orderbook_file_and_warns_without_it(tmp_path, 
         await user.stop()
 
 
-@pytest.mark.long
 async def test_a_databento_file_is_played_exactly(tmp_path):
     flow = Flow({"AAPL": 1_000_000, "NEW": 123_400}, 400, is_itch=False, halts=False)
     (path := tmp_path / "day.mbo.csv.gz").write_bytes(gzip.compress(flow.databento()))
@@ -354,7 +351,6 @@ async def test_a_databento_file_is_played_exactly(tmp_path):
         await assert_played_exactly(local, flow, facts)
 
 
-@pytest.mark.long
 async def test_a_play_calls_an_auction_for_overlapping_orders_and_warns_of_rejections(tmp_path):
     records = (
         *(("A", "B", 1_005_000, 9, 1), ("A", "A", 995_000, 9, 2)),
@@ -417,8 +413,7 @@ max_messages_per_s = 40
             assert facts["orders_left"] == 0
 
 
-@pytest.mark.long
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 async def test_an_exchange_with_tls_and_passwords(tmp_path, lab):
     flow, path = lobster_file(tmp_path, 200)
     (tmp_path / "wrong.csv").write_text(

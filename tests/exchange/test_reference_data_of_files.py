@@ -151,6 +151,7 @@ def test_what_no_log_may_begin_with_is_refused(text: str, said: list[str]) -> No
         assert part in str(caught.value)
 
 
+@pytest.mark.slow
 def test_more_instruments_than_the_feed_can_number_are_refused() -> None:
     document = {"instruments": [{"symbol": f"S{n}"} for n in range(65_536)]}
     with pytest.raises(ConfigError, match="instruments: there are 65536; at most 65535"):

@@ -46,6 +46,8 @@ from protocols.ouch50_messages import AccountQuery, AccountQueryResponse, EnterO
 from protocols.standard_webhooks import key_of, signed_headers
 from replicated_exchange.clients.ouch_client import OuchClient
 
+pytestmark = pytest.mark.slow
+
 RULES = 5
 
 
@@ -230,7 +232,6 @@ async def test_a_backup_is_restored_without_the_personal_data_that_were_erased_l
         await opened.check_rules(RULES_VERSION)
 
 
-@pytest.mark.long
 @AT_ANY_DATE
 async def test_the_archive_continues_the_backup_into_long_work_and_over_an_upgrade(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -114,6 +114,7 @@ class Opened(OpenedRelease):
         await self.check_rules(RULES_VERSION)
 
 
+@pytest.mark.slow
 @BOTH_BUILDS
 @BOTH_FOLDERS
 def test_a_replay_gives_each_event_its_number_and_entry_and_reaches_the_same_state(

@@ -300,6 +300,7 @@ async def members_continue(opened: Opened) -> None:
     await opened.check_statement()
 
 
+@pytest.mark.slow
 @BOTH_BUILDS
 def test_each_node_replays_to_the_state_of_the_release(
     is_compiled: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

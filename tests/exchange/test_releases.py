@@ -57,7 +57,6 @@ def test_what_a_stopped_release_holds_can_be_compared_with_its_file(tmp_path: Pa
     assert differences(config, held) == []
 
 
-@pytest.mark.long_variants
 @pytest.mark.processes
 @pytest.mark.embedded(start=None)  # for the commands
 @BOTH_BUILDS

@@ -30,7 +30,7 @@ def states(config: str) -> dict[str, str]:
 
 
 @pytest.mark.slow
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 async def test_each_certificate_opens_what_its_role_needs(tmp_path: Path) -> None:
     exchange = new_embedded_exchange(tmp_path, tls=True)
     mine = str(exchange.config.source)

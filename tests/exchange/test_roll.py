@@ -208,6 +208,7 @@ def test_a_gateway_that_waits_is_ready_only_at_the_waiting_site(statuses, monkey
         west.wait_for("gateway-fix")
 
 
+@pytest.mark.slow
 def test_an_old_operations_page_with_https_is_an_obstacle_to_the_finish(tmp_path, monkeypatch):
     async def build_of(address, has_https):
         return {"rules": str(RULES_VERSION if has_https else NEXT_RULES)}
@@ -283,7 +284,7 @@ def command_of(path: Path, *line: object) -> Path:
     return path
 
 
-@pytest.mark.long
+@pytest.mark.drill
 @pytest.mark.processes
 def test_an_upgrade_under_load_loses_and_doubles_nothing(tmp_path, capsys, monkeypatch):
     program = next_release.install(tmp_path / "next")
@@ -329,7 +330,6 @@ def test_an_upgrade_under_load_loses_and_doubles_nothing(tmp_path, capsys, monke
         print(f"{drill.requests:,} requests, none lost or doubled")
 
 
-@pytest.mark.long
 @pytest.mark.processes
 def test_each_release_takes_the_snapshots_of_the_other_and_all_go_back(tmp_path, monkeypatch):
     program = next_release.install(tmp_path / "next")
@@ -391,16 +391,16 @@ def initialized_by(program: Path, tmp_path: Path) -> Config:
 
 SHARING_RELEASES = {"21407493": 5, "65b2a1e1": 6}
 """The releases that run in one cluster with this program, and their rules."""
+EACH_RELEASE = pytest.mark.parametrize(
+    "commit", [pytest.param("21407493", marks=pytest.mark.drill), "65b2a1e1"]
+)
 
 
-@pytest.mark.long
 @pytest.mark.processes
-@pytest.mark.parametrize(("commit", "rules"), SHARING_RELEASES.items())
-def test_an_upgrade_from_a_release_under_load_loses_and_doubles_nothing(
-    commit, rules, tmp_path, capsys
-):
+@EACH_RELEASE
+def test_an_upgrade_from_a_release_under_load_loses_and_doubles_nothing(commit, tmp_path, capsys):
     """Each release leads the other, and a node goes back on a snapshot of this program."""
-    released = program_of(commit, tmp_path)
+    released, rules = program_of(commit, tmp_path), SHARING_RELEASES[commit]
     # The release's `exchange up` passes its environment on.
     own_environment = "env", "-u", "PYTHONPATH", "-u", "EXCHANGE_PYTHON_ONLY"
     program = command_of(tmp_path / "current", *own_environment, *run_module("exchange"))
@@ -437,9 +437,8 @@ def test_an_upgrade_from_a_release_under_load_loses_and_doubles_nothing(
         print(f"{drill.requests:,} requests, none lost or doubled")
 
 
-@pytest.mark.long
 @pytest.mark.processes
-@pytest.mark.parametrize("commit", SHARING_RELEASES)
+@EACH_RELEASE
 async def test_web_gateways_of_a_release_and_of_this_program_serve_nodes_of_the_other(
     commit, tmp_path
 ):
@@ -483,7 +482,7 @@ async def test_web_gateways_of_a_release_and_of_this_program_serve_nodes_of_the_
         await exchange.stop()
 
 
-@pytest.mark.long
+@pytest.mark.drill
 @pytest.mark.processes
 def test_the_pause_of_an_upgrade_from_d73f73d(tmp_path, capsys):
     """The steps of the runbook, with the program of that commit from the repository."""

@@ -14,7 +14,7 @@ from oms.commands import CommandKind as Kind
 from oms.events.routing import OF_THE_ROUTER
 from oms.terms import Instruction, Terms
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 PATIENCE_S = 60
 SUBSCRIBER = '[[market_data_sessions]]\ncomp_id = "MD1"\n'

@@ -71,6 +71,7 @@ def test_the_rule_finds_advice_to_move_or_delete_by_hand(advice):
     assert is_harmful(advice)
 
 
+@pytest.mark.slow
 def test_no_message_and_no_runbook_moves_or_deletes_data_by_hand():
     found = [
         f"{name}:{line}: {text}"

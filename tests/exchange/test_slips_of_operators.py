@@ -86,7 +86,7 @@ async def test_imports_obey_the_limit_and_a_second_booking_is_doubted(tmp_path, 
         assert "by case" not in await warnings("deposit", "ACC1", "500", "--reference", "Wire a")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_payment_that_equals_a_correction_is_doubted(tmp_path):
     with Exchange(instruments=["XYZ"], start="2027-03-01T12:00:00Z") as exchange:
         run, file = exchange.run, tmp_path / "f.csv"
@@ -107,7 +107,7 @@ def test_a_payment_that_equals_a_correction_is_doubted(tmp_path):
         assert ["has closed a break of ACC1" in each for each in said] == [True, True]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_dividend_does_not_lose_its_announced_dates_silently():
     with Exchange(instruments=["XYZ"], start="2027-03-01T12:00:00Z") as exchange:
         run = exchange.run
@@ -123,7 +123,7 @@ def test_a_dividend_does_not_lose_its_announced_dates_silently():
         assert run("instruments dividends")["dividends"][-1]["payment_date"] == 2027_03_05
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_running_statement_has_the_value_at_the_end_of_its_last_date(tmp_path):
     with Exchange(instruments=["XYZ"], start="2027-03-01T12:00:00Z") as exchange:
         buyer, seller = exchange.trader("ACC1"), exchange.trader("ACC2")
@@ -144,7 +144,7 @@ def test_a_running_statement_has_the_value_at_the_end_of_its_last_date(tmp_path)
             assert buyer.get("/v1/statement", to=unknown)["totalValue"] is None
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_first_positions_of_an_embedded_exchange_pass_the_limit():
     large = {"ACC1": {"XYZ": 1_000_000}}
     with Exchange(instruments=["XYZ"], positions=large, start="2027-03-01T12:00:00Z") as exchange:

@@ -22,6 +22,8 @@ from oms.commands import Command
 from oms.queries.market_status import market_status
 from oms.state_machine import ExchangeStateMachine
 
+pytestmark = pytest.mark.slow
+
 EXPECTED = (
     InstrumentSection("AAPL", tick_size=100, reference_price=1_872_500, max_quantity=10_000),
     InstrumentSection("BRK.B", tick_size=500, reference_price=12_345_000, lot_size=100),

@@ -98,7 +98,6 @@ class Lab:
         return system.run(wait_for(look, f"a trace has {facts}", 30))
 
 
-@pytest.mark.long
 @pytest.mark.embedded(start=None)
 async def test_top_console_and_trace_through_the_loss_of_leader_and_majority(tmp_path) -> None:
     async with embedded_exchange(tmp_path, CHANGES, tls=True, for_members=True) as exchange:

@@ -138,7 +138,7 @@ async def trade_through_a_failover(exchange: LocalExchange, stranger: Path) -> l
         pytest.param(EmbeddedExchange, marks=pytest.mark.embedded),
         pytest.param(
             LocalExchange,
-            marks=[pytest.mark.embedded(start=None), pytest.mark.processes, pytest.mark.long],
+            marks=[pytest.mark.embedded(start=None), pytest.mark.processes, pytest.mark.drill],
         ),
     ],
 )

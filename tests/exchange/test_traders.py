@@ -20,7 +20,6 @@ ENDLESS_HALT = '[[event]]\nkind = "halt"\nat = "0s"\nsymbols = ["INTC"]\nlasts =
 QUICK = ("--pace", "10", "--seed", "7")
 
 
-@pytest.mark.long
 @pytest.mark.processes
 async def test_a_start_cleans_up_after_a_killed_process_and_sigterm_leaves_no_order(tmp_path):
     exchange = new_local_exchange(tmp_path, with_prices=True)
@@ -107,7 +106,7 @@ async def test_the_traders_keep_a_market_through_faults_and_changes(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.processes
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 async def test_an_exchange_with_tls_gets_simulated_money_only_on_request(tmp_path):
     exchange = new_embedded_exchange(tmp_path, tls=True, for_members=True)
     up = await verb("up", "--traders", "--config", str(exchange.config.source))

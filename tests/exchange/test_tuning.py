@@ -135,7 +135,6 @@ def cores_of_children(pid: int) -> set[int]:
 
 
 @pytest.mark.processes
-@pytest.mark.long
 async def test_a_pinned_exchange_with_restarts_and_its_doctor(tmp_path):
     pins = {"tuning.cores": f'["node-1={LAST}"]', "tuning.huge_pages": '["marketdata"]'}
     exchange = new_local_exchange(tmp_path, pins, tls=True)

@@ -129,7 +129,7 @@ async def a_lost_operator_is_replaced(local: EmbeddedExchange, ann: Proposer) ->
 
 
 @pytest.mark.slow
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 async def test_two_operators_run_an_exchange(tmp_path: Path) -> None:
     changes = {"operators.approvals": "2", "tls.operator": '"operator"'}
     async with embedded_exchange(tmp_path / "x", changes, tls=True) as local:

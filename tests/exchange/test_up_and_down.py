@@ -161,7 +161,6 @@ def test_a_process_creates_nothing_in_place_of_its_data_folder(config):
 
 
 @pytest.mark.processes
-@pytest.mark.long
 @pytest.mark.parametrize("is_deleted", [False, True])
 def test_up_stops_when_its_folder_is_gone(tmp_path, is_deleted):
     folder = tmp_path / "market"
@@ -230,7 +229,6 @@ def test_a_taken_port_is_named_before_anything_starts(config):
 
 
 @pytest.mark.processes
-@pytest.mark.long
 def test_an_exchange_in_the_background(config):
     started = run(config, "up", "--detach")
     assert started.returncode == 0, started.stderr
@@ -252,7 +250,6 @@ def test_an_exchange_in_the_background(config):
 
 
 @pytest.mark.processes
-@pytest.mark.long
 def test_a_failed_start_shows_its_cause_and_leaves_nothing(config):
     (config.data_dir / "restore.partial").mkdir()
     result = run(config, "up", "--detach")
@@ -263,7 +260,6 @@ def test_a_failed_start_shows_its_cause_and_leaves_nothing(config):
 
 
 @pytest.mark.processes
-@pytest.mark.long
 def test_up_speaks_to_a_terminal_and_down_stops_it(config):
     ours, theirs = pty.openpty()
     with subprocess.Popen([*EXCHANGE, "up", str(config.source.parent)], stdout=theirs) as up:

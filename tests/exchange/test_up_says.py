@@ -48,7 +48,6 @@ def test_a_full_disk_is_no_mistake_of_the_configuration(tmp_path, monkeypatch, c
 
 
 @pytest.mark.processes
-@pytest.mark.long
 def test_what_is_unwise_or_has_no_effect_is_said_and_the_end(tmp_path: Path) -> None:
     zone = {"trading_day.enabled": "true", "trading_day.time_zone": '"EST"'}
     path = write_exchange_folder(tmp_path, base_port=free_base_port(), changes=zone)

@@ -354,7 +354,7 @@ def test_every_event_is_of_a_session_or_of_the_market() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 async def test_each_port_opens_to_its_own_credentials_and_to_no_others(tmp_path: Path) -> None:
     exchange = new_embedded_exchange(tmp_path, tls=True, for_members=True, more=RISK)
     with (tmp_path / "passwords.csv").open() as file:

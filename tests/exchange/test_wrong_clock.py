@@ -226,7 +226,7 @@ async def test_a_start_reports_a_long_stop_and_asks_only_a_person(tmp_path, monk
         assert re.findall(r"[\d.]+ days have passed", logs) == ["365.0 days have passed"]
 
 
-@pytest.mark.embedded(start="now")  # for the certificates
+@pytest.mark.embedded
 async def test_gateways_and_commands_keep_the_time_until_an_operator_accepts_the_clock(tmp_path):
     async with embedded_exchange(tmp_path, tls=True) as exchange:
         assert "nothing to do" in await exchange.refusal("cluster", "accept-clock", "--yes")
@@ -248,7 +248,7 @@ async def test_gateways_and_commands_keep_the_time_until_an_operator_accepts_the
         assert await seconds_ahead(exchange) == {30 * DAY}
 
 
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 async def test_a_node_follows_the_correction_of_its_own_machine(tmp_path):
     async with embedded_exchange(tmp_path, tls=True) as exchange:
         await exchange.kill("node-2")

@@ -11,6 +11,7 @@ import random
 
 import pytest
 import simplefix
+from support.seeds import seeds
 
 from protocols.fix import FixDecoder, FixEncoder, check_sum, encode_body
 
@@ -146,7 +147,8 @@ def read_by_us(stream, cuts):
     return messages
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(SEEDS, in_ci=1))
 def test_both_write_and_read_the_same(seed):
     generator = Generator(seed)
     encoder = FixEncoder("FIX.4.4", "CLIENT1", "EXCH")

@@ -56,6 +56,7 @@ def is_length_of_data(tag):
     return tag in RAW_LEN_TAGS or tag in RAW_DATA_TAGS
 
 
+@pytest.mark.slow
 @given(FIELDS.filter(lambda fields: not any(is_length_of_data(tag) for tag, _ in fields)))
 def test_what_we_encode_is_what_simplefix_reads(fields):
     data = make("D", fields)

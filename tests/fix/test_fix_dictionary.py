@@ -336,6 +336,7 @@ TAGS = st.sampled_from(
 TEXTS = st.one_of(st.sampled_from(["1", "2", "Y", NOW, "", "0"]), st.text(max_size=5))
 
 
+@pytest.mark.slow
 @given(st.sampled_from(EVERY_EXAMPLE), st.lists(st.tuples(TAGS, TEXTS), max_size=15))
 def test_validation_answers_whatever_the_message_is(example, extra):
     dictionary, msg_type, _ = example

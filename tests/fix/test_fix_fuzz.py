@@ -1,14 +1,13 @@
 """Sound messages, mutated, against the decoder and every dictionary: no exception, no growth, and
 the next sound message is found.
 
-Ten seconds a run; FUZZ_SECONDS=180 looks longer. Examples are those of hypothesis, round after
+Ten rounds a run; FUZZ_ROUNDS=180 looks longer. Examples are those of hypothesis, round after
 round with another seed; a failure names the round, and hypothesis shrinks it.
 """
 
 from __future__ import annotations
 
 import os
-import time
 
 import pytest
 from fix_examples import DICTIONARIES, EVERY_EXAMPLE, NOW
@@ -17,7 +16,7 @@ from hypothesis import strategies as st
 
 from protocols.fix import FixDecoder, check_sum, encode
 
-FUZZ_SECONDS = float(os.environ.get("FUZZ_SECONDS", "10"))
+ROUNDS = int(os.environ.get("FUZZ_ROUNDS", "10"))
 EXAMPLES_PER_ROUND = 100
 MAX_MESSAGE_BYTES = 1_024
 RESTART = b"\x0110=000\x01"
@@ -105,10 +104,7 @@ def survive(frames: list[bytes], size: int) -> None:
 
 @pytest.mark.slow
 def test_mutated_messages_are_survived_and_the_next_sound_one_is_found():
-    deadline = time.monotonic() + FUZZ_SECONDS
-    round_number = 0
-    while time.monotonic() < deadline:
-        round_number += 1
+    for round_number in range(1, ROUNDS + 1):
 
         @seed(round_number)
         @settings(
@@ -122,5 +118,3 @@ def test_mutated_messages_are_survived_and_the_next_sound_one_is_found():
             survive(frames, size)
 
         one_round()
-    print(f"{round_number} rounds of {EXAMPLES_PER_ROUND} examples")
-    assert round_number

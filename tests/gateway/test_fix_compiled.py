@@ -11,6 +11,7 @@ from fix_damage import report_damaged_events, translate_mutated_requests
 from fix_random import RandomClient, damaged, frame
 from fix_twins import RandomRun, Twins
 from support.fake_cluster import START_NS, as_the_client_has_them
+from support.seeds import seeds
 
 import native
 from gateway.fix.application import request_templates, requests
@@ -27,7 +28,8 @@ from protocols.fix_dictionary import VERSIONS
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(3), in_ci=2))
 def test_valid_flow_runs_in_the_core(tmp_path, seed):
     counters = RandomRun(tmp_path, seed, spoiled=0).play(60)
     assert counters["commands"] > 300
@@ -35,6 +37,7 @@ def test_valid_flow_runs_in_the_core(tmp_path, seed):
     assert counters["compiled_out"] > 0.99 * counters["reports"] > 1_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spoiled", [0.01, 0.1])
 def test_wrong_messages_limits_outages_and_crashes_have_the_same_effects(tmp_path, spoiled):
     runs = [RandomRun(tmp_path / str(seed), seed, spoiled).play(100) for seed in range(4)]
@@ -44,12 +47,14 @@ def test_wrong_messages_limits_outages_and_crashes_have_the_same_effects(tmp_pat
     assert all(total[name] for name in ("garbled", "over_limit", "pauses", "resent", "disconnects"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_the_core_takes_no_request_that_python_reads_differently(seed):
     counted = translate_mutated_requests(seed, 5_000)
     assert 0.2 < counted["compiled_in"] / counted["messages_in"] < 0.6
 
 
+@pytest.mark.slow
 def test_the_core_reports_no_event_that_python_reports_differently(tmp_path):
     run = RandomRun(tmp_path, 7, spoiled=0)
     run.play(40)
@@ -138,6 +143,7 @@ def test_no_rule_reads_a_field_that_the_core_ignores():
     assert read.isdisjoint(request_templates._IGNORED)
 
 
+@pytest.mark.slow
 def test_a_batch_larger_than_one_write_continues_from_the_store(tmp_path):
     twins, client = logged_on(tmp_path)
     twins.send("CLIENT1", [b"".join(order(client, seq) for seq in range(2, 2_502))])

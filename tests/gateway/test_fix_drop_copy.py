@@ -24,7 +24,7 @@ from protocols import ouch50
 from protocols.ouch50_messages import CancelOrder, EnterOrder, ReplaceOrder
 from replicated_exchange.clients.fix_client import FixClient, FixClientError
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 
 @contextlib.asynccontextmanager

@@ -23,6 +23,7 @@ from fix_socket import (
     until,
 )
 from support.fake_cluster import FakeCluster
+from support.seeds import seeds
 
 from cluster import system
 from cluster.client import ConnectionState
@@ -33,7 +34,7 @@ from protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
 from replicated_exchange.clients.fix_client import FixClient
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(range(3)))
 async def test_nothing_is_lost_or_doubled_when_the_gateway_is_killed_in_a_burst(tmp_path, seed):
     cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
     gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
@@ -262,6 +263,7 @@ async def test_a_gateway_with_an_empty_folder_begins_with_the_oldest_event_that_
     assert begun_at == [FROM_OLDEST_EVENT, len(cluster.events) + 1]
 
 
+@pytest.mark.slow
 async def test_a_client_that_does_not_read_costs_no_memory_and_gets_everything_later(tmp_path):
     cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
     settings = settings_for(tmp_path, write_buffer_bytes=20_000)

@@ -36,6 +36,7 @@ def messages(draw):
     return f"{text}|{body}" if body else text
 
 
+@pytest.mark.slow
 @settings(max_examples=60)
 @given(st.lists(messages(), max_size=12), st.booleans(), st.integers(0, 2**32))
 def test_any_sequence_of_messages_is_survived(tmp_path_factory, lines, logs_on, seed):
@@ -80,6 +81,7 @@ def test_numbers_that_do_not_exist_are_refused(tmp_path):
     assert "more than 10 digits" in player.output[-2]
 
 
+@pytest.mark.slow
 def test_resends_longer_than_one_step_are_whole_and_in_order(tmp_path):
     player = ScriptPlayer(tmp_path)
     player.play(["-> 35=A|34=1|98=0|108=30"])
@@ -209,6 +211,7 @@ def test_a_thousand_lists_of_books_behind_a_gap_are_survived(tmp_path):
     assert len([line for line in player.output if line.startswith("<- 35=Y")]) == 50
 
 
+@pytest.mark.slow
 def test_a_list_that_goes_on_after_a_reset_leaves_no_number_of_before(tmp_path):
     player = ScriptPlayer(tmp_path)
     player.play(["-> 35=A|34=1|98=0|108=30"])

@@ -64,6 +64,7 @@ def test_the_fields_of_fix_42_become_parties(tmp_path):
     assert [(each["id"], each["role"]) for each in order["parties"]] == [("C-1", 3), ("CLEAR", 4)]
 
 
+@pytest.mark.slow
 def test_orders_of_many_clients_stay_in_the_core(tmp_path):
     clients = [f"client {number}" * (1 + number % 30) for number in range(520)]
     orders = [[(453, 1), (448, name), (447, "D"), (452, 3)] for name in clients]

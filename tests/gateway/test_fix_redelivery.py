@@ -214,7 +214,6 @@ async def test_a_damaged_file_of_receipts_only_causes_repetitions(tmp_path, capl
     assert "receipts is not used" in caplog.text
 
 
-@pytest.mark.long_variants
 @pytest.mark.parametrize("is_restored", [False, True], ids=["empty", "restore --process"])
 async def test_a_gateway_that_has_lost_its_folder_repeats_only_what_has_no_receipt(
     tmp_path, is_restored

@@ -10,6 +10,7 @@ from random import Random
 
 import pytest
 from fix_script import ScriptPlayer
+from support.seeds import seeds
 
 from gateway.fix.session_layer import store as store_module
 from gateway.fix.session_layer.store import Numbering, SessionStore, StoreError, check_store
@@ -110,7 +111,7 @@ def test_the_large_file_of_a_release_is_read_once_and_stays_whole(tmp_path, monk
     assert kept(again) == list(range(1, 5_001))
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(range(5)))
 def test_a_store_of_many_files_equals_one_of_a_single_file(tmp_path, monkeypatch, seed):
     chance, paths = Random(seed), (tmp_path / "one.store", tmp_path / "many.store")
     stores = [SessionStore(path) for path in paths]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 
 import pytest
+from support.seeds import seeds
 
 from gateway.fix.session_layer.session import (
     Ended,
@@ -113,7 +114,7 @@ def test_silence_is_answered_by_heartbeats_of_both_ends() -> None:
     assert all(end.session.next_in >= 6 for end in line.ends)
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", seeds(range(30)))
 def test_whatever_the_line_loses_arrives_once_and_in_order(seed: int) -> None:
     chance = random.Random(seed)
     line, sent = Line(), ([], [])

@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 from support.embedded import own_loop
+from support.seeds import seeds
 from support.spare_lab import drill
 
 from cluster import client
@@ -21,7 +22,8 @@ def play(folder, seed, takeovers=6):
         loop.run(drill(folder / str(seed), seed, takeovers))
 
 
-@pytest.mark.parametrize("seed", range(1, 9))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(1, 9), in_ci=1))
 def test_no_report_is_lost_or_doubled_and_no_sequence_is_reset(tmp_path, seed):
     play(tmp_path, seed)
 
@@ -79,7 +81,7 @@ INVARIANTS = (
 )
 
 
-@pytest.mark.long
+@pytest.mark.mutation
 @pytest.mark.parametrize("invariant", INVARIANTS, ids=lambda each: each.rule)
 def test_a_drill_fails_without_an_invariant(tmp_path, invariant):
     with (

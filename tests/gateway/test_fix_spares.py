@@ -355,7 +355,7 @@ async def test_the_late_copies_of_a_session_that_a_reload_adds_reach_the_spare(t
         assert desk.exec_ids == members[1].exec_ids + members[0].exec_ids
 
 
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 async def test_with_roles_both_pairs_may_record_and_a_stranger_writes_nothing(tmp_path):
     more = '[[fix_sessions]]\ncomp_id = "LOCKED"\naccount = "ACC1"\npassword = "right"\n'
     async with spare_lab(tmp_path, {"tls.roles": "true"}, tls=True, more=more) as lab:

@@ -6,6 +6,7 @@ import random
 
 import pytest
 from fix_script import ScriptPlayer
+from support.seeds import seeds
 
 NOW = "20240102-09:30:00"
 LOGON = "35=A|34=1|98=0|108=30"
@@ -51,6 +52,7 @@ def cut(stream, longest, chance):
     return pieces
 
 
+@pytest.mark.slow
 def test_a_logon_may_be_cut_at_any_byte(tmp_path):
     logon = messages(tmp_path)[0]
     for position in range(1, len(logon)):
@@ -59,7 +61,7 @@ def test_a_logon_may_be_cut_at_any_byte(tmp_path):
         assert said == ["<- 35=A|34=1|98=0|108=30"], position
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", seeds(range(20)))
 def test_a_session_in_small_pieces_is_the_same_as_message_by_message(tmp_path, seed):
     chance = random.Random(seed)
     expected = answers(tmp_path / "whole", messages(tmp_path))
@@ -68,7 +70,7 @@ def test_a_session_in_small_pieces_is_the_same_as_message_by_message(tmp_path, s
     assert answers(tmp_path / "cut", pieces) == expected
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", seeds(range(20)))
 def test_a_burst_is_the_same_however_it_is_cut(tmp_path, seed):
     chance = random.Random(seed)
     burst = b"".join(messages(tmp_path)[:-1])

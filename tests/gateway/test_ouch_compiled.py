@@ -9,6 +9,7 @@ from random import Random
 import pytest
 from ouch_twins import answer_damaged_events, play, translate_spoiled_requests
 from support.fake_cluster import as_the_client_has_them
+from support.seeds import seeds
 
 import native
 from gateway.ouch.outbound import Outbound
@@ -17,10 +18,10 @@ from matching.types import SelfTradeAction
 from oms.events import CancelReason, EventKind, Liquidity
 from protocols.soupbintcp import encode_sequenced_data
 
-pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
+pytestmark = [pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT), pytest.mark.slow]
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(range(4), in_ci=2))
 def test_valid_flow_runs_in_the_core(tmp_path, seed):
     """A tenth of these messages are of other types, and many are rejected."""
     counters, _ = play(tmp_path, seed, 60, spoiled=0)

@@ -23,6 +23,7 @@ from ouch_socket import (
 from ouch_users import stream_of
 from support.fake_cluster import FakeClusterClient
 from support.ouch_trader import OuchTrader
+from support.seeds import seeds
 
 from cluster.client import ConnectionState
 from cluster.codec import NOT_KEPT, Refusal
@@ -58,7 +59,7 @@ def small_buffer(connection):
     server_side.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 12)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(range(3)))
 async def test_clients_that_move_between_two_gateways_lose_and_double_nothing(tmp_path, seed):
     cluster = new_cluster()
     chance = random.Random(seed)
@@ -107,6 +108,7 @@ async def test_clients_that_move_between_two_gateways_lose_and_double_nothing(tm
         assert sum(trader.client.logins for trader in traders) >= 4 + 12
 
 
+@pytest.mark.slow
 async def test_a_client_that_does_not_read_costs_no_memory_and_holds_up_nobody(tmp_path):
     cluster = new_cluster()
     limit = 20_000
@@ -182,6 +184,7 @@ async def test_a_dead_client_is_closed_at_last(tmp_path):
         dead.close()
 
 
+@pytest.mark.slow
 async def test_a_full_queue_pauses_reading_and_loses_nothing(tmp_path):
     cluster = new_cluster()
     limit, orders = 50, 10_000

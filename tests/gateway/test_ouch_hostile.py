@@ -11,6 +11,7 @@ from ouch_random import RandomMessages
 from ouch_script import OuchScriptPlayer
 from ouch_socket import RawClient, logged_in, new_cluster, order, packed, running_gateway, until
 from ouch_text import packet_of
+from support.seeds import seeds
 
 from cluster import system
 from cluster.client import EventBatch
@@ -42,7 +43,7 @@ async def trades_on(client, number, with_client, with_number):
     assert not with_client.has_ended
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", seeds(range(8)))
 @pytest.mark.parametrize("logs_in", [True, False])
 async def test_noise_ends_the_connection_that_sends_it_and_no_other(tmp_path, seed, logs_in):
     cluster = new_cluster()
@@ -250,6 +251,7 @@ steps = st.tuples(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=100)
 @given(st.lists(steps, max_size=25), st.booleans())
 @example([("", ("packet", "login password=wrong"))] * 3, False)

@@ -209,6 +209,7 @@ async def test_the_client_of_this_repository_speaks_tls(tmp_path, lab):
         await wrong.stop()
 
 
+@pytest.mark.slow
 async def test_a_load_travels_over_tls(tmp_path, lab):
     orders = 2_000
     session = LoadSession("ouch", "OUCH1", Flow("1/OUCH1", ("AAPL",)), tmp_path, orders)

@@ -30,6 +30,7 @@ def up_to(cluster, entries):
     return beginning
 
 
+@pytest.mark.slow
 @given(st.integers(0, 2**32))
 def test_who_is_killed_at_any_time_goes_on_from_there(tmp_path_factory, seed):
     cluster, chance = random_log(seed), random.Random(seed)

@@ -13,6 +13,7 @@ from ouch_log import USERS, feed, gateway_of, random_log
 from ouch_random import OrdersAsTold
 from ouch_users import stream_of
 from support.fake_cluster import as_the_client_has_them
+from support.seeds import seeds
 
 import native
 from gateway.ouch.outbound import CANCEL_REASONS, REJECT_REASONS, Outbound, _numbers
@@ -25,7 +26,7 @@ from protocols.soupbintcp import Direction, PacketReader, encode_sequenced_data
 
 
 @pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", seeds(range(12)))
 def test_the_compiled_core_makes_the_same_messages(tmp_path, seed):
     cluster = random_log(seed, 600)
     ours = gateway_of(tmp_path / "ours")
@@ -41,6 +42,7 @@ def test_the_compiled_core_makes_the_same_messages(tmp_path, seed):
     reference.close()
 
 
+@pytest.mark.slow
 @given(st.integers(0, 2**32))
 @example(0)
 def test_two_gateways_that_read_in_other_pieces_number_the_same_messages(tmp_path_factory, seed):
@@ -68,6 +70,7 @@ def test_two_gateways_that_read_in_other_pieces_number_the_same_messages(tmp_pat
     other.close()
 
 
+@pytest.mark.slow
 @given(st.integers(0, 2**32))
 @example(1)
 def test_what_a_client_is_told_is_what_the_exchange_has(seed):

@@ -131,6 +131,7 @@ def buys(count):
     return [FIX_BUY.format(name=number, quantity=1) for number in range(count)]
 
 
+@pytest.mark.slow
 def test_a_fix_cancel_and_a_test_request_pass_thousands_of_waiting_orders(tmp_path):
     cancel = "35=F|11=c|41=OTHER|55=MSFT|54=1|60=20240102-09:30:00"
     player = fix_burst(tmp_path, [*buys(3_000), cancel, "35=1|112=alive"])
@@ -139,6 +140,7 @@ def test_a_fix_cancel_and_a_test_request_pass_thousands_of_waiting_orders(tmp_pa
     assert len(received(player, "150=0")) == 3_002
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bound", ["SESSION_MAX", "GATEWAY_MAX"])
 def test_beyond_the_bound_a_fix_burst_is_slowed_and_not_rejected(tmp_path, monkeypatch, bound):
     monkeypatch.setattr(read_ahead, bound, 200)
@@ -155,6 +157,7 @@ def test_only_the_usual_number_of_requests_is_on_its_way_to_the_log(tmp_path):
     assert player._client.pending == 500
 
 
+@pytest.mark.slow
 def test_a_killed_gateway_requests_none_of_the_waiting_orders_again(tmp_path):
     player = fix_burst(tmp_path, buys(900))
     player.play(["kill", "-> 35=A|34=904|98=0|108=30"])
@@ -162,6 +165,7 @@ def test_a_killed_gateway_requests_none_of_the_waiting_orders_again(tmp_path):
     assert [len(received(player, each)) for each in ("35=A", "35=2")] == [2, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["drop", "kill"])
 @pytest.mark.parametrize(("seq", "reset"), [(904, ""), (1, "|141=Y")])
 def test_a_fix_client_logs_on_and_cancels_behind_its_burst(tmp_path, end, seq, reset):
@@ -176,6 +180,7 @@ def test_a_fix_client_logs_on_and_cancels_behind_its_burst(tmp_path, end, seq, r
     assert counts == [4, 902, 0, 0, 0]
 
 
+@pytest.mark.slow
 def test_a_reset_gives_a_session_no_further_room(tmp_path, monkeypatch):
     monkeypatch.setattr(read_ahead, "SESSION_MAX", 200)
     player = fix_burst(tmp_path, buys(690))
@@ -193,6 +198,7 @@ def test_reading_ahead_waits_for_the_rate_limit(tmp_path):
     assert not received(player, "35=j")
 
 
+@pytest.mark.slow
 def test_reading_ahead_waits_for_the_limit_on_open_queries(tmp_path):
     queries = [f"35=x|320={number}|559=4" for number in range(20)]
     player = fix_burst(tmp_path, [*queries[:10], *buys(500), *queries[10:]])

@@ -22,8 +22,10 @@ from exchange.config.settings import AUTHORITY
 
 JUDGES = ("itch", "meatpy", "nasdaq_protocols")
 
-# The files for FIX, Alpaca, Go, routing and the web look for their judges themselves.
-collect_ignore_glob = [] if all(map(find_spec, JUDGES)) else ["test_[!fagrw]*.py"]
+# The files for FIX, Alpaca, Go, routing, stock clients and the web find their judges themselves.
+collect_ignore_glob = (
+    [] if all(map(find_spec, JUDGES)) else ["test_[!fagrsw]*.py", "test_second_day.py"]
+)
 
 
 @pytest.fixture(scope="session")

@@ -19,6 +19,7 @@ from typing import NamedTuple, TypeAlias
 from fix_blotter import Blotter
 from fix_wire import WireMessage
 
+from bench.peers.jvm import java_line
 from cluster.settings import Address
 from harness.deadlines import scaled
 from harness.local import wait_for
@@ -270,3 +271,10 @@ class QuickFix:
         ordinary = re.compile("|".join((*_EVERYDAY, *expected)))
         unsent = [f"not sent: {text}" for text in self.unsent]
         return unsent + [event for event in self.events() if not ordinary.fullmatch(event)]
+
+
+class QuickFixJ(QuickFix):
+    """The same session in QuickFIX/J, which has dictionaries of its own."""
+
+    def command_line(self) -> list[str]:
+        return [*java_line("LineInitiator"), self._told["config"]]

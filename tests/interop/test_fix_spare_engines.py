@@ -14,7 +14,7 @@ from itertools import count, cycle, islice, product
 from random import Random
 
 import pytest
-from fix_quickfix import LONGEST_S, VERSIONS, FixVersion, QuickFix
+from fix_quickfix import LONGEST_S, VERSIONS, FixVersion, QuickFix, QuickFixJ
 from support.tcp_links import Link
 
 from bench.peers.jvm import java_line
@@ -37,11 +37,6 @@ WINDOW = 100
 """Orders without an answer. QuickFIX sends no heartbeats while it resends, which is slow."""
 FAULTS = [*product(("killed, folder deleted", "frozen", "cut off"), (False, True))]
 """Each alone, and together with the leader."""
-
-
-class QuickFixJ(QuickFix):
-    def command_line(self):
-        return [*java_line("LineInitiator"), self._told["config"]]
 
 
 class LinkedExchange(SeparateExchange):

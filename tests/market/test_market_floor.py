@@ -1,5 +1,7 @@
 """The floor, with a test in the place of the driver."""
 
+import pytest
+
 from matching.types import BUY, SELL
 from oms.events import TradingState
 from oms.state.reference_data import Instrument
@@ -104,6 +106,7 @@ def test_the_value_starts_at_the_price_of_the_market():
     assert open_floor((0, 0, 1_070_000, 5))[1].price == 1_000_000
 
 
+@pytest.mark.slow
 def test_traders_without_any_answer_keep_few_orders_and_make_up_no_outage():
     floor, _ = open_floor((999_900, 100, 1_000_100, 100))
     run(floor, 300 * SECOND_NS)

@@ -150,6 +150,7 @@ def test_a_wrong_setup_is_refused_with_its_cause():
         OfflineMarket([ABC], fee_rates=[(STANDARD, int(Liquidity.ADDED), False, -2_000, 0)])
 
 
+@pytest.mark.slow
 def test_a_seed_gives_the_same_bytes_in_every_interpreter():
     def checksums(**variables):
         program = (

@@ -78,6 +78,7 @@ def test_traders_obey_the_rules_and_keep_both_sides(rules):
     market.machine.check_invariants()
 
 
+@pytest.mark.slow
 def test_every_kind_trades_and_knows_the_position_that_the_ledger_has():
     market = Market()
     market.at(900)
@@ -110,6 +111,7 @@ def test_news_moves_the_price_of_its_symbols_also_beyond_the_band(percent):
     assert market.at(200).last == pytest.approx(2_000_000, rel=0.01)
 
 
+@pytest.mark.slow
 def test_a_crash_falls_gradually_and_recovers():
     market = Market(scenario=load_scenario("crash", ["ABC"]))
     prices = [market.at(second).middle / 2_000_000 for second in (60, 90, 125, 430)]
@@ -145,6 +147,7 @@ def test_a_thin_market_has_a_wider_spread_and_fewer_shares():
     assert thin_shares < shares / 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("side", "sign"), [("buy", 1), ("sell", -1)])
 def test_spoofing_draws_the_price_to_its_side_and_leaves_no_order(side, sign):
     def total(market):

@@ -7,6 +7,8 @@ import pytest
 from oms.version import CURRENT_RULES
 from replicated_exchange.market.sniping import RULES, run
 
+pytestmark = pytest.mark.slow
+
 
 def test_a_sniper_earns_less_with_the_delay():
     without, delayed = (run(RULES[name], seed=1, minutes=10) for name in ("none", "delay of 3 ms"))
@@ -22,7 +24,6 @@ def test_neither_way_around_the_delay_gains_anything_from_the_makers(method):
     assert tried.from_makers <= 0
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("method", ["trap", "withdrawal"])
 def test_each_way_would_gain_if_only_arriving_orders_waited(method, monkeypatch):
     monkeypatch.setattr(CURRENT_RULES, "delays_every_taker", False)

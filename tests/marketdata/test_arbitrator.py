@@ -258,6 +258,7 @@ def spoil(datagrams: list[bytes], chance: random.Random, loss: float) -> list[by
     return spoilt
 
 
+@pytest.mark.slow
 @given(
     seed=st.integers(0, 2**32),
     loss=st.sampled_from([0.0, 0.05, 0.4, 0.9]),

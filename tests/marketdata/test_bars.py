@@ -11,6 +11,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 from bars_lab import FOR_EVER, NEW_YORK, NS, all_pages, second, store_of
+from support.seeds import seeds
 
 from marketdata import bars
 from marketdata.bars import BarRequest, BarSize, read_bars
@@ -54,7 +55,7 @@ def random_trades(chance):
     return trades
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(range(4)))
 def test_pages_give_each_bar_of_a_period_once(tmp_path, seed):
     chance = random.Random(seed)
     zone = ZoneInfo(("America/New_York", "Australia/Lord_Howe", "Asia/Kolkata", "UTC")[seed])
@@ -75,7 +76,7 @@ def test_pages_give_each_bar_of_a_period_once(tmp_path, seed):
             assert sizes[-1] or not found
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(range(3)))
 def test_adjusted_bars_are_the_bars_of_adjusted_trades(tmp_path, seed):
     """Prices and quantities are multiples of the ratios, so nothing is rounded."""
     chance = random.Random(seed)

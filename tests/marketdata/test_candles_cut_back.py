@@ -8,6 +8,7 @@ from random import Random
 from zoneinfo import ZoneInfo
 
 import pytest
+from support.seeds import seeds
 
 from marketdata.candle_store import CandleStore, check_candles
 from marketdata.candles import DAY_S
@@ -59,7 +60,8 @@ def content(store, *, with_trades):
     return store.next_number, rows, trades, busts
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds([1, 2, 3], in_ci=2))
 @pytest.mark.parametrize("days", [2, 7], ids=["trades are kept", "trades are forgotten"])
 def test_later_trades_and_busts_are_undone(seed, days, tmp_path):
     chance = Random(seed)

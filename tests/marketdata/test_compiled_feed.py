@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 from order_flow import OrderFlow
+from support.seeds import seeds
 from test_publisher import a_publisher
 
 import native
@@ -95,7 +96,7 @@ def test_the_core_makes_all_messages_of_plain_orders():
     assert (end, len(messages) > 200) == (len(events), True)
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", seeds(range(40)))
 def test_books_and_errors_of_a_damaged_feed_are_the_same(seed, monkeypatch):
     random, messages = Random(seed), feed_of(seed % 3, 15)
     if seed > 2:

@@ -7,6 +7,7 @@ import hashlib
 import pytest
 from order_flow import START_NS, assert_same_books
 from random_commands import commands, stored_commands
+from support.seeds import seeds
 
 from cluster.interface import AppliedBatch
 from marketdata.depth import MarketDepth
@@ -224,7 +225,8 @@ def test_batches_of_rules_3_lead_to_the_very_bytes_that_their_release_made():
     )
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(6), in_ci=2))
 def test_whatever_happens_the_feed_contradicts_nothing(seed):
     stream = Stream()
     script = commands(seed, 6_000, special=(0.4, 0.9)[seed % 2])

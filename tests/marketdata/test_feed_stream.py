@@ -222,6 +222,7 @@ def test_a_replay_ends_with_the_reason_when_its_messages_are_deleted(tmp_path: P
     run(test)
 
 
+@pytest.mark.slow
 def test_a_reader_that_pauses_costs_little_holds_nobody_up_and_misses_nothing(
     tmp_path: Path,
 ) -> None:

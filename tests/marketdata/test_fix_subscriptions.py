@@ -188,6 +188,7 @@ def statistics_of(machine, symbol):
     return values | ({"B": {271: str(day.volume)}} if day.volume else {})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_a_client_always_has_the_best_levels_and_all_trades(seed, monkeypatch):
     """Orders of all types, auctions, halts, busts, splits, new instruments and days. The clients
@@ -414,6 +415,7 @@ def test_a_slow_reader_gets_one_state_and_all_trades_or_a_logout():
     assert [shares for _, shares in slow.books["a", "AAPL"].trades] == list(range(1, 152))
 
 
+@pytest.mark.slow
 def test_a_subscriber_to_thousands_of_instruments_does_not_hold_up_another(venue):
     venue.apply(listing(*(f"S{number}" for number in range(2_000))))
     large, small = venue.client(), venue.client()

@@ -251,6 +251,7 @@ def test_beyond_the_connections_allowed_the_oldest_without_a_login_gives_way(
     run(test)
 
 
+@pytest.mark.slow
 def test_a_client_that_does_not_read_is_given_up_and_holds_nobody_up(tmp_path: Path) -> None:
     async def test() -> None:
         async with trading(tmp_path, send_timeout_s=4) as (lab, server):
@@ -279,6 +280,7 @@ def test_a_client_that_does_not_read_is_given_up_and_holds_nobody_up(tmp_path: P
     run(test)
 
 
+@pytest.mark.slow
 def test_a_client_that_was_just_served_does_not_give_way(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from multicast_lab import Lab, a_lab, a_server, losing, run, until
 from order_flow import assert_same_books
+from support.seeds import seeds
 
 from cluster.settings import Address
 from marketdata.depth import FeedError
@@ -88,7 +89,7 @@ async def trading_on(lab: Lab, seed: int = 1) -> AsyncIterator[None]:
         await asyncio.gather(task, return_exceptions=True)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(range(4)))
 def test_a_client_that_comes_while_it_trades_has_the_books_of_the_exchange(
     tmp_path: Path, seed: int
 ) -> None:

@@ -34,6 +34,7 @@ async def ask_from(server: MarketDataServer, host: str, data: bytes) -> list[Pac
     return found
 
 
+@pytest.mark.slow
 def test_16_clients_that_do_not_read_block_nobody(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -120,6 +121,7 @@ def test_hash_and_addresses_decide(
     run(test)
 
 
+@pytest.mark.slow
 def test_a_snapshot_travels_over_tls(tmp_path: Path, lab: ClientCertificates) -> None:
     async def test() -> None:
         files = {"tls_certificate": lab.tls.certificate, "tls_key": lab.tls.private_key}

@@ -190,6 +190,7 @@ def random_market(seed):
     return market
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2])
 def test_random_days_agree_with_the_books_and_candles_of_the_live_feed(seed, history, tmp_path):
     market = random_market(seed)
@@ -242,6 +243,7 @@ def test_random_days_agree_with_the_books_and_candles_of_the_live_feed(seed, his
     assert ours == theirs
 
 
+@pytest.mark.slow
 def test_kills_and_stops_change_no_file(history, tmp_path):
     batches = random_market(3).batches
     for end in range(97, len(batches), 97):

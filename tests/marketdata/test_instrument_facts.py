@@ -10,6 +10,7 @@ import pytest
 from busy_node import BusyNode
 from multicast_lab import a_lab, a_server, run, until
 from random_accounts import AccountCommands
+from support.seeds import seeds
 
 from cluster.interface import AppliedBatch
 from harness.local import wait_for
@@ -198,7 +199,8 @@ def test_recent_trades_follow_busts_and_outlast_the_process(name, is_stored, tmp
     run(test)
 
 
-@pytest.mark.parametrize("seed", range(1, 9))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(1, 9), in_ci=2))
 def test_facts_that_arrive_late_meet_the_trades_since(seed):
     node, chance = BusyNode(seed), random.Random(seed)
     node._commands = AccountCommands(seed)

@@ -12,6 +12,7 @@ import asyncio
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
 from multicast_lab import Lab, a_lab, a_server, losing, run, until
 from order_flow import assert_same_books
 
@@ -53,6 +54,7 @@ class Feed:
             publisher.on_batch(batch)
 
 
+@pytest.mark.slow
 def test_nothing_is_missing_after_loss_on_both_lines_and_a_second_without_them(
     tmp_path: Path,
 ) -> None:

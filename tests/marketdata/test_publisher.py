@@ -245,6 +245,7 @@ def snapshot_of(batches: list[AppliedBatch]) -> Any:
     return unpack(pack(feed.snapshot()))
 
 
+@pytest.mark.slow
 @given(
     seed=st.integers(0, 1_000),
     sizes=st.lists(st.integers(1, 300), min_size=1, max_size=25),

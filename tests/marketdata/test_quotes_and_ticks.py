@@ -226,6 +226,7 @@ async def read(socket: aiohttp.ClientWebSocketResponse, kind: str) -> dict[str, 
             return message  # type: ignore[no-any-return]
 
 
+@pytest.mark.slow
 def test_ticks_and_books_are_the_newest_state(tmp_path: Path) -> None:
     async def test() -> None:
         async with (

@@ -7,6 +7,7 @@ import random
 import pytest
 from busy_node import BusyNode
 from random_commands import LOAD, OPEN_MARKET
+from support.seeds import seeds
 
 from marketdata import snapshot_pieces
 from marketdata.depth import MarketDepth
@@ -49,7 +50,7 @@ def small_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshot_pieces, "PIECE_ORDERS", 7)
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", seeds(range(40), in_ci=2))
 def test_books_that_change_while_they_are_read_are_complete(seed: int) -> None:
     node, chance = BusyNode(seed), random.Random(seed)
     node.apply(LOAD)

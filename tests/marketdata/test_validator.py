@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 from order_flow import OrderFlow
+from support.seeds import seeds
 from support.stories import Story, read_stories
 from validation import findings_of
 
@@ -81,7 +82,7 @@ def after_opening(*messages: Message | bytes) -> list[Finding]:
     return findings_of([*OPENING, *messages])
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", seeds(range(6)))
 def test_the_real_feed_has_no_findings(seed: int) -> None:
     flow, feed, validator, depth = OrderFlow(seed), ItchFeed(), StreamValidator(), MarketDepth()
     number = 1

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from order_flow import OrderFlow
@@ -15,6 +16,8 @@ from marketdata.feed import ItchFeed
 from marketdata.validator import Check, StreamValidator
 from protocols import itch50
 from protocols import itch50_messages as m
+
+pytestmark = pytest.mark.slow
 
 STREAMS: dict[int, list[bytes]] = {}
 

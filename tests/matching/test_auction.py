@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import count
 from random import Random
 
+import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
@@ -65,6 +66,7 @@ def search(buys, sells, reference, collar) -> tuple[AuctionResult, int]:
     raise AssertionError
 
 
+@pytest.mark.slow
 def test_the_search_in_levels_finds_the_same_price():
     random = Random(1)
     for _ in range(6_000):

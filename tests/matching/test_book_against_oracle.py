@@ -23,6 +23,7 @@ def test_story_is_what_the_naive_book_gives(story, check_story):
     check_story(story, lambda commands: ScriptPlayer(CHECKED).play(commands))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "prices", "overlap", "orders_max", "commands"),
     [
@@ -87,6 +88,7 @@ def test_two_books_share_one_sequence_of_match_numbers():
     assert len(given) > 100
 
 
+@pytest.mark.slow
 def test_a_restored_book_goes_on_like_the_one_it_was_copied_from():
     prices = range(99_000, 101_000, 100)
     original = SeededTrader(7, CheckedBook(MatchNumbers()), prices, 20, 50)

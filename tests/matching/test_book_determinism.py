@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from checked_book import SeededTrader
 
 from harness.deadlines import scaled
@@ -54,6 +55,7 @@ def digest_in_a_process(hash_seed: str) -> str:
     return finished.stdout.strip()
 
 
+@pytest.mark.slow
 def test_hash_seeds_and_processes_make_no_difference():
     here = digest_of_a_run(seed=11, commands=3000)
     for hash_seed in ("0", "1", "4242", "random"):

@@ -6,11 +6,12 @@ import random
 from bisect import insort
 
 import pytest
+from support.seeds import seeds
 
 from matching.level_keys import NEAR_MAX, LevelKeys
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(range(5)))
 def test_keys_are_those_of_a_sorted_list(seed):
     chooser = random.Random(seed)
     keys, known = LevelKeys(), []

@@ -7,6 +7,7 @@ import random
 from fractions import Fraction
 
 import pytest
+from support.seeds import seeds
 
 from matching.stop_orders import StopOrders
 from matching.types import Side
@@ -60,7 +61,7 @@ def trade(waiting: list[Stop], price: int) -> list[Stop]:
     return buyers + sellers
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", seeds(range(20), in_ci=2))
 def test_stop_orders_are_triggered_and_trail_as_if_each_was_looked_at(seed):
     chooser = random.Random(seed)
     stops: StopOrders[Stop] = StopOrders()

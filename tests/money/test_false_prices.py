@@ -8,6 +8,7 @@ import money_ring
 import pytest
 from false_prices import search
 from money_schemes import ALL, Schemes
+from support.seeds import seeds
 
 from harness.whole.broker import Objection
 from oms.trading import receivables
@@ -58,14 +59,14 @@ CORRECTIONS = {
 }
 
 
-@pytest.mark.long_variants
-@pytest.mark.parametrize("first", [0, 4, 8, 12, 16])
+@pytest.mark.slow
+@pytest.mark.parametrize("first", seeds([0, 4, 8, 12, 16], in_ci=1))
 def test_no_group_takes_out_more_than_it_has_paid_in_and_gained(first):
     seen = sum(map(search, range(first * len(ALL), (first + 4) * len(ALL))), Counter())
     assert [what for what in MUST_HAPPEN if not seen[what]] == []
 
 
-@pytest.mark.parametrize("seed", [949, 3065])
+@pytest.mark.parametrize("seed", seeds([949, 3065]))
 def test_seeds_in_which_a_trade_meets_a_merger_and_another_change(seed):
     assert search(seed)["ACCOUNT_CALLED"]
 

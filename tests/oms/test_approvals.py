@@ -154,6 +154,7 @@ def all_but_proposals(exchange):
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", WAITS)
 def test_a_change_takes_effect_only_with_its_approval(with_history, name):
     exchange = with_history

@@ -5,6 +5,7 @@ from random import Random
 import pytest
 from auction_lab import BUY, CLOCK_TICK, END_DAY, GTC, GTD, PRICE, SELL, Auctions, put
 from support.driver import CONTINUE, SECOND_NS, of_kind
+from support.seeds import seeds
 
 from cluster.interface import AppliedBatch
 from marketdata.feed import ItchFeed
@@ -78,7 +79,8 @@ def comparable(events: list) -> list:
     return [event for event in events if event[0] not in OF_PIECES]
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(6), in_ci=2))
 def test_pieces_give_the_events_and_the_state_of_one_piece(monkeypatch, in_pieces, seed):
     monkeypatch.setattr(work, "UNITS_TOGETHER", 10**6)
     monkeypatch.setattr(auctions, "_EXACT_ATTEMPTS", 1 if seed % 4 == 3 else 16)
@@ -103,7 +105,7 @@ class BriefAuctions(Auctions):
         return super().entry(*(brief[each] if each in [*brief] else each for each in commands))
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", seeds([1, 2]))
 def test_brief_pieces_give_them_too(in_pieces, seed):
     in_pieces(60)
     usual, brief = Auctions(), BriefAuctions(restores=0.05)

@@ -73,6 +73,7 @@ def test_a_cancel_that_finds_nothing_visits_a_bounded_number_of_orders_per_entry
     assert (total + sum(visits), market.open_orders("A")) == (600, 600)
 
 
+@pytest.mark.slow
 def test_forty_cancels_that_find_nothing_delay_only_their_own_session():
     market = MassCancels()
     market.rest("A", 3_000)
@@ -112,6 +113,7 @@ def test_a_session_with_too_many_waiting_cancels_is_rejected(monkeypatch, reques
     assert market.apply(request_of(market, "A"))[0][5] == 0
 
 
+@pytest.mark.slow
 def test_cancels_that_the_exchange_repeats_do_not_fill_the_queue(small_budget):
     market = MassCancels()
     market.rest("A", 1_000, tif=GTC)

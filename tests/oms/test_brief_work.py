@@ -10,6 +10,8 @@ from oms.state.protection_rules import NO_PROTECTION
 from oms.trading.stages import SMALL_MARKET
 from oms.trading.work import room_left
 
+pytestmark = pytest.mark.slow
+
 SYMBOLS = [f"S{number}" for number in range(SMALL_MARKET + 1)]
 
 

@@ -124,6 +124,7 @@ def test_all_other_requests_of_a_burst_keep_their_order():
     assert list(market.state.sessions["B"].open_orders) == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("reset", "highest"), [(False, 31), (True, 0)])
 def test_a_logon_passes_and_counts_the_waiting_messages(reset, highest):
     market = in_a_burst(offers=MANY)
@@ -133,6 +134,7 @@ def test_a_logon_passes_and_counts_the_waiting_messages(reset, highest):
     assert len(of_kind(market.log, "ORDER_ACCEPTED", "B")) == 31
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cancels", [False, True])
 @pytest.mark.parametrize("end", [(Kind.CLOSE_SESSION, "B", "G"), (Kind.GATEWAY_LOST, "G")])
 def test_a_passed_disconnect_cancels_only_the_orders_of_its_connection(end, cancels):

@@ -9,6 +9,7 @@ import pytest
 from action_lab import DIVIDEND, EXPIRY, MERGER, SPIN_OFF, SPLIT, Actions, money
 from firm_lab import BUY, SELL
 from support.driver import of_kind
+from support.seeds import seeds
 
 from oms.accounts import cost
 from oms.commands import CommandKind
@@ -281,7 +282,8 @@ def play(steps: list[tuple], left_out: set[int]) -> tuple[Actions, dict[int, int
     return exchange, numbers
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(6), in_ci=2))
 def test_busts_in_any_order_equal_a_past_without_the_trades(seed):
     chance = Random(seed)
     steps = random_steps(chance)

@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 from mixed_commands import MixedCommands
+from support.seeds import seeds
 from support.twins import Twins, in_a_log, python_only
 
 import native
@@ -65,7 +66,7 @@ def both_forms(order, name, random, tick_size):
     return by_id, ReplaceOrder(CommandKind.REPLACE_ORDER, *head, *known, *kind, *values)
 
 
-@pytest.mark.parametrize("seed", [4, 5, 6, 7])
+@pytest.mark.parametrize("seed", seeds([4, 5, 6, 7]))
 def test_a_request_by_id_acts_as_one_that_repeats_the_present_values(seed):
     random, by_id, replaced = Random(seed), new_machine(), 0
     with python_only():
@@ -82,6 +83,7 @@ def test_a_request_by_id_acts_as_one_that_repeats_the_present_values(seed):
     assert replaced > 100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [4, 5, 6, 7])
 def test_any_change_or_closing_order_leaves_a_sound_state(seed):
     random, machine, kept = Random(seed), new_machine(), 0

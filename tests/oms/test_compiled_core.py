@@ -8,11 +8,10 @@ import weakref
 from itertools import islice
 from random import Random
 
-import exchange_script
 import pytest
 from plain_commands import PlainCommands
 from random_commands import stored_commands
-from support.stories import read_stories
+from support.seeds import seeds
 from support.twins import Twins, in_a_log
 from twin_runs import play
 
@@ -54,12 +53,6 @@ def applied(machine, commands):
     return events
 
 
-@pytest.mark.parametrize("story", read_stories("oms"), ids=str)
-def test_story(story, monkeypatch):
-    monkeypatch.setattr(exchange_script, "ExchangeStateMachine", Twins)
-    assert exchange_script.ScriptPlayer().play(story.given) == story.expected
-
-
 @pytest.mark.parametrize("version", range(OLDEST_RULES_VERSION, RULES_VERSION + 1))
 def test_the_recorded_run(version):
     twins = Twins()
@@ -71,7 +64,7 @@ def test_the_recorded_run(version):
     assert is_all_python == (version < SHARED_RULES_VERSION), "the core knows the shared rules"
 
 
-@pytest.mark.parametrize("seed", range(32))
+@pytest.mark.parametrize("seed", seeds(range(32), in_ci=2))
 def test_random_commands(seed, monkeypatch):
     monkeypatch.setattr(sessions, "CLOSED_ORDERS_KEPT", 20)
     monkeypatch.setattr(trades, "EVENTS_KEPT", 200)
@@ -153,6 +146,7 @@ def test_sums_beyond_64_bits():
     twins.check_invariants()
 
 
+@pytest.mark.slow
 def test_bytes_that_are_no_commands_raise_and_never_crash():
     random = Random(5)
     script = [command for _, command in islice(PlainCommands(2), 400)]

@@ -6,6 +6,7 @@ from random import Random
 import pytest
 from mixed_commands import MixedCommands
 from plain_commands import STEP_NS, TICKS
+from support.seeds import seeds
 from support.twins import Twins, in_a_log
 
 import native
@@ -16,7 +17,7 @@ from oms.terms import Terms
 from oms.trading import stages
 from oms.version import RULES
 
-pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
+pytestmark = [pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT), pytest.mark.slow]
 CONTINUE = (int(Kind.CONTINUE_WORK),)
 
 
@@ -81,7 +82,7 @@ def play(seed, count, version):
 
 
 @pytest.mark.parametrize("version", [5, 6, 7])
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(range(4), in_ci=1))
 def test_the_core_agrees_with_python_beside_costly_orders(seed, version):
     _, in_python = play(seed, 2_000, version)
     assert in_python < 2_000
@@ -89,7 +90,7 @@ def test_the_core_agrees_with_python_beside_costly_orders(seed, version):
 
 @pytest.mark.parametrize("version", [6, 7])
 @pytest.mark.parametrize(("few", "most_waiting"), [(1, 200_000), (1, 30)])
-@pytest.mark.parametrize("seed", range(10, 14))
+@pytest.mark.parametrize("seed", seeds(range(10, 14), in_ci=2))
 def test_the_core_agrees_with_python_in_lines(monkeypatch, seed, few, most_waiting, version):
     monkeypatch.setattr(stages, "SMALL_MARKET", 0)
     monkeypatch.setattr(waiting, "WAITING_MAX", most_waiting)

@@ -11,6 +11,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
+from support.seeds import seeds
 from support.twins import Twins, in_a_log, python_only
 from twin_runs import script_of
 
@@ -259,7 +260,7 @@ def loaded(parts):
 
 
 @with_core
-@pytest.mark.parametrize("seed", [0, 1, 3, 4, 5, 6])
+@pytest.mark.parametrize("seed", seeds([0, 1, 3, 4, 5, 6]))
 def test_the_core_and_python_refuse_the_same_damage_and_load_the_rest_alike(seed):
     random, machine = Random(seed), ExchangeStateMachine()
     for now_ns, command in script_of(seed, 200):

@@ -104,6 +104,7 @@ def listed_at(price: float) -> Holds:
     return lab
 
 
+@pytest.mark.slow
 def test_shares_that_are_bought_after_a_fall_in_small_trades_are_worth_their_price():
     lab = listed_at(24)
     lab.walk(3.64, quantity=40)
@@ -115,6 +116,7 @@ def test_shares_that_are_bought_after_a_fall_in_small_trades_are_worth_their_pri
     assert not is_paid(lab, 10_000)
 
 
+@pytest.mark.slow
 def test_ten_false_closes_give_ten_steps_and_no_payout():
     lab = listed_at(10)
     lab.trade("A", "X", 1_400, 10)

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from edge_days import RULES_OF_DAYS, Day
 from random_commands import LOAD, OPEN_MARKET
+from support.seeds import seeds
 from support.twins import python_only
 
 from cluster.snapshots.store import decode_snapshot, restore_exactly
@@ -38,7 +39,8 @@ def trade(symbol, price):
     return [order(f"T{side}-{price}", symbol, side, 2, price, session="S3") for side in (1, 2)]
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(3), in_ci=1))
 def test_each_state_of_a_random_day_restores(seed):
     for day in range(len(RULES_OF_DAYS)):
         Day(seed * len(RULES_OF_DAYS) + day).play()

@@ -40,6 +40,7 @@ def test_no_record_and_no_json_has_a_secret():
         as_json(USERS)
 
 
+@pytest.mark.slow
 def test_the_events_of_random_runs_follow_the_schema():
     schema = json_schema()
     Draft202012Validator.check_schema(schema)

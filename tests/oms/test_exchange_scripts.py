@@ -7,14 +7,18 @@ import pytest
 from exchange_answers import DESCRIPTIONS
 from exchange_script import ScriptPlayer
 from support.stories import read_stories
+from support.twins import Twins
 
+import native
 from oms.events import EventKind, RejectReason
 
 STORIES = read_stories("oms")
 
 
 @pytest.mark.parametrize("story", STORIES, ids=str)
-def test_story(story, check_story):
+def test_story_in_python_and_compiled(story, check_story, monkeypatch):
+    if native.IS_COMPILED:
+        monkeypatch.setattr("exchange_script.ExchangeStateMachine", Twins)
     check_story(story, lambda lines: ScriptPlayer().play(lines))
 
 

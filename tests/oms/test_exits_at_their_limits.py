@@ -247,7 +247,7 @@ CASES = [
 ]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 def test_the_work_for_many_lists_is_linear_and_comes_in_pieces(case):
     (total, most), (later_total, later_most) = (calls_of(case, count) for count in (400, 1_200))

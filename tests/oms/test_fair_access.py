@@ -13,6 +13,7 @@ from random_accounts import account_commands
 from random_commands import RandomCommands, timed_commands
 from runaway_market import RunawayMarket
 from support.driver import Driver, of_kind
+from support.seeds import seeds
 from support.twins import Twins, in_a_log
 from twin_runs import script_of
 
@@ -57,7 +58,8 @@ def compare_with_the_model(seed: int, monkeypatch) -> None:
     pytest.fail("the run has delayed too few orders")
 
 
-@pytest.mark.parametrize("seed", range(1, 7))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(1, 7), in_ci=2))
 def test_random_runs_agree_with_the_independent_model(seed, monkeypatch):
     compare_with_the_model(seed, monkeypatch)
 
@@ -89,6 +91,7 @@ def play_twins(seed: int, monkeypatch) -> None:
     assert seen[EventKind.ORDER_RELEASED] > 5
 
 
+@pytest.mark.slow
 @needs_core
 @pytest.mark.parametrize("seed", [1, 2])
 def test_nodes_agree_with_and_without_the_core_and_after_a_snapshot(seed, monkeypatch):
@@ -255,6 +258,7 @@ def wins_of_the_big_firm(races: int, **rule: int) -> int:
     return wins
 
 
+@pytest.mark.slow
 def test_ten_sessions_win_every_race_under_a_delay_and_half_of_them_in_batches():
     assert wins_of_the_big_firm(10, delay_ms=3) == 10
     assert 170 <= wins_of_the_big_firm(400, batch_ms=3) <= 230

@@ -9,6 +9,7 @@ from random import Random
 import pytest
 from random_fees import random_fees
 from support.driver import Check, Driver, of_kind
+from support.seeds import seeds
 
 import native
 from gateway.records.trade_history import TradeHistory
@@ -452,7 +453,8 @@ def test_a_bust_with_impossible_fees_is_refused(fees):
 # --- any schedule ---
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(3), in_ci=1))
 def test_under_any_schedule_cash_stays_above_zero_and_no_trade_costs_the_exchange(seed):
     """A spends all its cash on orders that are filled in small parts, while the fees change."""
     random, market = Random(seed), Fees("300.00")

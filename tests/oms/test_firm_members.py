@@ -197,6 +197,7 @@ def test_a_wrong_move_is_refused(account, firm, cause):
     assert cause in refusal(move(Firms(), account, firm))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_random_moves_keep_the_invariants_in_the_core_and_in_snapshots(seed):
     random, firms, moves = Random(seed), Firms(), 0

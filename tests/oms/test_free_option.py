@@ -59,7 +59,7 @@ def group(action) -> dict:
     return {"self_trade_group": 7, "self_trade_action": int(action)}
 
 
-@pytest.mark.parametrize("rule", [(1_000, 0), pytest.param((0, 1_000), marks=pytest.mark.long)])
+@pytest.mark.parametrize("rule", [(1_000, 0), pytest.param((0, 1_000), marks=pytest.mark.slow)])
 @pytest.mark.parametrize("action", [None, *filter(None, SelfTradeAction)])
 def test_a_later_order_of_the_firm_does_not_get_in_the_way(action, rule):
     market, terms = Bump(rule=rule), group(action) if action else {}

@@ -24,6 +24,7 @@ from holds_lab import (
     refusal,
 )
 from runaway_market import ORDER_VALUE, RunawayMarket
+from support.seeds import seeds
 from support.twins import Twins
 
 import native
@@ -398,6 +399,7 @@ def test_a_short_stop_sells_down_to_the_price_that_its_margin_covers():
     assert (lab.fills(), lab.cancels()) == ([(60, 87.50)], [(40, "BUYING_POWER")])
 
 
+@pytest.mark.slow
 def test_a_chain_of_cancels_takes_an_auction_few_attempts(monkeypatch):
     """Each sale is covered up to a higher price, and the cancel of one raises the price to that."""
     lab, count = Holds(order_value=10_000), 60
@@ -430,7 +432,8 @@ def test_pegged_orders_leave_the_core_only_when_they_pass_their_hold():
     assert left == [0, 0, 1, 0, 0]
 
 
-@pytest.mark.parametrize("seed", range(1, 7))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(1, 7), in_ci=2))
 def test_no_trade_in_a_runaway_market_passes_cash_or_a_limit(seed):
     machine = Twins() if native.IS_COMPILED else ExchangeStateMachine()
     cash, shares = Counter(C1=money(4_000), C2=money(6_000)), Counter()

@@ -7,6 +7,7 @@ from unittest.mock import patch
 
 import pytest
 from support.driver import SECOND_NS, Check, Driver, of_kind
+from support.seeds import seeds
 
 from cluster.codec import pack, unpack
 from exchange.service.replicated import ExchangeService
@@ -372,9 +373,8 @@ def _play(seed, steps):
     assert returns, "no customer has become idle again"
 
 
-@pytest.mark.parametrize(
-    "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 8))]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(8), in_ci=2))
 def test_idle_customers_behave_like_those_that_stay_awake(seed, monkeypatch):
     if seed % 2:
         monkeypatch.setattr(stages, "SMALL_MARKET", 0)

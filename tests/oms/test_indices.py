@@ -133,6 +133,7 @@ def play(seed: int) -> Counter:
     return run.met
 
 
+@pytest.mark.slow
 def test_levels_and_closes_are_those_of_the_oracle():
     met = play(1) + play(2)
     assert set(met) >= {IndexCause.BUST, IndexCause.CORPORATE_ACTION, IndexCause.CHANGED}

@@ -94,6 +94,7 @@ def test_a_split_of_the_largest_locate_and_volume():
     assert (security.volume, security.positions["A"].located) == (2**64, 2**64)
 
 
+@pytest.mark.slow
 def test_closing_sales_that_trade_far_above_their_limits():
     exchange = LargeSums(1_000)
     exchange.do(CommandKind.ADJUST_POSITIONS, (("A", "X", 6 * 2**31, 0),))

@@ -7,6 +7,7 @@ from agreement import first_difference
 from naive_links import NaiveLinks
 from random_lists import check_promise, script_of
 from small_runs import account_steps, small_bounds, small_oracle  # noqa: F401  a fixture
+from support.seeds import seeds
 from support.twins import Twins, in_a_log
 
 import native
@@ -16,10 +17,12 @@ from oms.state import work
 from oms.state.order_state import LinkedOrder
 from oms.state_machine import ExchangeStateMachine
 
+pytestmark = pytest.mark.slow
+
 MUST_HAPPEN = ("TAKE_PROFIT", "STOP_LOSS", "LINKED", "ORDER_ACTIVATED", "ORDER_REDUCED")
 
 
-@pytest.mark.parametrize("seed", range(1, 13))
+@pytest.mark.parametrize("seed", seeds(range(1, 13), in_ci=2))
 def test_the_events_of_lists_are_those_of_the_oracle(seed, monkeypatch):
     monkeypatch.setattr(work, "UNITS_TOGETHER", 10**9)  # the oracle has no budget
     oracle = small_oracle(account_steps(monkeypatch) if seed % 2 else 1, NaiveLinks)
@@ -47,7 +50,7 @@ def test_both_exits_never_fill_in_small_pieces_with_delays_and_in_the_core(seed,
     assert [what for what in (*MUST_HAPPEN, "ORDER_DELAYED") if not met[what]] == []
 
 
-CROWDED_SEEDS = [1, *(pytest.param(each, marks=pytest.mark.long) for each in range(2, 9))]
+CROWDED_SEEDS = seeds(range(1, 9), in_ci=1)
 
 
 @pytest.mark.parametrize("seed", CROWDED_SEEDS)

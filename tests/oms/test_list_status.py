@@ -10,6 +10,7 @@ from random_commands import INSTRUMENTS
 from random_lists import script_of
 from random_routing import VENUES, WEB, Machine, around_lists
 from support.driver import Driver
+from support.seeds import seeds
 from support.twins import in_a_log
 
 from oms.commands import CommandKind as Kind
@@ -44,7 +45,8 @@ def check_reports(events: list) -> Counter:
     return seen
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(8), in_ci=2))
 def test_each_report_agrees_with_the_orders_of_its_list(seed, monkeypatch):
     """Even seeds route under protection. Odd ones have all other commands."""
     monkeypatch.setattr(work, "FEW_ORDERS", 1)

@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 from support.driver import CONTINUE, Check, Driver
+from support.seeds import seeds
 
 from harness.bench.revaluation import measure_revaluation
 from oms.accounts.margin import US_RULES
@@ -14,6 +15,8 @@ from oms.events.table import decode
 from oms.state import work
 from oms.state.work import JobKind
 from oms.trading.work import STEPS
+
+pytestmark = pytest.mark.slow
 
 SECOND_NS = 10**9
 NAMES = [f"A{number}" for number in range(40)]
@@ -137,7 +140,7 @@ def test_the_next_day_and_its_locates_wait_for_the_close(small_pieces, command):
     assert located == (0 if command is OPEN else 7)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(range(4), in_ci=1))
 def test_a_node_that_takes_over_at_any_entry_gives_the_same_events(seed, small_pieces):
     random, crowd, price = Random(seed), Crowd(liquidates=1), 70
     small_pieces()

@@ -40,6 +40,7 @@ def test_the_buying_power_is_the_value_that_can_be_bought(us, shares, power):
     assert broker.sums("margin", "buying_power", "withdrawable") == (5_000, power / 2, 5_000)
 
 
+@pytest.mark.slow
 def test_a_short_sale_of_cheap_shares_needs_the_minimum_per_share():
     broker = Broker("10000.00")
     broker.closes_at("50.00", "25.00", "12.50", "6.25", "3.20", "1.60", "1.00")

@@ -17,6 +17,7 @@ from oms.state import work
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2, 4, 5])  # each meets a liquidation
 def test_the_core_and_python_agree_under_every_margin_rule(seed, monkeypatch):
     monkeypatch.setattr(work, "UNITS_TOGETHER", 30)

@@ -49,6 +49,7 @@ def closing_prices(events) -> list:
     return [row[:2] for each in of_kind(events, "CLOSING_PRICES_STATED") for row in each.prices]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("quantity", [1, 9])
 def test_a_walk_of_two_firms_in_small_trades_frees_one_step(quantity):
     lab = holder()
@@ -59,6 +60,7 @@ def test_a_walk_of_two_firms_in_small_trades_frees_one_step(quantity):
     assert refused.kind == EventKind.COMMAND_REFUSED
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("buyer", "seller", "quantity"), [("B", "B", 1), ("B", "B", 10_000)])
 def test_a_walk_of_the_price_creates_no_equity(buyer, seller, quantity):
     lab = holder()

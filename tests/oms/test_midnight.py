@@ -264,6 +264,7 @@ def test_circuit_breakers_and_restricted_short_sales_count_the_new_date():
         assert market.state.listings["ACME"].trading_state == TradingState.TRADING
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ends_day", [False, True])
 def test_midnight_may_fall_between_any_two_pieces_of_long_work(monkeypatch, ends_day):
     monkeypatch.setattr(work, "UNITS_TOGETHER", 40)

@@ -176,6 +176,7 @@ def tiny(monkeypatch):
     return lambda: monkeypatch.setattr(work, "UNITS_TOGETHER", TINY)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "name"), list(enumerate([*ACTIONS, *CHANGES])))
 def test_pieces_give_the_bookings_calls_and_balances_of_one_piece(seed, name, tiny):
     commands = CHANGES.get(name) or [ACTIONS[name], (Kind.BUST_TRADE, 1, "")]
@@ -193,6 +194,7 @@ def test_pieces_give_the_bookings_calls_and_balances_of_one_piece(seed, name, ti
         assert reasons[BookingReason.RIGHTS_ASSIGNMENT] > 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["split", "reverse split", "dividend", "spin-off"])
 def test_an_account_has_its_equity_and_no_call_between_the_pieces(name, tiny):
     holders = Holders()
@@ -208,6 +210,7 @@ def test_an_account_has_its_equity_and_no_call_between_the_pieces(name, tiny):
     assert not holders.of_kind("ACCOUNT_CALLED")
 
 
+@pytest.mark.slow
 def test_other_instruments_trade_meanwhile_and_both_of_a_merger_are_busy(tiny):
     holders = Holders()
     tiny()
@@ -234,6 +237,7 @@ LATER = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", LATER)
 def test_a_command_in_the_middle_of_an_action_has_the_result_of_one_after_it(name, tiny):
     whole, in_pieces = Holders(), Holders()
@@ -248,6 +252,7 @@ def test_a_command_in_the_middle_of_an_action_has_the_result_of_one_after_it(nam
     assert not in_pieces.of_kind("COMMAND_REFUSED")
 
 
+@pytest.mark.slow
 def test_a_kill_switch_a_lower_limit_and_a_deposit_do_not_wait(tiny):
     holders = Holders()
     tiny()
@@ -265,6 +270,7 @@ def test_a_kill_switch_a_lower_limit_and_a_deposit_do_not_wait(tiny):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_lifted", [False, True])
 def test_a_firms_limit_on_the_loss_acts_when_all_its_accounts_count(is_lifted, monkeypatch):
     holders = Holders()

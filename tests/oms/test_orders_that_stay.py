@@ -69,6 +69,7 @@ class Player(ScriptPlayer):
         return [decode(each) for each in self._told if each[0] in kinds]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_small_pieces_with_restores_adjust_and_trade_like_one_step(script, monkeypatch):
     kinds = EventKind.ORDER_ADJUSTED, EventKind.ORDER_EXECUTED

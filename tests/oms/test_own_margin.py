@@ -12,6 +12,7 @@ from naive_exchange import NaiveExchange
 from random_accounts import account_commands
 from random_commands import timed_commands
 from support.driver import of_kind
+from support.seeds import seeds
 from support.twins import Twins, in_a_log, python_only
 
 import native
@@ -152,7 +153,8 @@ def script_with_own_rates(seed: int, length: int):
             yield now_ns, (int(Kind.SET_ACCOUNT_MARGIN), random.choice(("A2", "B2")), *rates, least)
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3, 4])
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds([1, 2, 3, 4], in_ci=2))
 def test_the_independent_model_agrees(seed):
     assert (
         first_difference(
@@ -166,7 +168,7 @@ def test_the_independent_model_agrees(seed):
 
 
 @pytest.mark.skipif(not native.IS_COMPILED, reason="the compiled core is not in use")
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", seeds([1, 2, 3]))
 def test_the_compiled_core_agrees(seed):
     twins = Twins()
     for now_ns, command in script_with_own_rates(seed, 700):

@@ -87,6 +87,7 @@ def test_memory_of_prices_is_bounded_and_passes_with_the_window():
     assert not protection.is_due(now_ns + 10 * SECOND_NS)
 
 
+@pytest.mark.slow
 def test_the_clock_ticks_for_a_protection_when_something_is_due_and_only_then():
     machine = ExchangeStateMachine()
     machine.apply(LOAD, 1)

@@ -27,6 +27,7 @@ def digests_of_a_run() -> str:
     return f"{events.hexdigest()} {parts.hexdigest()} {machine.state_hash()}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hash_seed", ["0", "1", "4294967295"])
 def test_every_process_says_the_same(hash_seed):
     """The other process runs without the compiled core: a cluster may have nodes of both."""

@@ -9,6 +9,7 @@ from random import Random
 import pytest
 from random_commands import INSTRUMENTS
 from random_routing import VENUES, Machine
+from support.seeds import seeds
 
 from harness.whole.protected_prices import ProtectedPrices
 from oms.commands import CommandKind as Kind
@@ -109,9 +110,7 @@ def play(seed: int, count: int) -> Counter:
     return seen + prices.counts
 
 
-@pytest.mark.parametrize(
-    "seed", [0, 1, *(pytest.param(n, marks=pytest.mark.long) for n in range(2, 6))]
-)
+@pytest.mark.parametrize("seed", seeds(range(6)))
 def test_no_trade_passes_a_protected_price(seed, monkeypatch):
     if seed % 2:
         monkeypatch.setattr(work, "UNITS_TOGETHER", 30)

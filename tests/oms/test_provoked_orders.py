@@ -6,6 +6,7 @@ import random
 
 import pytest
 from support.driver import Check, Driver
+from support.seeds import seeds
 
 from matching.types import OrderType, TimeInForce
 from oms.commands import CommandKind as Kind
@@ -151,7 +152,7 @@ def test_the_gateway_learns_the_name_of_the_newest_order():
     assert "NOBODY" in venue.provoke("gap", target="NOBODY").problem
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(range(4)))
 def test_on_any_book_the_counterparty_trades_only_as_it_reports(seed, monkeypatch):
     if seed % 2:
         monkeypatch.setattr(work, "FEW_ORDERS", 1)

@@ -22,6 +22,7 @@ from small_runs import (
     small_bounds,  # noqa: F401  a fixture
     small_oracle,
 )
+from support.seeds import seeds
 
 from matching.types import OrderType
 from oms import events as event_module
@@ -38,6 +39,8 @@ from oms.events import (
 from oms.handlers import market as market_commands
 from oms.settlement_dates import is_date
 from oms.state_machine import ExchangeStateMachine
+
+pytestmark = pytest.mark.slow
 
 IN_AUCTIONS = (Liquidity.AUCTION, Liquidity.OPENING_AUCTION, Liquidity.CLOSING_AUCTION)
 REMOVED = (Liquidity.REMOVED, Liquidity.REMOVED_AT_MIDPOINT)
@@ -244,7 +247,7 @@ class Ledger:
             assert self.value[(symbol, "bought")] == self.value[(symbol, "sold")]
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", seeds(range(12), in_ci=2))
 def test_the_exchange_does_what_the_oracle_says(seed):
     machine, oracle = ExchangeStateMachine(), small_oracle()
     hostile = (0, 0.01, 0.05)[seed % 3]
@@ -260,14 +263,14 @@ def test_the_exchange_does_what_the_oracle_says(seed):
     machine.check_invariants()
 
 
-@pytest.mark.parametrize("seed", range(1, 9))
+@pytest.mark.parametrize("seed", seeds(range(1, 9), in_ci=2))
 def test_accounts_limits_and_statuses_are_those_of_the_oracle(seed, monkeypatch):
     script = timed_commands(account_commands(seed, (0, 0.02)[seed % 2]), 500, has_history=True)
     oracle = small_oracle(account_steps(monkeypatch))
     assert first_difference(ExchangeStateMachine(), oracle, script, check_each=25) == ""
 
 
-@pytest.mark.parametrize("seed", range(1, 5))
+@pytest.mark.parametrize("seed", seeds(range(1, 5), in_ci=2))
 def test_holds_in_a_runaway_market_are_those_of_the_oracle(seed, monkeypatch):
     script = RunawayMarket(seed, 600, is_counted=seed != 4).script
     oracle = small_oracle(account_steps(monkeypatch))
@@ -321,7 +324,6 @@ def outcome_of(events: list[tuple]) -> str:
     return kind.name
 
 
-@pytest.mark.slow
 def test_runs_meet_every_outcome_of_a_numbered_request():
     met = set()
     for seed in range(24):
@@ -332,7 +334,6 @@ def test_runs_meet_every_outcome_of_a_numbered_request():
     assert not expected - met
 
 
-@pytest.mark.slow
 def test_runs_meet_every_event_and_every_reason():
     """The runs above prove nothing about what they never meet."""
     met: set[str] = set()
@@ -477,7 +478,7 @@ def as_lists(value):
     return [as_lists(item) for item in value] if isinstance(value, tuple) else value
 
 
-@pytest.mark.parametrize("seed", [601, 602, 603])
+@pytest.mark.parametrize("seed", seeds([601, 602, 603], in_ci=2))
 def test_a_tick_that_is_not_due_would_only_move_the_time(seed):
     """The leader leaves it out: what a tick does and clock_is_due does not know would never be."""
     machine = ExchangeStateMachine()

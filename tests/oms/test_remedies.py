@@ -102,6 +102,7 @@ def log(request, tmp_path):
     return Log(tmp_path, request.param)
 
 
+@pytest.mark.slow
 def test_only_the_failing_commands_of_an_entry_are_rejected(log, monkeypatch):
     in_the_rules(monkeypatch.setattr)
     bad = [order(each, f"bad{each}", quantity=UNLUCKY) for each in ("S1", "S2")]
@@ -156,6 +157,7 @@ def shows(quantity):
     return lambda event: event[0] == EventKind.BOOK_ADDED and event[5] == quantity
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", [1, -1])
 def test_a_faulty_stop_order_is_canceled_and_not_the_order_whose_trade_triggers_it(log, step):
     low, log.fails = PRICE - 1_0000, shows(668)
@@ -170,6 +172,7 @@ def test_a_faulty_stop_order_is_canceled_and_not_the_order_whose_trade_triggers_
     assert log.names(EventKind.ORDER_EXECUTED) == ["bid", "second"]
 
 
+@pytest.mark.slow
 def test_several_resting_orders_are_canceled_only_on_request(log):
     log.run((Kind.SET_TRADING_STATE, "AAPL", int(TradingState.AUCTION_CALL), ""))
     log.run(order("S3", "a", SELL, 668), order("S2", "b", SELL, 668), order("S2", "c", SELL))
@@ -181,6 +184,7 @@ def test_several_resting_orders_are_canceled_only_on_request(log):
     assert log.names(EventKind.ORDER_CANCELED) == ["b", "a"]
 
 
+@pytest.mark.slow
 def test_a_sweep_that_fails_in_a_later_entry_keeps_its_trades(log):
     log.start_sweep()
     traded = 10 * log.names(EventKind.ORDER_EXECUTED).count("sweep")
@@ -202,6 +206,7 @@ def test_a_stop_order_that_a_long_sweep_has_triggered_is_canceled_alone(log):
     assert log.names(EventKind.ORDER_EXECUTED).count("sweep") == 600
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["b3", "b200", "rests"])
 def test_an_auction_that_fails_in_a_later_entry_continues_without_one_order(log, name):
     log.run((*order("S3", "iceberg", SELL, 2_400), tuple(Terms(display_qty=300))))
@@ -225,6 +230,7 @@ def test_one_order_is_canceled_rather_than_its_many_counterparts(log):
     assert log.names(EventKind.ORDER_CANCELED) == ["odd"]
 
 
+@pytest.mark.slow
 def test_a_command_that_has_waited_is_rejected_in_its_turn(log):
     log.start_sweep()
     log.run(order("S2", "a"), order("S2", "bad", quantity=20), order("S2", "c"), continues=False)
@@ -253,6 +259,7 @@ def test_a_mass_cancel_that_fails_in_a_later_entry_is_answered_as_rejected(log):
     assert (answer.canceled, answer.reason) == (200, RejectReason.QUARANTINED)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", [KILL, EMERGENCY])
 def test_the_later_cancels_of_the_exchange_are_given_up_with_a_warning(log, command):
     log.run(*(order("S1", f"r{number}") for number in range(300)))
@@ -276,6 +283,7 @@ def test_a_kill_switch_still_cancels_the_orders_of_its_other_sessions(log):
     assert not log.service.state.sessions["S2"].open_orders
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", [SAMPLES[Kind.SPLIT_SHARES], (Kind.REMOVE_SESSIONS, ("S1",))])
 def test_no_order_outlives_a_split_or_its_session(log, command):
     log.run(*(order("S1", f"r{number}") for number in range(300)))
@@ -311,6 +319,7 @@ def test_the_clock_tick_has_no_remedy(log, monkeypatch):
     assert log.run(order("S1", "a"), (Kind.CLOCK_TICK,)) is None
 
 
+@pytest.mark.slow
 def test_every_command_of_a_client_can_be_kept_from_its_handler(monkeypatch):
     for kind in FIELDS:
         machine, command = open_exchange(), SAMPLES[kind]
@@ -331,6 +340,7 @@ def test_every_command_of_a_client_can_be_kept_from_its_handler(monkeypatch):
             assert events, kind
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_any_remedy_between_two_pieces_leaves_a_sound_state(monkeypatch, seed):
     monkeypatch.setattr("oms.state.work.UNITS_TOGETHER", 20)

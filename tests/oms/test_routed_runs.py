@@ -13,6 +13,7 @@ from random_accounts import account_commands
 from random_commands import INSTRUMENTS, RandomCommands
 from random_lists import CountedLists, Lists, check_promise
 from random_routing import VENUES, WEB, Machine, around_lists, of_a_router, with_routing
+from support.seeds import seeds
 from support.twins import in_a_log
 
 from oms.commands import CommandKind as Kind
@@ -24,6 +25,8 @@ from oms.sources import AUTO_ROUTED_MARK
 from oms.state import work
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction, Terms
+
+pytestmark = pytest.mark.slow
 
 INSTRUCTIONS = {"routable": Instruction.ROUTABLE, "sweep": Instruction.INTERMARKET_SWEEP}
 
@@ -178,7 +181,7 @@ def test_routed_orders_among_all_other_commands_at_length(seed, request):
     assert _play_among_all_commands(seed, 4_000)["OrderAccepted"]
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", seeds(range(6), in_ci=2))
 def test_lists_keep_their_promise_and_their_exits_under_protection(seed, small_entries):
     random, machine, events, stops_waiting = Random(seed), Machine(), [], 0
     start = (
@@ -204,7 +207,7 @@ def test_lists_keep_their_promise_and_their_exits_under_protection(seed, small_e
     assert CancelReason.TRADE_THROUGH not in reasons
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", seeds(range(2), in_ci=1))
 def test_lists_under_protection_with_delays_and_busts(seed, small_entries):
     random, machine = Random(seed), Machine()
     start = (
@@ -227,8 +230,7 @@ def test_lists_under_protection_with_delays_and_busts(seed, small_entries):
     assert [what for what in wanted.split() if not met[what]] == []
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("seed", range(3, 11))
+@pytest.mark.parametrize("seed", seeds(range(3, 11), in_ci=2))
 def test_lists_under_protection_among_all_other_commands(seed, request):
     if seed % 3:
         request.getfixturevalue("small_entries")

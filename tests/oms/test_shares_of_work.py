@@ -47,6 +47,7 @@ def busy_after_a_tick(version, instruments):
     return busy
 
 
+@pytest.mark.slow
 def test_a_tick_leaves_no_instrument_busy_wherever_its_budget_ends(monkeypatch):
     monkeypatch.setattr(stages, "SMALL_MARKET", 0)
     found = {5: [], 6: []}
@@ -141,6 +142,7 @@ def killed_in_a_group(market):
     return killed_orders(market, 20, self_trade_group=1, self_trade_action=1)
 
 
+@pytest.mark.slow
 def test_fill_or_kill_orders_across_a_thousand_prices_neither_wait_nor_cost():
     market = BusyBooks()
     market.offer(per_level=1)
@@ -201,6 +203,7 @@ def test_a_paused_session_holds_up_no_line_and_can_cancel():
     assert len(of_kind(events, EventKind.ORDER_ACCEPTED, "A")) == 2
 
 
+@pytest.mark.slow
 def test_neither_a_large_sweep_nor_the_stops_that_it_triggers_make_a_lasting_debt():
     market = BusyBooks()
     market.offer(6 * MANY)

@@ -86,6 +86,7 @@ def test_the_time_is_part_of_the_state():
     assert early.state_hash() != late.state_hash()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind",
     sorted(
@@ -131,6 +132,7 @@ def test_no_value_of_one_field_stops_the_exchange(kind):
             machine.check_invariants()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind",
     [
@@ -255,6 +257,7 @@ def enter_until(name: str, expire_time_ns: int) -> tuple:
     return (1, "S1", 1, "", name, "AAPL", 1, 2, GTD, 10, 99_0000, terms)
 
 
+@pytest.mark.slow
 def test_orders_good_till_a_far_day_that_are_gone_fill_no_memory():
     machine = open_exchange()
     machine.apply(enter_until("STAYS", 9_000), 3)
@@ -465,6 +468,7 @@ class TestSnapshot:
 KNOWN_HASH = "be87039d3f6469d31fa3b7c7d04d5402d90d039608a25410639547dec25ab228"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("counts", [False, True])
 def test_no_wrong_fact_of_a_busted_trade_stops_the_exchange(counts):
     """Who looks trades up tells the exchange what it has forgotten."""

@@ -88,6 +88,7 @@ def test_a_statement_lists_trades_busts_and_actions_with_running_balances(books)
     assert told == ["A1", "A2"] * 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2, 4])
 def test_every_statement_of_a_random_run_sums_to_its_balances(seed):
     machine, log = ExchangeStateMachine(), []

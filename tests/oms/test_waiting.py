@@ -38,6 +38,7 @@ def test_a_large_sweep_goes_in_pieces_while_another_instrument_trades(price, ter
     assert rest[-1] == (EventKind.SESSION_CONTINUES, "B")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("terms", [{}, {"self_trade_group": 1, "self_trade_action": 1}])
 def test_icebergs_return_in_pieces_after_the_order_has_ended(terms):
     market = BusyBooks()
@@ -90,6 +91,7 @@ def test_fill_or_kill_is_all_or_nothing(terms, more, expected):
     assert len(of_kind(events, EventKind.ORDER_CANCELED, "A")) == (0 if expected else MANY)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", [0, TICK], ids=["one trade triggers all", "each the next"])
 def test_a_chain_of_stops_goes_in_pieces(step):
     market = BusyBooks()
@@ -103,6 +105,7 @@ def test_a_chain_of_stops_goes_in_pieces(step):
     assert [each.order_id for each in fills] == sorted(each.order_id for each in fills)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("pegs", "waits"), [(work.FEW_PEGS, False), (2 * work.FEW_PEGS, True)])
 def test_many_pegged_orders_move_in_pieces(monkeypatch, pegs, waits):
     monkeypatch.setattr(terms_checks, "PEGS_PER_ACCOUNT", pegs)
@@ -283,6 +286,7 @@ def trades_of_each_command(script):
     yield pieces
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 8, 16])
 def test_tiny_pieces_make_the_trades_of_one_piece(monkeypatch, seed):
     script = script_of(seed, 3_000)
@@ -315,6 +319,7 @@ def play_with_interruptions(seed: int, count: int) -> int:
     return waits
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("canceled_together", [200, 1])
 @pytest.mark.parametrize("seed", [0, 1, 4])
 def test_random_commands_between_tiny_pieces(monkeypatch, seed, canceled_together):

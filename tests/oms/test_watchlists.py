@@ -8,6 +8,8 @@ from support.driver import Check, Driver
 from oms.commands import ChangeWatchlist, CommandKind, QueryWatchlists, WatchlistAction
 from oms.state.watchlists import SYMBOLS_PER_WATCHLIST, WATCHLISTS_PER_ACCOUNT, Watchlist
 
+pytestmark = pytest.mark.slow
+
 CREATE, UPDATE, ADD, REMOVE, DELETE = map(int, WatchlistAction)
 MANY = tuple(f"S{number}" for number in range(SYMBOLS_PER_WATCHLIST + 1))
 

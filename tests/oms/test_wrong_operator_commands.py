@@ -19,6 +19,7 @@ def give(service, operator, command):
     return Record(*service.operate(operation, 5, 1).record)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", DECLARED, ids=lambda kind: CommandKind(kind).name)
 def test_no_value_stops_an_exchange_with_two_operators(kind):
     fields = SAMPLES[kind][1:]

@@ -6,6 +6,7 @@ import random
 from itertools import permutations
 
 import pytest
+from support.seeds import seeds
 
 from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind
 from oms.commands import CommandKind as Kind
@@ -233,7 +234,7 @@ def test_the_close_has_the_last_trade_whichever_partition_closes_first(first):
     assert levels(three) == levels(one)
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", seeds(range(12)))
 def test_splits_move_no_level_with_late_and_repeated_pages_and_restores(seed):
     chance, exchange = random.Random(seed), with_indices()
     pages, backups = [], [(number, exchange.backup(number)) for number in (0, 1)]

@@ -225,7 +225,7 @@ async def test_requests_without_a_symbol_get_one_answer(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize(
     ("lost", "there", "here"),
-    [(1, "NVDA", "AAPL"), pytest.param(0, "AAPL", "NVDA", marks=pytest.mark.long)],
+    [(1, "NVDA", "AAPL"), (0, "AAPL", "NVDA")],
 )
 async def test_the_others_trade_while_a_partition_is_down(tmp_path, lost, there, here):
     async with trading(tmp_path) as (exchange, member):
@@ -264,7 +264,7 @@ async def test_the_others_trade_while_a_partition_is_down(tmp_path, lost, there,
         assert [len(member.told(name)) for name in ("EARLY", "T2", "Q", "H2")] == [1, 1, 1, 3]
 
 
-@pytest.mark.parametrize("is_in_log", [False, pytest.param(True, marks=pytest.mark.long)])
+@pytest.mark.parametrize("is_in_log", [False, True])
 async def test_after_a_crash_only_the_message_that_its_partition_lacks_is_submitted(
     tmp_path, is_in_log
 ):
@@ -303,7 +303,6 @@ async def test_after_a_crash_only_the_message_that_its_partition_lacks_is_submit
         )
 
 
-@pytest.mark.long
 async def test_nothing_is_lost_or_doubled_whenever_the_gateway_is_killed(tmp_path):
     chance, names = random.Random(5), []
     async with trading(tmp_path) as (exchange, member):
@@ -374,7 +373,6 @@ async def restore(exchange, number, backup):
     await exchange.settle()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("lost", [1, 0])
 async def test_the_restore_of_one_partition_repeats_no_order_and_loses_no_other(tmp_path, lost):
     there, here = ("AAPL", "NVDA")[lost], ("NVDA", "AAPL")[lost]
@@ -417,7 +415,6 @@ async def test_the_restore_of_one_partition_repeats_no_order_and_loses_no_other(
         await client.drop()
 
 
-@pytest.mark.long
 @pytest.mark.usefixtures("reserved_growth")
 async def test_a_session_keeps_its_numbers_and_messages_when_the_exchange_grows(tmp_path):
     async with embedded_exchange(tmp_path) as one:
@@ -440,7 +437,6 @@ async def test_a_session_keeps_its_numbers_and_messages_when_the_exchange_grows(
         await again.client.stop()
 
 
-@pytest.mark.long
 async def test_other_clients_of_an_exchange_with_partitions(tmp_path):
     """Tied and added sessions, faults, an emergency, OUCH and market data."""
     changes = WITH_FIX_MARKET_DATA | {"fix.test_exchange": "true"}
@@ -491,7 +487,6 @@ async def test_other_clients_of_an_exchange_with_partitions(tmp_path):
         assert members[0].news == members[1].news == ["Every symbol is closed in an emergency"]
 
 
-@pytest.mark.long
 async def test_a_session_that_the_operator_removes_is_logged_out_once(tmp_path):
     more = '\n[[fix_sessions]]\ncomp_id = "GONE"\naccount = "ACC1"\n'
     async with embedded_exchange(tmp_path, more=more, partitions=2) as exchange:

@@ -53,6 +53,7 @@ def test_a_store_keeps_the_last_event_of_each_partition(tmp_path, change):
     assert check_store(path) == 9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", ["4fe7170", "d73f73d", "21407493"])
 def test_the_stores_of_a_release_open_whole_in_a_common_gateway(tmp_path, release):
     with tarfile.open(RELEASES / f"{release}-killed.tar.xz") as archive:

@@ -217,7 +217,6 @@ async def test_orders_lists_and_balances_of_both_partitions(tmp_path):
         assert await lab.get("/v2/positions") == []
 
 
-@pytest.mark.long
 async def test_market_data_comes_from_the_feed_of_each_instrument(tmp_path):
     async with two_partitions(tmp_path, tls=True) as lab:
         socket = await lab.stream(None)
@@ -373,7 +372,6 @@ async def test_one_partition_trades_while_the_other_is_lost(tmp_path):
         await updates.close()
 
 
-@pytest.mark.long
 async def test_the_journal_of_a_partition_is_restored_with_it(tmp_path):
     async with two_partitions(tmp_path / "x") as lab:
         exchange, only = lab.exchange, ("--partition", "1", "--yes")

@@ -6,7 +6,7 @@ import pytest
 
 from harness.bench.partitions import run_partitions
 
-pytestmark = [pytest.mark.processes, pytest.mark.long]
+pytestmark = pytest.mark.processes
 
 
 async def test_without_the_nodes_of_one_partition_the_other_takes_every_funded_order():

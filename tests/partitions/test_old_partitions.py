@@ -14,7 +14,7 @@ from cluster.server.http_library import aiohttp
 from harness.old_events import delete_events
 from replicated_exchange.clients.fix_client import new_order_single
 
-pytestmark = [pytest.mark.embedded, pytest.mark.long]
+pytestmark = pytest.mark.embedded
 
 WEB, UNIT = "gateway-web-1", 10_000
 

@@ -11,7 +11,7 @@ from gateway.operations.partitions import searches
 from gateway.operations.partitions.overview import joined_history
 from harness.local import WITH_POST_TRADE
 
-pytestmark = pytest.mark.embedded(start="now")  # for the certificates
+pytestmark = pytest.mark.embedded
 CHANGES = WITH_POST_TRADE | {"surveillance.enabled": "true"}
 
 
@@ -46,7 +46,6 @@ async def trade(lab, symbols):
     await lab.web.exchange.settle()
 
 
-@pytest.mark.long
 async def test_the_page_lists_and_commands_all_partitions(tmp_path, monkeypatch):
     monkeypatch.setattr(searches, "ROWS", 3)
     symbols = ["AAPL", "NVDA", "NVDA", "NVDA", "NVDA", "AAPL", "NVDA"]
@@ -85,7 +84,6 @@ async def test_the_page_lists_and_commands_all_partitions(tmp_path, monkeypatch)
         assert not (await get(lab, "/v1/changes"))["waiting"]
 
 
-@pytest.mark.long
 async def test_without_home_the_page_says_what_it_lacks_and_stops_a_firm(tmp_path):
     async with operations_lab(tmp_path, tls=True, partitions=2) as lab:
         exchange = lab.web.exchange

@@ -189,9 +189,7 @@ async def test_no_command_takes_home_for_the_whole_exchange(tmp_path, has_folder
             (data / "elsewhere").rename(data / "partition-1")
 
 
-@pytest.mark.parametrize(
-    "restarted", [pytest.param((), marks=pytest.mark.long), (WEB, "gateway-fix")]
-)
+@pytest.mark.parametrize("restarted", [(), (WEB, "gateway-fix")])
 async def test_the_common_gateways_run_on_while_a_partition_is_restored(tmp_path, restarted):
     backup, only = tmp_path / "backup", ("--partition", 1, "--yes")
     async with (
@@ -279,7 +277,6 @@ async def test_a_rescue_takes_only_the_log_of_its_own_partition(tmp_path):
         assert parts(exchange) == [(323_500, 300_000), (676_500, 3_000)]
 
 
-@pytest.mark.long
 async def test_one_partition_returns_to_a_point_in_time(tmp_path):
     backup, only = tmp_path / "backup", ("--partition", 1, "--yes")
     async with embedded_exchange(
@@ -298,7 +295,6 @@ async def test_one_partition_returns_to_a_point_in_time(tmp_path):
         assert parts(exchange) == [(323_500, 300_000), (676_500, 603_000)]
 
 
-@pytest.mark.long
 async def test_the_archive_of_a_restored_partition_waits_for_a_confirmation(tmp_path):
     backup, only = tmp_path / "backup", ("--partition", 1, "--yes")
     async with embedded_exchange(
@@ -319,7 +315,6 @@ async def test_the_archive_of_a_restored_partition_waits_for_a_confirmation(tmp_
         assert [*other["destinations"]] == ["archive"]
 
 
-@pytest.mark.long
 async def test_the_backups_of_other_machines_become_one_encrypted_file(tmp_path):
     pytest.importorskip("pyrage")
     key = "--key", tmp_path / "key"
@@ -356,7 +351,6 @@ async def test_the_backups_of_other_machines_become_one_encrypted_file(tmp_path)
         assert parts(again) == [(323_500, 300_000), (676_500, 3_000)]
 
 
-@pytest.mark.long
 @pytest.mark.usefixtures("reserved_growth")
 async def test_a_backup_from_before_the_growth_restores_home(tmp_path):
     backup, only = tmp_path / "backup", ("--partition", 0, "--yes")

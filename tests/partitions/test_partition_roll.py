@@ -102,7 +102,7 @@ def test_a_machine_with_the_key_of_one_process_can_ask_all_partitions(tmp_path, 
     assert all(map(any_client_tls, config.all_partitions()))
 
 
-@pytest.mark.long
+@pytest.mark.drill
 @pytest.mark.processes
 async def test_an_upgrade_of_two_partitions_under_load_loses_and_doubles_nothing(tmp_path):
     program = next_release.install(tmp_path / "next")

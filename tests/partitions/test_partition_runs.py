@@ -6,11 +6,13 @@ from collections import Counter
 
 import pytest
 from partition_runs import Run
+from support.seeds import seeds
 
 from tests.support.twins import python_only
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(8), in_ci=2))
 def test_a_run_is_sound_and_the_same_without_the_compiled_core(seed):
     compiled = Run(seed).run(500).exchange
     with python_only():

@@ -10,6 +10,8 @@ from exchange.new_folder import write_exchange_folder
 from exchange.partition_remedies import with_partition
 from replicated_exchange import Exchange
 
+pytestmark = pytest.mark.slow
+
 
 def test_the_methods_of_operators_reach_all_partitions():
     positions = {"ACC1": {"AAPL": 5, "NVDA": 7}}

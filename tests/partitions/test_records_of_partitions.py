@@ -62,7 +62,7 @@ def with_webhooks(url):
     return WITH_POST_TRADE | WITH_WEB | {f"notifications.{key}": hosts[key] for key in hosts}
 
 
-@pytest.mark.embedded(start="now")  # certificates
+@pytest.mark.embedded
 async def test_home_notifies_of_every_log_and_reads_the_others_records(tmp_path, monkeypatch):
     async with webhooks() as (url, taken, _):
         changes = with_webhooks(url) | {"surveillance.enabled": "true"}
@@ -144,7 +144,6 @@ async def officers_story(exchange, story):
         assert any("must be kept for now" in each for each in erasure["obstacles"]) is is_held
 
 
-@pytest.mark.long
 @pytest.mark.embedded(start="2027-03-01T23:59:56-05:00")
 @pytest.mark.usefixtures("reserved_growth")
 async def test_the_records_follow_a_new_partition_through_its_restore(tmp_path):
@@ -202,7 +201,6 @@ async def restore_story(exchange, story, backup):
     assert [line["cash"] - 10**10 for line in lines] == [0, -100_0000, -201_0000]
 
 
-@pytest.mark.long
 async def test_each_partition_has_its_own_archive_and_proofs(tmp_path):
     changes = WITH_POST_TRADE | {"archive.folder": '"archive"', "audit.checkpoint_s": "60"}
     async with embedded_exchange(tmp_path, changes, partitions=2) as exchange:

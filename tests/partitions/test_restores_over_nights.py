@@ -9,7 +9,7 @@ from trading_parts import trade
 from cluster import system
 from harness.local import WITH_POST_TRADE
 
-pytestmark = [pytest.mark.embedded(start="2027-03-01T10:00:00-05:00"), pytest.mark.long]
+pytestmark = pytest.mark.embedded(start="2027-03-01T10:00:00-05:00")
 
 UNIT, DAY_NS = 10_000, 86_400 * 10**9
 SYMBOLS = "AAPL", "NVDA"

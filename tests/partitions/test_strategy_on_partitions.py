@@ -1,5 +1,7 @@
 """The blocking trader and a strategy of the public `Exchange`, in two partitions."""
 
+import pytest
+
 from replicated_exchange import Exchange, Strategy
 
 SYMBOLS = ["NVDA", "AAPL"]
@@ -18,6 +20,7 @@ class Buyer(Strategy):
         self.filled.append((fill.symbol, self.position(fill.symbol)))
 
 
+@pytest.mark.slow
 def test_a_strategy_gets_the_fills_of_both_partitions():
     positions = {"ACC2": dict.fromkeys(SYMBOLS, 10)}
     with Exchange(start="2027-03-01T10:00", partitions=2, positions=positions) as exchange:

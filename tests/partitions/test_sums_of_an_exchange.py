@@ -14,7 +14,7 @@ from harness.local import wait_for
 from oms.commands import CommandKind as Kind
 from tests.support.embedded import embedded_exchange
 
-pytestmark = [pytest.mark.embedded, pytest.mark.slow]
+pytestmark = pytest.mark.embedded
 
 
 async def test_an_index_and_a_limit_follow_both_partitions_and_a_silent_one_shows(tmp_path):

@@ -229,7 +229,6 @@ async def test_config_apply_places_new_instruments_and_reaches_all_gateways(tmp_
         assert "already has everything" in await exchange.output("config", "apply", "--changes")
 
 
-@pytest.mark.long
 async def test_orders_and_trades_of_all_partitions_are_one_list(tmp_path):
     async with two_partitions(tmp_path) as exchange:
         for symbol in ("NVDA", "AAPL", "TSLA", "AAPL"):
@@ -301,7 +300,6 @@ async def test_a_partition_that_awaits_a_comparison_is_released(tmp_path):
         assert not state_of(exchange, 1).partitions.comparing
 
 
-@pytest.mark.long
 async def test_traders_and_a_play_follow_the_symbol(tmp_path):
     async with two_partitions(tmp_path) as exchange:
         words = "sim", "traders", "--symbols", "AAPL,NVDA", "--seconds", 3, "--seed", 1
@@ -315,7 +313,6 @@ async def test_traders_and_a_play_follow_the_symbol(tmp_path):
         assert len((await exchange.verb("trades", "--symbol", "TSLA"))["trades"]) == 1
 
 
-@pytest.mark.long
 async def test_a_settlement_reports_the_runs_of_all_ledgers(tmp_path):
     async with two_partitions(tmp_path) as exchange:
         for symbol in ("NVDA", "TSLA", "AAPL"):
@@ -328,7 +325,6 @@ async def test_a_settlement_reports_the_runs_of_all_ledgers(tmp_path):
         await exchange.verb("clearing", "collect")
 
 
-@pytest.mark.long
 async def test_a_reinstatement_says_so_if_home_cannot_know_a_stop(tmp_path):
     async with embedded_exchange(tmp_path, partitions=3) as exchange:
         await exchange.kill("relay")

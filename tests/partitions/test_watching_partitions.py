@@ -102,7 +102,7 @@ def test_the_targets_and_the_dashboards_have_the_partition(tmp_path):
         assert all('partition="$partition"' in each["expr"] for each in panel["targets"])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_up_runs_the_processes_of_all_partitions(tmp_path):
     async with local_exchange(tmp_path, tls=True, partitions=2) as exchange:
         assert [each["partition"] for each in exchange.ready["partitions"]] == [0, 1]
@@ -116,7 +116,7 @@ async def test_up_runs_the_processes_of_all_partitions(tmp_path):
     assert not any(map(exchange.pid, exchange.ready["pids"]))
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_one_partition_of_a_common_up_stops_and_starts_while_the_other_runs(tmp_path):
     async def run(*words):
         line = *run_module("exchange"), *words, "--partition", "1", "--config", str(config.source)

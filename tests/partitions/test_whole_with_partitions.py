@@ -36,7 +36,7 @@ def test_a_group_of_seeds_passes_and_has_every_action_and_fault():
     assert counts["restores: home"] == counts["restores: another partition"] == 1
 
 
-@pytest.mark.long
+@pytest.mark.mutation
 @pytest.mark.parametrize("number", range(len(MISTAKES)), ids=[each.rule for each in MISTAKES])
 def test_a_seed_finds_the_mistake(number):
     seed, tried, _ = find(number, range(1, 10))

@@ -226,7 +226,7 @@ def test_random_damage_gives_rows_or_a_refusal(read):
     assert 50 < refused < 200
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_memory_follows_the_open_orders_of_a_databento_file(tmp_path):
     def peak_bytes(orders):
         lines = [MBO_HEADER] + [

@@ -33,6 +33,8 @@ from replicated_exchange.play.rows import DAY_NS, FlowError, Row, RowKind
 from replicated_exchange.play.run import survey_of
 from replicated_exchange.play.survey import Survey
 
+pytestmark = pytest.mark.slow
+
 NAME = "ABC_2024-01-02_34200000_57600000_message_10.csv"
 PRICES = {"AAA": 100_000, "BB": 2_000_000, "C.D": 50_000}
 SAMPLE = "34200.5,1,7,100,5853300,1\n34200.75,4,7,40,5853300,1\n34201,3,7,60,5853300,-1\n"

@@ -243,6 +243,7 @@ def warnings_of(path, strategy=None):
     return backtest(strategy or Bidder(90), Settings(flow=path)).flow["warnings"]
 
 
+@pytest.mark.slow
 def test_few_levels_without_an_orderbook_file_give_a_warning(tmp_path, day):
     path = write_pair(tmp_path, *with_levels(day, 1))
     assert not any("Without an orderbook" in each for each in warnings_of(path))
@@ -282,7 +283,7 @@ def test_the_command_prints_the_share_and_the_warning_and_takes_the_options(tmp_
     assert "instead of four for each level" in str(run("--orderbook", path).exception)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_several_runs_show_the_share_and_warn_once(tmp_path, day):
     path = write_pair(tmp_path, *with_levels(day[:60], 1))
     (strategy := tmp_path / "idle.py").write_text(

@@ -65,6 +65,7 @@ def test_the_schemas_in_the_manual_are_those_of_the_program(topic):
     assert validator(topic).schema == json_schema(topic), advice
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [3, 4])
 def test_records_have_the_values_of_their_events_and_fit_their_schemas(seed):
     batches, machine = random_history(seed, 700)

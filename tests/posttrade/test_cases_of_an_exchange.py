@@ -20,7 +20,7 @@ from oms.commands import CommandKind as Kind
 from oms.events.users import UserRole
 from protocols.standard_webhooks import secret_of, signed_headers
 
-pytestmark = [pytest.mark.embedded(start="now"), pytest.mark.long]
+pytestmark = pytest.mark.embedded
 
 AT = "/v1/compliance"
 
@@ -43,7 +43,7 @@ async def _office(folder):
 
 @pytest.fixture(scope="module")
 def embedded_loop():
-    with own_loop(start="now") as loop:
+    with own_loop() as loop:
         yield loop
 
 

@@ -7,6 +7,7 @@ from collections import Counter
 from itertools import groupby
 from random import Random
 
+import pytest
 from clearing_lab import Database, Lab
 from clearing_play import Play
 
@@ -57,6 +58,7 @@ def replay_with_kills(lab: Lab, random: Random) -> tuple[Database, int]:
     return database, kills
 
 
+@pytest.mark.slow
 def test_ledger_state_machine_and_model_agree(monkeypatch):
     seen: Counter = Counter()
     whole_budget = work.UNITS_TOGETHER

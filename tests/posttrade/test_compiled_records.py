@@ -28,6 +28,7 @@ def batches():
     return twins.history(3, 1_500)
 
 
+@pytest.mark.slow
 def test_the_store_has_the_same_rows(batches, in_sqlite, new_store):
     twins.compare_stores(1, batches, in_sqlite(), store := new_store())
     assert select(store, "SELECT 1 FROM busts WHERE fee > 0")

@@ -6,6 +6,7 @@ from itertools import islice
 
 import pytest
 from random_conduct import play, play_damaged
+from support.seeds import seeds
 from surveillance_lab import BUY, Market, layer
 from surveillance_twins import Twins
 
@@ -26,7 +27,7 @@ def followed(batches, twins):
     return twins
 
 
-@pytest.mark.parametrize("seed", [1, 2, 4])
+@pytest.mark.parametrize("seed", seeds([1, 2, 4]))
 def test_random_conduct_gives_the_same_alerts_and_memory(seed):
     twins = play(seed, 600)
     assert twins.reference.alerts

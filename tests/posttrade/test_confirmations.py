@@ -329,6 +329,7 @@ def check_a_random_history(location, seed, has_actions):
     return seen
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "has_actions"), [(3, True), (2, False)])
 def test_statements_add_up_and_confirmations_agree_with_the_ledger(tmp_path, seed, has_actions):
     seen = check_a_random_history(Location(tmp_path / "store.db"), seed, has_actions)

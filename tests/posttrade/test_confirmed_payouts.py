@@ -405,6 +405,7 @@ def test_the_status_warns_only_while_a_confirmation_is_overdue():
     assert payout_warnings(state, later_ns) == []
 
 
+@pytest.mark.slow
 def test_a_new_exchange_waits_for_its_post_trade_process():
     with Exchange(start="2027-03-01T10:00", positions={"ACC1": {"AAPL": 100}}) as exchange:
         cash = exchange.run("accounts show ACC1")["cash"] // 10_000

@@ -74,14 +74,14 @@ def outcome(lab):
 
 @pytest.mark.parametrize(
     "between",
-    [each if each in QUICK else pytest.param(each, marks=pytest.mark.long) for each in BETWEEN],
+    [each if each in QUICK else pytest.param(each, marks=pytest.mark.slow) for each in BETWEEN],
 )
 @pytest.mark.parametrize(
     ("side", "shares", "price"),
     [
-        pytest.param(BUY, 0, "0", marks=pytest.mark.long),
+        pytest.param(BUY, 0, "0", marks=pytest.mark.slow),
         (BUY, 40, "9.90"),
-        pytest.param(SELL, 80, "10.10", marks=pytest.mark.long),
+        pytest.param(SELL, 80, "10.10", marks=pytest.mark.slow),
     ],
 )
 def test_the_result_is_that_of_the_right_fill(in_sqlite, between, side, shares, price):
@@ -135,6 +135,7 @@ def test_the_store_and_its_reports_follow(new_store):
     assert select(lab.location, "SELECT quantity, is_busted FROM executions") == [(60, 0), (5, 0)]
 
 
+@pytest.mark.slow
 def test_statements_confirmations_exports_kafka_and_notifications_follow(in_sqlite):
     lab, statement = corrected(in_sqlite()), Statement("B")
     lines = [line for event in events_of(lab.batches()) for line in statement.take(*event)]

@@ -8,6 +8,7 @@ import pytest
 from clearing_lab import CASH_ACCOUNT, HOUSE, Lab, money
 from clearing_play import Play
 from payout_lab import PayoutLab, refusal
+from support.seeds import seeds
 
 from cluster.codec import pack, unpack
 from oms.accounts.entitlements import ActionKind
@@ -266,7 +267,8 @@ class Corrections(Play):
         super().compare()
 
 
-@pytest.mark.parametrize("seed", range(16))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(16), in_ci=2))
 def test_random_corrections_give_the_books_of_the_model(seed):
     play = Corrections(seed)
     play.run()

@@ -227,7 +227,6 @@ async def test_a_code_stays_while_a_session_of_an_open_account_names_it(tmp_path
         assert verb(f"compliance erase-person --identity {OTHER} --yes")["is_erased"]
 
 
-@pytest.mark.long
 @pytest.mark.embedded
 async def test_an_account_that_has_traded_stays_known_until_it_has_settled(tmp_path):
     async with web_lab(tmp_path, WITH_POST_TRADE | {"risk.enabled": "true"}) as lab:
@@ -260,7 +259,6 @@ async def test_an_account_that_has_traded_stays_known_until_it_has_settled(tmp_p
         assert [each["role"] for each in verb("users list")] == ["trader", "nobody"]
 
 
-@pytest.mark.long
 @pytest.mark.embedded
 async def test_an_unpaid_dividend_and_an_unfinished_upgrade_are_named(tmp_path, monkeypatch):
     async with web_lab(tmp_path, WITH_POST_TRADE | {"risk.enabled": "true"}) as lab:
@@ -280,7 +278,6 @@ async def test_an_unpaid_dividend_and_an_unfinished_upgrade_are_named(tmp_path, 
         ]
 
 
-@pytest.mark.long
 @pytest.mark.embedded
 async def test_an_open_or_reported_alert_keeps_the_owner_known(tmp_path):
     changes = WITH_POST_TRADE | {"risk.enabled": "true", "surveillance.enabled": "true"}

@@ -95,7 +95,7 @@ def test_a_liquidation_is_the_order_of_the_exchange(config, log, side, mark):
     assert not {"routedOrderID", "senderIMID"} & new.keys()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_liquidation_fits_the_schema(config, log):
     from python_iso20022.auth.auth_113_001_01.models import Auth11300101  # noqa: PLC0415
     from xsdata.formats.dataclass.parsers import XmlParser  # noqa: PLC0415

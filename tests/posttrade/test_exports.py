@@ -47,6 +47,8 @@ from posttrade.reports import questions
 from posttrade.reports.selection import Selection
 from posttrade.store.database import Location
 
+pytestmark = pytest.mark.slow
+
 DATABASES = ["sqlite", pytest.param("postgres", marks=pytest.mark.services)]
 
 

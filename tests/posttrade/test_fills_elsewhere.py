@@ -10,6 +10,7 @@ from clearing_lab import Database, money, write_ledger
 from export_lab import ISIN, read_rts24
 from papers_lab import MONDAY, TUESDAY, WEDNESDAY, Papers
 from store_lab import events_of, select
+from support.seeds import seeds
 from support.store_check import assert_equals_events
 from surveillance_lab import DAY_S, Market
 
@@ -192,7 +193,7 @@ def test_a_venue_waits_for_an_account_that_fails_and_is_not_restricted(lab):
     assert (lab.book(Kind.HELD), open_fails(lab.house.state)) == ({"A": 20_000}, [])
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(range(3)))
 def test_the_ledger_equals_the_accounts_among_actions_fails_and_restarts(lab, seed):
     chance, saved = Random(seed), Database()
     for date in (*range(MONDAY, MONDAY + 5), *range(MONDAY + 7, MONDAY + 10)):

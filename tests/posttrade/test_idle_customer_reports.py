@@ -56,7 +56,6 @@ def test_an_idle_customer_has_its_statement_and_agrees_with_the_ledger(location)
     assert held == {BOB: {"": 100_005_0000}}
 
 
-@pytest.mark.long
 @pytest.mark.embedded
 async def test_a_store_and_a_ledger_that_start_late_learn_the_idle_customers(tmp_path):
     async with signup_lab(tmp_path) as site:

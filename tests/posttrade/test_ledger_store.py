@@ -122,6 +122,7 @@ def replayed(lab: Lab, last: int) -> ClearingHouse:
     return house
 
 
+@pytest.mark.slow
 def test_a_writer_that_is_killed_at_any_commit_books_nothing_twice(location, whole, monkeypatch):
     """A kill comes before a commit or after it, while the writer is behind or up to date."""
     lab, random, kills = four_days(), Random(1), []

@@ -57,6 +57,7 @@ def test_roots_and_paths_are_those_of_pymerkle(size):
         assert not is_consistent(index + 1, old_root, [*path, root], size, root)
 
 
+@pytest.mark.slow
 def test_a_tree_of_three_levels_has_the_root_of_the_definition():
     def root(hashes):
         if len(hashes) == 1:

@@ -9,7 +9,7 @@ import pytest
 from replicated_exchange import CommandFailed, Exchange
 
 NEW_YORK, AUCKLAND = "America/New_York", "Pacific/Auckland"
-long = pytest.mark.long
+pytestmark = pytest.mark.slow
 
 
 def new_exchange(start, zone=NEW_YORK):
@@ -32,9 +32,9 @@ def confirmed(exchange):
     ("zone", "start", "moment", "due"),
     [
         (NEW_YORK, "2027-03-01T10:00", "2027-03-04T20:00", "2027-03-05"),
-        pytest.param(NEW_YORK, "2027-12-30T22:00", "2027-12-31T19:30", "2028-01-03", marks=long),
-        pytest.param(NEW_YORK, "2027-03-13T10:00", "2027-03-15T00:30", "2027-03-16", marks=long),
-        pytest.param(AUCKLAND, "2027-04-02T09:00", "2027-04-05T09:00", "2027-04-06", marks=long),
+        (NEW_YORK, "2027-12-30T22:00", "2027-12-31T19:30", "2028-01-03"),
+        (NEW_YORK, "2027-03-13T10:00", "2027-03-15T00:30", "2027-03-16"),
+        (AUCKLAND, "2027-04-02T09:00", "2027-04-05T09:00", "2027-04-06"),
     ],
 )
 def test_a_trade_is_confirmed_with_its_own_date_and_settles_by_itself(zone, start, moment, due):
@@ -81,7 +81,6 @@ def doctor(exchange):
         return json.loads(failure.stdout)["checks"]
 
 
-@long
 def test_an_exchange_that_was_down_for_days_dates_its_first_trade_rightly():
     with new_exchange("2027-03-01T10:00") as exchange:
         trade(exchange)

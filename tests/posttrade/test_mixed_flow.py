@@ -10,6 +10,7 @@ from export_lab import ISIN
 from random_lists import CountedLists
 from random_routing import VENUES, of_a_router, with_routing
 from store_lab import DAY_NS, batches_of, events_of, select, write
+from support.seeds import seeds
 from support.store_check import assert_equals_events
 from support.twins import in_a_log
 
@@ -29,12 +30,12 @@ from posttrade.reports.selection import Selection
 from posttrade.store.database import Location
 from posttrade.surveillance import monitor
 
+pytestmark = pytest.mark.slow
+
 MUST_HAPPEN = ("ORDER_ACTIVATED", "ORDER_RELEASED", "ORDER_EXECUTED_AWAY", "CANCEL_PENDING")
 
 
-@pytest.fixture(
-    scope="module", params=[1, *(pytest.param(seed, marks=pytest.mark.long) for seed in (3, 5))]
-)
+@pytest.fixture(scope="module", params=seeds([1, 3, 5], in_ci=1))
 def history(request):
     """The batches, and the state machine after them."""
     random, source = Random(request.param), CountedLists(request.param, 0, 0.2)

@@ -9,6 +9,7 @@ import pytest
 from clearing_lab import MARGIN
 from clearing_play import ACCOUNTS, Play
 from payout_lab import PayoutLab, refusal
+from support.seeds import seeds
 
 from oms.commands import CommandKind
 from oms.settlement_dates import plus_days
@@ -16,6 +17,8 @@ from oms.state.clearing import SETTLED
 from oms.trading.receivables import awaited
 from posttrade.clearing.ledger import CASH, Kind
 from posttrade.ledger import receivables
+
+pytestmark = pytest.mark.slow
 
 WITHOUT_MARGIN = [name for name, (kind, _) in ACCOUNTS.items() if kind != MARGIN]
 
@@ -73,7 +76,7 @@ class Payouts(Play):
         self.lab.confirm()
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", seeds(range(12), in_ci=2))
 def test_no_payout_takes_more_than_the_ledger_holds(seed, monkeypatch):
     monkeypatch.setattr(receivables, "ROWS_TOGETHER", 3)
     play = Payouts(seed)
@@ -110,7 +113,7 @@ class Corrections(Payouts):
         super().compare()
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", seeds(range(12), in_ci=2))
 def test_the_correction_of_a_dividend_frees_no_more_either(seed):
     play = Corrections(seed)
     play.run()

@@ -139,8 +139,7 @@ async def exchange_of_ann(folder):
             yield exchange, ann, failing
 
 
-@pytest.mark.embedded(start="now")
-@pytest.mark.long
+@pytest.mark.embedded
 @pytest.mark.parametrize("fault", ["wiped", "frozen", "cut_off"])
 async def test_each_process_is_lost_in_turn_and_nothing_is_missing_or_doubled(tmp_path, fault):
     async with exchange_of_ann(tmp_path) as (exchange, ann, failing):
@@ -183,8 +182,7 @@ async def test_each_process_is_lost_in_turn_and_nothing_is_missing_or_doubled(tm
         assert not [*unknown_files(exchange.config.data_dir)]
 
 
-@pytest.mark.embedded(start="now")
-@pytest.mark.long
+@pytest.mark.embedded
 async def test_after_a_power_failure_an_older_file_is_reported_and_completed(tmp_path):
     async with exchange_of_ann(tmp_path) as (exchange, ann, _):
         await exchange.whole_pair(FIRST)
@@ -203,8 +201,7 @@ async def test_after_a_power_failure_an_older_file_is_reported_and_completed(tmp
         await ann.gets("/later", 100)
 
 
-@pytest.mark.embedded(start="now")
-@pytest.mark.long
+@pytest.mark.embedded
 async def test_an_erasure_on_the_machine_of_either_process_reaches_the_other(tmp_path):
     async with exchange_of_ann(tmp_path) as (exchange, ann, _):
         data = exchange.config.data_dir
@@ -235,7 +232,6 @@ async def test_an_erasure_on_the_machine_of_either_process_reaches_the_other(tmp
 
 
 @pytest.mark.embedded
-@pytest.mark.long
 async def test_a_spare_with_a_gap_says_why_it_waits_until_a_backup_closes_the_gap(tmp_path):
     exchange = new_embedded_exchange(tmp_path, PAIR)
     with small_event_files(2_048):
@@ -272,7 +268,6 @@ async def test_a_spare_with_a_gap_says_why_it_waits_until_a_backup_closes_the_ga
 
 
 @pytest.mark.embedded
-@pytest.mark.long
 async def test_a_spare_with_another_archive_does_not_take_over(tmp_path):
     exchange = new_embedded_exchange(tmp_path, PAIR | ARCHIVE)
     async with started(exchange, *NODES, FIRST):
@@ -285,7 +280,6 @@ async def test_a_spare_with_another_archive_does_not_take_over(tmp_path):
 
 
 @pytest.mark.embedded
-@pytest.mark.long
 async def test_the_process_that_has_served_last_serves_again_with_a_damaged_part(tmp_path):
     async with started(new_embedded_exchange(tmp_path, PAIR), *NODES, FIRST) as exchange:
         await exchange.terminate(FIRST)
@@ -302,7 +296,6 @@ async def test_the_process_that_has_served_last_serves_again_with_a_damaged_part
 
 
 @pytest.mark.embedded
-@pytest.mark.long
 async def test_a_backup_has_the_records_of_the_serving_spare_and_restores_both(tmp_path):
     exchange = new_embedded_exchange(tmp_path / "exchange", PAIR)
     async with started(exchange, *NODES, FIRST, SPARE):
@@ -322,8 +315,7 @@ async def test_a_backup_has_the_records_of_the_serving_spare_and_restores_both(t
         assert await exchange.whole_pair(FIRST) == (FIRST, SPARE)
 
 
-@pytest.mark.embedded(start="now")
-@pytest.mark.long
+@pytest.mark.embedded
 async def test_with_certificates_another_machine_gets_its_reports_from_either(tmp_path):
     exchange = new_embedded_exchange(tmp_path, PAIR, tls=True)
     elsewhere = StoreReader(replace(exchange.config, data_dir=tmp_path / "another machine"))
@@ -337,7 +329,6 @@ async def test_with_certificates_another_machine_gets_its_reports_from_either(tm
 
 
 @pytest.mark.embedded
-@pytest.mark.long
 @pytest.mark.parametrize("is_old_first", [True, False])
 async def test_an_upload_of_the_old_process_leaves_one_chain(tmp_path, monkeypatch, is_old_first):
     """The old process has sealed a part, and uploads it while or after the new one does."""

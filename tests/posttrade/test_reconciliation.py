@@ -166,6 +166,7 @@ def test_a_run_counts_on_its_settlement_date_whenever_it_is_ordered(desk, day_of
     assert desk.breaks() == []
 
 
+@pytest.mark.slow
 def test_a_break_ages_gets_an_owner_survives_a_rebuild_and_ends_with_a_corrected_file(desk):
     found = desk.reconcile(MONDAY, "A,CASH,5000", "H,ACME,90", more=["--owner", "otto"])
     assert (found["opened"], found["breaks"][0]["owner"], desk.has_failed) == (1, "otto", True)
@@ -184,6 +185,7 @@ def test_a_break_ages_gets_an_owner_survives_a_rebuild_and_ends_with_a_corrected
     assert desk.breaks("--closed", keys=("age", "closed_by")) == [(1, "statement")]
 
 
+@pytest.mark.slow
 def test_a_transfer_closes_a_break_and_the_same_file_then_agrees(desk):
     lines = "A,CASH,4987.50", "H,ACME,100", "A,ACME,7"
     desk.reconcile(MONDAY, *lines)
@@ -200,6 +202,7 @@ def test_a_transfer_closes_a_break_and_the_same_file_then_agrees(desk):
     desk.lab.check()
 
 
+@pytest.mark.slow
 def test_an_omnibus_account_and_a_custodian_of_some_accounts(desk):
     desk.lab.do(CommandKind.ADJUST_CASH, "H", money("1"))
     (names := desk.folder / "names.csv").write_text("account,their_account\nA,007\nH,007\n")
@@ -269,6 +272,7 @@ def test_a_statement_drops_the_waiting_corrections_of_its_source(desk):
     assert not waiting
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("day", [MONDAY, TUESDAY])
 @pytest.mark.parametrize(
     ("terms", "named", "symbol"),

@@ -180,7 +180,7 @@ async def test_the_days_come_back_in_sqlite(tmp_path):
 
 
 @pytest.mark.processes
-@pytest.mark.long
+@pytest.mark.drill
 async def test_the_days_come_back_in_postgres(tmp_path, postgres_server):
     import psycopg  # noqa: PLC0415  an extra
 

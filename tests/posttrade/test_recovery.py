@@ -350,7 +350,6 @@ async def test_a_recovery_follows_earlier_restores_and_can_be_taken_back(tmp_pat
         assert (await lab.verb("archive", "verify", "--replay"))["problems"] == []
 
 
-@pytest.mark.long
 async def test_a_recovery_leaves_out_what_a_rescue_has_lost(tmp_path):
     async with archive_lab(tmp_path / "x", ARCHIVE) as lab:
         data = lab.config.data_dir
@@ -376,7 +375,6 @@ async def test_a_recovery_leaves_out_what_a_rescue_has_lost(tmp_path):
         assert [each for each in await lab.events() if each[0] <= end] == events
 
 
-@pytest.mark.long
 async def test_the_parts_of_a_rehearsal_are_no_moment_of_the_exchange(tmp_path):
     async with archive_lab(tmp_path / "x", ARCHIVE) as lab:
         data = lab.config.data_dir

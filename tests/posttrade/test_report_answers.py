@@ -294,6 +294,7 @@ async def test_the_store_answers_as_the_log_did_after_the_nodes_have_deleted_it(
     assert await statements(log, uses_store=True) == lines
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("deleted", "stored"),
     [("2030-01-02 10:01", "2030-01-02 10:05"), ("2030-01-03 09:00", "2030-01-03 09:00")],

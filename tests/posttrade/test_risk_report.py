@@ -27,6 +27,8 @@ from posttrade.exposure.returns import Action, Close, daily_returns, with_import
 from posttrade.merged.answers import merged
 from posttrade.reports.questions import answer
 
+pytestmark = pytest.mark.slow
+
 
 def scenarios(**returns):
     days = max(map(len, returns.values())) + 1

@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, Lab, money
+from support.seeds import seeds
 
 from matching.types import SELL
 from oms.accounts.entitlements import ActionKind
@@ -35,7 +36,7 @@ def least_settled_cash(lab, name, today):
     return lowest
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", seeds(range(6)))
 def test_settled_cash_is_the_lowest_balance_that_the_ledger_expects(seed):
     chance, names = Random(seed), ("A", "B", "C")
     lab = Lab(dict.fromkeys(names, (MARGIN, 10**6)), dict.fromkeys(SYMBOLS, 10))

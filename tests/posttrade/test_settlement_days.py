@@ -86,7 +86,7 @@ async def changes_the_rules(operator, folder):
     "new",
     [
         pytest.param(new_embedded_exchange, marks=pytest.mark.embedded),
-        pytest.param(new_local_exchange, marks=[pytest.mark.processes, pytest.mark.long]),
+        pytest.param(new_local_exchange, marks=[pytest.mark.processes, pytest.mark.drill]),
     ],
 )
 async def test_the_days_leave_no_difference_in_sqlite(tmp_path, new):

@@ -151,7 +151,7 @@ def store(request, tmp_path):
     return {"store.postgres": f'"{url}"', "store.password_file": f'"{server.password_file}"'}
 
 
-STORES = ["sqlite", pytest.param("postgres", marks=[pytest.mark.services, pytest.mark.long])]
+STORES = ["sqlite", pytest.param("postgres", marks=[pytest.mark.services])]
 
 
 @pytest.mark.embedded
@@ -288,7 +288,6 @@ async def test_the_retention_runs_by_itself(tmp_path):
         assert "the store starts at 2027-03-02" in answer
 
 
-@pytest.mark.long
 @pytest.mark.embedded
 async def test_a_run_in_a_gap_releases_nothing_and_the_day_has_a_valid_file(tmp_path):
     notifications = {"notifications.webhook_hosts": '["hooks.example.com"]'}

@@ -76,6 +76,7 @@ def whole(tmp_path_factory):
 # --- the rows ---
 
 
+@pytest.mark.slow
 def test_the_rows_equal_the_events(whole):
     counts = assert_equals_events(whole, events_of(random_history()))
     assert all(counts.values()), counts
@@ -86,6 +87,7 @@ def test_the_rows_equal_the_events(whole):
     assert select(whole, later)
 
 
+@pytest.mark.slow
 def test_the_rows_do_not_depend_on_writes_and_restarts(whole, new_store):
     """The writes also end between the sides of a trade, and inside a bust."""
     batches = single_events(random_history())
@@ -177,6 +179,7 @@ def test_the_bust_of_a_forgotten_order_does_not_bring_an_old_name_back(how, new_
     assert names == [("a" if "from" in how else "b",)]
 
 
+@pytest.mark.slow
 def test_a_cut_back_leaves_the_rows_of_the_kept_events_also_for_reduced_exits(new_store):
     batches = history_of_exits()
     location = write(new_store(), batches)
@@ -283,6 +286,7 @@ def lose_history(location, gaps):
         return writer.open()
 
 
+@pytest.mark.slow
 def test_the_events_that_a_restore_has_lost_are_undone(whole, new_store, in_sqlite):
     batches = random_history()
     location = write(new_store(), batches)

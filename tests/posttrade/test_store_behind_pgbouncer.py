@@ -93,6 +93,7 @@ def test_the_ledger_settles_and_old_days_are_removed(pooled, in_sqlite):
     assert found[0] == found[1]
 
 
+@pytest.mark.slow
 def test_a_merge_keeps_each_text(new_store):
     texts = "", "NULL", 'a"b', "a\\", "{x, y}", " ü ", "%s?"
     location = write(new_store(), random_history()[:1])

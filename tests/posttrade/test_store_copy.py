@@ -89,7 +89,6 @@ def test_a_store_of_the_last_release_is_copied_before_its_writer_is_updated(new_
     assert rows_in(empty, tables) == as_loaded(expected)
 
 
-@pytest.mark.long
 @in_postgres
 def test_the_locks_of_a_copy_do_not_grow_with_the_days(new_store, tmp_path, monkeypatch):
     """A server has about 6,400 locks, which the partitions of seven years would exceed."""

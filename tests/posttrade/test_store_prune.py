@@ -11,6 +11,7 @@ from clearing_lab import write_ledger
 from clearing_play import ACCOUNTS, Play
 from click.testing import CliRunner
 from papers_lab import FAILED, MONDAY, THURSDAY, TUESDAY, WEDNESDAY, Papers, ask
+from support.seeds import seeds
 
 from exchange.cli import cli
 from exchange.commands import options, store
@@ -21,12 +22,12 @@ from posttrade.store.connect import connect, read_store
 from posttrade.store.database import Location
 from posttrade.store.schema import ORDERS
 
+pytestmark = pytest.mark.slow
+
 DAY_NS = 86_400 * 10**9
 
 
-@pytest.fixture(
-    params=["sqlite", pytest.param("postgres", marks=[pytest.mark.services, pytest.mark.long])]
-)
+@pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.services)])
 def lab(request, tmp_path, monkeypatch):
     """On Monday A has 100 shares, and sells 10 to B."""
     location = Location(tmp_path / "store.db")
@@ -195,7 +196,7 @@ def test_the_space_goes_back_to_the_file_system(lab, monkeypatch, is_of_a_releas
         assert list(database.rows("SELECT order_id FROM orders")) == [(stays[0],)]
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long) for n in (1, 2, 3))])
+@pytest.mark.parametrize("seed", seeds(range(4), in_ci=1))
 def test_no_removal_changes_the_next_day_of_a_random_history(tmp_path, seed):
     play, location = Play(seed), Location(tmp_path / "store.db")
     play.compare = lambda: None

@@ -13,6 +13,8 @@ from harness.abuse.score import scores
 from oms.events import BookingReason, EventKind
 from oms.state.snapshot import without_collector
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def run():

@@ -179,16 +179,7 @@ async def test_a_rehearsal_changes_nothing_and_a_confirmation_holds_for_one_rest
 
 
 @embedded
-@pytest.mark.parametrize(
-    "slip",
-    [
-        "at the close",
-        *(
-            pytest.param(one, marks=pytest.mark.long)
-            for one in ("archive behind", "confirmed by mistake")
-        ),
-    ],
-)
+@pytest.mark.parametrize("slip", ["at the close", "archive behind", "confirmed by mistake"])
 async def test_the_real_exchange_takes_its_destinations_back(tmp_path, outside, slip):
     (keys, parts), backup = outside, tmp_path / "backup"
     async with archive_lab(tmp_path / "x", keys) as lab:
@@ -428,7 +419,6 @@ async def test_a_confirmation_removes_the_events_of_a_destination_once():
 
 
 @embedded
-@pytest.mark.long
 async def test_after_a_rescue_only_an_operator_confirms(tmp_path):
     async with archive_lab(tmp_path / "x", ARCHIVE, tls=True) as lab:
         data = lab.config.data_dir

@@ -209,7 +209,6 @@ async def test_a_ledger_without_its_start_releases_nothing_until_that_is_accepte
         assert await venue.late_sellers() == [("ACC5", 30)]
 
 
-@pytest.mark.long
 async def test_a_gap_is_accepted_by_two_operators_where_changes_take_two(tmp_path, monkeypatch):
     async with a_venue(tmp_path) as venue:
         await venue.fail_and_lend()
@@ -229,7 +228,6 @@ async def test_a_gap_is_accepted_by_two_operators_where_changes_take_two(tmp_pat
         assert await venue.late_sellers() == []
 
 
-@pytest.mark.long
 async def test_the_store_of_a_backup_mends_a_ledger_that_lacks_its_start(tmp_path):
     async with a_venue(tmp_path) as venue:
         await venue.fail_and_lend()

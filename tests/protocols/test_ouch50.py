@@ -270,6 +270,7 @@ def test_random_bytes_raise_our_error_and_nothing_else(data: bytes) -> None:
             assert decode(ouch50.encode(decode(data))) == decode(data)
 
 
+@pytest.mark.slow
 @EVERY
 @given(noise=st.data())
 @settings(max_examples=30)

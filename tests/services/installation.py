@@ -90,7 +90,7 @@ def nginx() -> Path:
     on port 80."""
     if path := shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin"):
         return Path(path)
-    raise NotInstalled("`nginx` is not in the PATH: install it, or run `.ci/packages services`")
+    raise NotInstalled("`nginx` is not in the PATH: install it, or run `.ci/packages`")
 
 
 def _tool(name: str, advice: str) -> str:
@@ -152,7 +152,7 @@ def _install_kafka(folder: Path) -> None:
     )
 
 
-def _install_from_conda_forge(folder: Path, packages: tuple[str, ...] = CONDA_PACKAGES) -> None:
+def _install_from_conda_forge(folder: Path, packages: tuple[str, ...]) -> None:
     micromamba = _tool("micromamba", "install it, because some servers come from conda-forge")
     with _MICROMAMBA:
         _run(
@@ -233,31 +233,33 @@ def _once(folder: Path, install: Callable[[Path], None]) -> Path:
     return folder
 
 
-def main() -> int:
+def _from_conda_forge(folder: Path, *packages: str) -> Callable[[], Path]:
+    return partial(_once, folder, partial(_install_from_conda_forge, packages=packages))
+
+
+SERVERS: dict[str, Callable[[], Path]] = {
+    "postgres": _install_postgres,
+    "pgbouncer": partial(_once, PGBOUNCER, _install_pgbouncer),
+    "sqlite": partial(_once, SQLITE, _install_sqlite),
+    "opentofu": partial(_once, OPENTOFU, _install_opentofu),
+    "prometheus": partial(_once, PROMETHEUS, _install_prometheus),
+    "kafka": partial(_once, KAFKA, _install_kafka),
+    "minio-and-mailpit": _from_conda_forge(CONDA, *CONDA_PACKAGES),
+    "oidc-provider": partial(_once, PROVIDER, _install_provider),
+    "jaeger": _from_conda_forge(JAEGER, JAEGER_PACKAGE),
+    "compose": _from_conda_forge(COMPOSE, COMPOSE_PACKAGE),
+    "oathtool": _install_oathtool,
+    "kubernetes": _from_conda_forge(KUBERNETES, *KUBERNETES_PACKAGES),
+}
+
+
+def main(names: list[str]) -> int:
+    """Install these SERVERS, or all of them."""
     cache().mkdir(parents=True, exist_ok=True)
     status = 0
     with (cache() / "lock").open("w") as lock, ThreadPoolExecutor() as threads:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        jobs = {
-            "PostgreSQL": threads.submit(_install_postgres),
-            "PgBouncer": threads.submit(_once, PGBOUNCER, _install_pgbouncer),
-            "SQLite": threads.submit(_once, SQLITE, _install_sqlite),
-            "OpenTofu": threads.submit(_once, OPENTOFU, _install_opentofu),
-            "Prometheus and Alertmanager": threads.submit(_once, PROMETHEUS, _install_prometheus),
-            "Kafka": threads.submit(_once, KAFKA, _install_kafka),
-            "MinIO and Mailpit": threads.submit(_once, CONDA, _install_from_conda_forge),
-            "oidc-provider": threads.submit(_once, PROVIDER, _install_provider),
-            "Jaeger": threads.submit(
-                _once, JAEGER, partial(_install_from_conda_forge, packages=(JAEGER_PACKAGE,))
-            ),
-            "Docker Compose": threads.submit(
-                _once, COMPOSE, partial(_install_from_conda_forge, packages=(COMPOSE_PACKAGE,))
-            ),
-            "oathtool": threads.submit(_install_oathtool),
-            "Kubernetes and Helm": threads.submit(
-                _once, KUBERNETES, partial(_install_from_conda_forge, packages=KUBERNETES_PACKAGES)
-            ),
-        }
+        jobs = {name: threads.submit(SERVERS[name]) for name in names or SERVERS}
         for name, job in jobs.items():
             try:
                 print(f"{name}: {job.result()}")
@@ -268,4 +270,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(sys.argv[1:]))

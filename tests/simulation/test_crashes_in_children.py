@@ -2,10 +2,13 @@
 
 from collections import Counter
 
+import pytest
+
 from harness.simulation.options import Options
 from harness.simulation.run import Run, as_it_was
 
 
+@pytest.mark.slow
 def test_a_crash_at_any_moment_of_a_snapshot_breaks_no_promise():
     seen = Counter()
     for seed in range(1, 5):

@@ -47,6 +47,7 @@ def test_observers_follow_a_follower_and_name_the_leader(run: Run):
         leader.core.transfer(4)
 
 
+@pytest.mark.slow
 def test_an_observer_leaves_a_follower_that_has_lost_its_leader(run: Run):
     observer = run.observers[0]
     run.nemesis.cut([stale := source_of(run, observer)], run.nemesis.others(stale))
@@ -55,6 +56,7 @@ def test_an_observer_leaves_a_follower_that_has_lost_its_leader(run: Run):
     assert behind(run, observer) < 5 < behind(run, stale)
 
 
+@pytest.mark.slow
 def test_an_observer_follows_the_leader_only_while_it_reaches_no_follower(run: Run):
     observer, leader = run.observers[0], run.nemesis.leader
     run.nemesis.cut([observer], run.nemesis.others(leader))
@@ -66,6 +68,7 @@ def test_an_observer_follows_the_leader_only_while_it_reaches_no_follower(run: R
     assert source_of(run, observer) in run.nemesis.others(leader)
 
 
+@pytest.mark.slow
 def test_a_stopped_observer_gets_one_answer_and_its_lag_grows(run: Run, monkeypatch):
     observer, leader, sent = run.observers[0], run.nemesis.leader, []
     answered, watch = len(run.gateways[0].answers), run.checks.sent
@@ -112,6 +115,7 @@ def test_without_voters_an_observer_gets_the_rest_from_another_one(run: Run):
     assert late.core.raft.observer.durable_index == other.core.raft.applied_index
 
 
+@pytest.mark.slow
 def test_a_leader_observes_and_leads_again_with_the_same_state_in_memory(run: Run):
     node = run.nemesis.leader
     replica = node.core.replica

@@ -45,6 +45,7 @@ def test_a_leader_whose_disk_hangs_is_replaced(quiet: Run):
     assert leader.core.raft.applied_index >= leader_of(quiet).core.raft.applied_index - 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_a_disk_that_hangs_for_long_costs_little_memory_and_its_node_goes_on_when_it_does(
     quiet: Run, who: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
@@ -129,6 +130,7 @@ def test_a_standby_that_is_cut_off_leaves_its_line_to_another_one(quiet: Run):
     assert cut_off.core.role is NodeRole.FOLLOWER, "it would send heartbeats with old numbers"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("latency_s", [0.08, 0.2])
 def test_a_leader_is_elected_however_slow_the_disks_are(quiet: Run, latency_s: float):
     for member in quiet.members:
@@ -245,6 +247,7 @@ def test_a_leader_that_has_lost_its_connections_does_not_wait_for_those_who_may_
     assert any(member.core.is_ready for member in quiet.members)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ahead_s", [7_200, -7_200])
 @pytest.mark.parametrize("place", [0, 1])
 def test_a_follower_whose_clock_is_wrong_is_not_elected_and_delays_nobody(place: int, ahead_s: int):

@@ -26,6 +26,8 @@ from harness.simulation.options import SCENARIO_NAMES
 from harness.simulation.run import run_seed
 from harness.simulation.upgrades import has_upgrade
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 SEEDS = range(1, 2_001)
 JOBS = 2
@@ -183,7 +185,6 @@ def check_that_nodes_were_changed(campaign: dict):
         assert campaign["work"].get(what, 0) > 10, campaign["work"]
 
 
-@pytest.mark.slow
 @pytest.mark.xdist_group("sample of seeds")
 def test_in_a_sample_of_the_seeds_every_kind_of_fault_really_happened():
     """A seed's kind of run follows from its remainder, and a step of seven meets them all."""
@@ -192,7 +193,6 @@ def test_in_a_sample_of_the_seeds_every_kind_of_fault_really_happened():
 
 @pytest.mark.long
 def test_no_seed_breaks_a_promise_and_every_case_occurs():
-    """It is one test, so that only one share of the long tests pays for the campaign."""
     campaign = campaign_of(SEEDS)
     check_that_every_kind_of_fault_really_happened(campaign)
     check_that_every_scenario_came_to_its_end(campaign)
@@ -233,7 +233,7 @@ def test_a_seed_gives_the_same_run_after_others():
     assert run_seed(11) == first
 
 
-@pytest.mark.slow
+@pytest.mark.mutation
 @pytest.mark.parametrize(
     "mutation",
     [

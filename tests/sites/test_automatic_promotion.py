@@ -51,7 +51,6 @@ async def test_a_file_that_could_lose_orders_is_refused(tmp_path, changes, lacke
         load(write_exchange_folder(tmp_path, 0, AUTOMATIC | changes))
 
 
-@pytest.mark.long
 async def test_a_lost_site_is_replaced_without_a_gap_and_nothing_hands_back(tmp_path):
     async with automatic_sites(tmp_path) as (_, east, west, _):
         await west.until_it_says(READY)
@@ -77,7 +76,6 @@ async def test_a_lost_site_is_replaced_without_a_gap_and_nothing_hands_back(tmp_
         await east.until_it_takes_orders()
 
 
-@pytest.mark.long
 async def test_a_site_waits_while_the_other_lives_and_after_the_waiting_has_ended(tmp_path):
     async with automatic_sites(tmp_path) as (net, east, west, _):
         await west.until_it_says(READY)
@@ -99,7 +97,6 @@ async def test_a_site_waits_while_the_other_lives_and_after_the_waiting_has_ende
         assert "LOST" in await west.run("site", "promote", "--yes")
 
 
-@pytest.mark.long
 async def test_a_site_that_is_cut_off_cannot_end_the_waiting_by_force_alone(tmp_path):
     async with automatic_sites(tmp_path) as (net, east, west, _):
         await west.until_it_says(READY)
@@ -111,7 +108,6 @@ async def test_a_site_that_is_cut_off_cannot_end_the_waiting_by_force_alone(tmp_
         await east.destroy()
 
 
-@pytest.mark.long
 async def test_the_last_site_continues_once_an_operator_states_that_the_other_is_off(tmp_path):
     async with automatic_sites(tmp_path) as (_, east, west, witness):
         await west.until_it_says(READY)
@@ -121,7 +117,6 @@ async def test_the_last_site_continues_once_an_operator_states_that_the_other_is
         await east.until_it_takes_orders()
 
 
-@pytest.mark.long
 async def test_it_is_switched_on_by_a_command_and_then_needs_the_witness_and_most_nodes(tmp_path):
     async with site_nodes(tmp_path) as (net, east, west, _):
         on = "site", "set", "--automatic-promotion", "on"
@@ -144,7 +139,6 @@ async def test_it_is_switched_on_by_a_command_and_then_needs_the_witness_and_mos
         await west.until_all("the numbers have jumped", lambda one: one["event_gaps"])
 
 
-@pytest.mark.long
 async def test_a_witness_with_an_old_folder_does_not_agree(tmp_path):
     async with automatic_sites(tmp_path) as (net, east, west, witness):
         await west.until_it_says(READY)

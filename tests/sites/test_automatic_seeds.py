@@ -34,6 +34,7 @@ def seeds_of(name: str) -> range:
     return SEEDS[NAMES.index(name) :: len(PLOTS)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ENDS)
 def test_the_site_promotes_itself_only_if_nothing_is_lost(name: str):
     outcome = run_seed(seeds_of(name)[0])
@@ -41,7 +42,7 @@ def test_the_site_promotes_itself_only_if_nothing_is_lost(name: str):
     assert outcome.statistics[ENDS[name]] == 1
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_every_plot_alone_and_among_faults():
     said: list[str] = []
     facts = run_campaign(SEEDS[: 4 * len(PLOTS)], 2, said.append)
@@ -50,7 +51,7 @@ def test_every_plot_alone_and_among_faults():
         assert facts["work"][what] >= 8, facts["work"]
 
 
-@pytest.mark.long
+@pytest.mark.mutation
 @pytest.mark.parametrize("mutation", AUTOMATIC, ids=lambda mutation: mutation.rule)
 def test_a_rule_of_automatic_promotion_that_is_taken_out_is_noticed(mutation: Mutation):
     seeds = seeds_of(PLOT_THAT_NOTICES[mutation.rule])

@@ -18,7 +18,7 @@ from harness.local import wait_for
 from protocols.ouch50 import decode_outbound
 from protocols.ouch50_messages import EnterOrder
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 WITH_DROP_COPY = {
     "addresses.drop_copy": '"THIS-SITE:9002"',
@@ -67,7 +67,6 @@ def filled(*quantities):
     return [("buy", "1", str(each), "Y") for each in quantities]
 
 
-@pytest.mark.long_variants
 @pytest.mark.parametrize("is_whole", [False, True], ids=["one change", "four changes"])
 async def test_fix_clients_get_what_they_have_missed(tmp_path, embedded_loop, is_whole):
     net = EmbeddedNetwork(embedded_loop)
@@ -110,7 +109,6 @@ async def test_fix_clients_get_what_they_have_missed(tmp_path, embedded_loop, is
         assert "was restored" in reader.news[0]
 
 
-@pytest.mark.long
 async def test_an_ouch_client_continues_with_its_numbers_and_misses_nothing(
     tmp_path, embedded_loop
 ):
@@ -164,7 +162,6 @@ def files_with(folder: Path, secret: str):
     return {path.parent.name for path in files if secret.encode() in path.read_bytes()}
 
 
-@pytest.mark.long_variants
 @pytest.mark.parametrize("is_whole", [False, True], ids=["there", "and back"])
 async def test_destinations_and_short_codes_follow(tmp_path, embedded_loop, is_whole):
     async with story_of_ann(tmp_path, EmbeddedNetwork(embedded_loop)) as (ann, east, west, failing):
@@ -225,7 +222,6 @@ async def test_destinations_and_short_codes_follow(tmp_path, embedded_loop, is_w
         assert len(alerts) == 1
 
 
-@pytest.mark.long
 async def test_the_waiting_site_has_the_destinations_after_a_disaster(tmp_path, embedded_loop):
     net = EmbeddedNetwork(embedded_loop)
     async with story_of_ann(tmp_path, net) as (ann, east, west, failing):

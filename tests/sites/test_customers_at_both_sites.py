@@ -14,7 +14,7 @@ from harness.local import wait_for
 from posttrade.notifications import other_site
 
 pytestmark = [
-    pytest.mark.embedded(start="now"),
+    pytest.mark.embedded,
     pytest.mark.filterwarnings("ignore::DeprecationWarning:aiosmtpd"),
 ]
 
@@ -26,7 +26,6 @@ SITES = WITH_PASSKEYS | {
 }
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("copy_bytes", [other_site.COPY_BYTES, 1], ids=["at once", "in turns"])
 async def test_a_hand_over_and_a_disaster(tmp_path, embedded_loop, monkeypatch, copy_bytes):
     monkeypatch.setattr(other_site, "COPY_BYTES", copy_bytes)

@@ -13,7 +13,7 @@ from gateway.fix.restores import MUST_RESET
 from harness.local import WITH_FIX_SPARES, wait_for
 from replicated_exchange.clients.fix_client import FixClientError
 
-pytestmark = [pytest.mark.embedded(start="now"), pytest.mark.long]
+pytestmark = pytest.mark.embedded
 
 CHANGES = {
     **{key: text.replace("127.0.0.1", "THIS-SITE") for key, text in WITH_FIX_SPARES.items()},

@@ -9,8 +9,7 @@ from harness.local import wait_for
 from posttrade.holding import REPORT_EVERY_S
 
 
-@pytest.mark.long
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 async def test_the_waiting_site_hears_each_holder(tmp_path, embedded_loop):
     changes = {"archive.folder": f'"{tmp_path / "archive"}"', "audit.checkpoint_s": "0"}
     async with embedded_sites(tmp_path, EmbeddedNetwork(embedded_loop), changes) as places:

@@ -151,8 +151,7 @@ def page_of(families):
     return "\n".join(lines) + "\n"
 
 
-@pytest.mark.long
-@pytest.mark.embedded(start="now")  # for the certificates
+@pytest.mark.embedded
 async def test_the_page_has_the_metrics_of_a_process_of_every_kind(tmp_path, request, monkeypatch):
     monkeypatch.setattr(process_metrics, "_lines", [])
     process_metrics.describe(build_labels(), {"ca.pem": 0})

@@ -117,7 +117,6 @@ async def test_empty_voters_wait_and_then_observe_the_promoted_site(tmp_path, ne
         assert await last_event(east) > kept
 
 
-@pytest.mark.long
 async def test_empty_voters_that_reach_nobody_or_only_the_witness_found_nothing(tmp_path, net):
     async with sites(tmp_path, net) as (east, _, _):
         net.cut(SITES_APART, ("east", "witness"))
@@ -152,7 +151,6 @@ async def test_after_a_hand_over_new_disks_at_the_old_site_get_no_lease(tmp_path
         assert await all_are_superseded(west)
 
 
-@pytest.mark.long
 async def test_folders_from_before_a_hand_over_neither_lead_nor_are_promoted(tmp_path, net):
     async with sites(tmp_path, net) as (east, west, _):
         put_back = await keep_folders(east)
@@ -188,7 +186,6 @@ async def test_the_replaced_site_is_promoted_only_by_force(tmp_path, net):
         assert re.search(f"LOST: .*{since}", await run(east, "promote", "--yes", "--force"))
 
 
-@pytest.mark.long
 async def test_a_site_that_was_cut_off_says_what_its_promotion_loses(tmp_path, net):
     async with sites(tmp_path, net) as (east, west, _):
         net.cut(SITES_APART)
@@ -216,7 +213,6 @@ async def test_a_site_that_was_cut_off_says_what_its_promotion_loses(tmp_path, n
         await until_ready(east, west)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("is_copy", [False, True])
 async def test_old_folders_of_the_active_site_take_no_orders(tmp_path, net, is_copy):
     async with sites(tmp_path, net) as (east, west, _):
@@ -241,7 +237,6 @@ async def test_old_folders_of_the_active_site_take_no_orders(tmp_path, net, is_c
         await until_ready(east)
 
 
-@pytest.mark.long
 async def test_a_hand_over_needs_the_witness_and_a_reset_includes_it(tmp_path, net):
     async with sites(tmp_path, net) as (east, west, witness):
         await witness.destroy()
@@ -262,7 +257,6 @@ async def test_a_hand_over_needs_the_witness_and_a_reset_includes_it(tmp_path, n
         await until_ready(east, west)
 
 
-@pytest.mark.long
 async def test_a_restore_or_a_rescue_needs_force_while_the_other_site_runs(tmp_path, net):
     async with sites(tmp_path, net) as (east, west, _):
         backup, data = str(tmp_path / "backup"), east.config.data_dir
@@ -294,7 +288,7 @@ async def test_only_the_waiting_site_can_be_reset_while_the_other_one_runs(tmp_p
         assert "node-4, node-5, node-6: still running" in await run(east, "reset", "--yes", code=1)
 
 
-@pytest.mark.parametrize("promoted", [pytest.param("west", marks=pytest.mark.long), "east"])
+@pytest.mark.parametrize("promoted", ["west", "east"])
 async def test_events_that_were_lost_with_the_voters_disks_are_not_denied(tmp_path, net, promoted):
     async with sites(tmp_path, net) as (east, west, _):
         await run(west, "promote", "--planned")
@@ -354,7 +348,6 @@ async def test_lost_and_rejoin_compare_with_the_present_log_of_the_promoted_site
         assert f"have {kept - restored} events that" in await run(east, "rejoin", "--yes")
 
 
-@pytest.mark.long
 async def test_a_restore_at_the_second_site_names_the_promotion_that_it_needs(tmp_path, net):
     async with sites(tmp_path, net) as (east, west, witness):
         backup = str(tmp_path / "backup")

@@ -148,7 +148,6 @@ async def test_the_waiting_site_writes_its_records_and_nothing_else(tmp_path, em
         assert await owed(west) == 40
 
 
-@pytest.mark.long
 async def test_a_hand_over_continues_the_records_and_the_debts(tmp_path):
     async with old_exchange(tmp_path) as (east, west, _):
         assert await records(west) == (original := await records(east))
@@ -162,7 +161,6 @@ async def test_a_hand_over_continues_the_records_and_the_debts(tmp_path):
         assert later["names"] == {"old", "new"}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("changes", [{}, {"archive.folder": '"archive"'}], ids=["none", "own"])
 async def test_a_hand_back_leaves_no_gap_without_a_common_archive(tmp_path, changes):
     async with old_exchange(tmp_path, changes) as (east, west, _):
@@ -205,7 +203,6 @@ async def restore_the_records(site, active, backup):
     site.spawn("posttrade")
 
 
-@pytest.mark.long
 async def test_a_site_with_empty_disks_gets_its_records_from_a_backup(tmp_path):
     async with old_exchange(tmp_path) as (east, west, _):
         await west.destroy()
@@ -221,7 +218,6 @@ async def test_a_site_with_empty_disks_gets_its_records_from_a_backup(tmp_path):
         assert await owed(west) == 41
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("is_late", [False, True], ids=["soon", "late"])
 async def test_the_old_site_undoes_its_lost_events_and_catches_up(tmp_path, is_late):
     async with old_exchange(tmp_path) as (east, west, net):

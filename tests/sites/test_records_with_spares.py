@@ -10,7 +10,7 @@ from support.web_lab import WebLab
 from cluster.server.http_library import aiohttp
 from harness.local import wait_for
 
-pytestmark = [pytest.mark.embedded(start="now"), pytest.mark.long]
+pytestmark = pytest.mark.embedded
 
 
 async def test_destinations_follow_takeovers_and_a_change_of_site(tmp_path, embedded_loop):

@@ -12,7 +12,6 @@ from support.embedded import new_embedded_exchange, started
 from harness.local import wait_for
 
 
-@pytest.mark.long
 @pytest.mark.embedded
 async def test_a_recovery_leaves_out_what_a_promotion_has_lost(tmp_path, embedded_loop):
     net, archive = EmbeddedNetwork(embedded_loop), tmp_path / "archive"

@@ -38,7 +38,7 @@ ORDERS_PER_S = 100
 ISOLATED = (("east", "west"), ("east", "witness"))
 SHORT_WAITS = {"sites.lease_s": "4", "sites.reopening_call_s": "1"}
 _NAMES = count(1)
-IN_PROCESSES = [pytest.mark.long, pytest.mark.processes]
+IN_PROCESSES = [pytest.mark.drill, pytest.mark.processes]
 
 
 @pytest.fixture
@@ -239,7 +239,7 @@ def check_list(member: Member, kept: dict[int, dict], lost: dict[int, dict]) -> 
     return [*{order: None for seq, order in member.reports.items() if seq in lost}]
 
 
-@pytest.mark.long
+@pytest.mark.drill
 @pytest.mark.processes
 @pytest.mark.parametrize("trial", TRIALS)
 @pytest.mark.parametrize("wait_for_disk", ["never", "always"])
@@ -283,7 +283,7 @@ def test_a_site_is_lost(tmp_path: Path, net: Network, wait_for_disk: str, trial:
     system.run(drill())
 
 
-@pytest.mark.long
+@pytest.mark.drill
 @pytest.mark.processes
 @pytest.mark.parametrize("trial", TRIALS)
 def test_a_lost_site_is_replaced_without_a_command(tmp_path: Path, net: Network, trial: int):
@@ -320,7 +320,7 @@ def test_a_lost_site_is_replaced_without_a_command(tmp_path: Path, net: Network,
     system.run(drill())
 
 
-@pytest.mark.long
+@pytest.mark.drill
 @pytest.mark.processes
 @pytest.mark.parametrize("trial", TRIALS)
 def test_with_the_link_cut_only_one_site_takes_orders(tmp_path: Path, net: Network, trial: int):
@@ -384,7 +384,7 @@ def check_topics(broker: str, kept: dict[int, dict], lost: dict[int, dict]) -> N
 @pytest.mark.parametrize(
     "broker",
     [
-        pytest.param(False, marks=[pytest.mark.embedded, pytest.mark.long], id="embedded"),
+        pytest.param(False, marks=pytest.mark.embedded, id="embedded"),
         pytest.param(False, marks=IN_PROCESSES, id="plain"),
         pytest.param(True, marks=[*IN_PROCESSES, pytest.mark.services], id="servers"),
     ],

@@ -66,8 +66,7 @@ async def keys_at(site):
     return (await site.verb("status", "--json")).json()["differing_keys"]
 
 
-@pytest.mark.long
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 async def test_a_stale_file_is_named_before_a_hand_over_and_after_a_disaster(tmp_path):
     net = EmbeddedNetwork(asyncio.get_running_loop())
     async with embedded_sites(tmp_path, net, {"sites.lease_s": "2"}) as places:

@@ -7,6 +7,8 @@ from harness.simulation.mutations import SITES, Mutation, notice
 from harness.simulation.run import run_seed
 from harness.simulation.sites import DISASTERS, LOST_DISKS, PLOTS, site_seeds
 
+pytestmark = pytest.mark.slow
+
 SEEDS = site_seeds(10 * len(PLOTS))
 PLOT_THAT_NOTICES = {
     "S1": "suspended",
@@ -39,7 +41,6 @@ PLOT_THAT_NOTICES = {
     "sites: the numbers jump": "power",
     "sites: the auction": "power",
 }
-SHORT = ("sites: the fence", "sites: wait for the disks")
 
 
 def seeds_of(name: str) -> range:
@@ -78,11 +79,8 @@ def test_disasters_among_faults():
     assert facts["work"]["events lost with a site"] > 1_000
 
 
-@pytest.mark.parametrize(
-    "mutation",
-    [pytest.param(each, marks=() if each.rule in SHORT else pytest.mark.long) for each in SITES],
-    ids=lambda mutation: mutation.rule,
-)
+@pytest.mark.mutation
+@pytest.mark.parametrize("mutation", SITES, ids=lambda mutation: mutation.rule)
 def test_a_rule_of_the_sites_that_is_taken_out_is_noticed(mutation: Mutation):
     seeds = seeds_of(PLOT_THAT_NOTICES[mutation.rule])
     seed = next((seed for seed in seeds if notice(mutation, seed)), None)

@@ -40,7 +40,6 @@ async def test_an_older_file_does_not_switch_the_witness_off(tmp_path):
         await east.destroy()
 
 
-@pytest.mark.long
 async def test_a_file_without_sites_does_not_free_a_node_from_its_leases(tmp_path):
     async with site_nodes(tmp_path) as (net, east, west, _):
         lists = re.findall(r"(?m)^(node_\w+) = (\[.*?,.*?,.*?),", east.config.source.read_text())
@@ -54,7 +53,6 @@ async def test_a_file_without_sites_does_not_free_a_node_from_its_leases(tmp_pat
         await east.destroy()
 
 
-@pytest.mark.long
 async def test_a_witness_that_only_the_file_has_does_not_count(tmp_path):
     async with site_nodes(tmp_path) as (net, east, west, _):
         await east.until_it_takes_orders()
@@ -111,7 +109,6 @@ async def test_a_lost_witness_is_removed_by_force_but_a_promotion_still_counts(t
         await east.destroy()
 
 
-@pytest.mark.long
 async def test_a_site_is_promoted_although_the_witness_is_lost_too(tmp_path):
     async with site_nodes(tmp_path) as (_, east, west, witness):
         await east.destroy()
@@ -127,7 +124,6 @@ async def test_a_site_is_promoted_although_the_witness_is_lost_too(tmp_path):
         assert (await west.json("sites", "show"))["witness"] is None
 
 
-@pytest.mark.long
 async def test_a_longer_lease_outlasts_a_witness_that_restarts_with_its_old_file(tmp_path):
     async with site_nodes(tmp_path) as (net, east, west, witness):
         await east.run("sites", "set", "--lease-s", 20)
@@ -142,7 +138,6 @@ async def test_a_longer_lease_outlasts_a_witness_that_restarts_with_its_old_file
         await east.destroy()
 
 
-@pytest.mark.long
 async def test_the_witness_moves(tmp_path):
     async with site_nodes(tmp_path) as (net, east, west, witness):
         (tmp_path / "new").mkdir()
@@ -166,7 +161,6 @@ async def test_the_witness_moves(tmp_path):
             await new.stop()
 
 
-@pytest.mark.long
 async def test_a_restore_takes_the_first_values_from_the_file_again(tmp_path):
     async with site_nodes(tmp_path) as (_, east, west, witness):
         await east.run("sites", "set", "--lease-s", 5)
@@ -182,7 +176,6 @@ async def test_a_restore_takes_the_first_values_from_the_file_again(tmp_path):
         assert (await west.json("sites", "show"))["lease_s"] == LEASE_S
 
 
-@pytest.mark.long
 async def test_a_forced_change_after_a_rescue_lets_the_numbers_jump(tmp_path):
     async with site_nodes(tmp_path) as (_, east, west, witness):
         before = (await east.statuses())[1]["event_seq"]
@@ -199,7 +192,6 @@ async def test_a_forced_change_after_a_rescue_lets_the_numbers_jump(tmp_path):
         await east.until_all("the numbers have jumped", lambda one: one["event_seq"] > 1e6 * before)
 
 
-@pytest.mark.long
 async def test_force_does_not_revive_folders_from_before_a_hand_over(tmp_path):
     async with site_nodes(tmp_path) as (net, east, west, _):
         await east.destroy()
@@ -219,7 +211,6 @@ async def test_force_does_not_revive_folders_from_before_a_hand_over(tmp_path):
         assert not await east.takes_orders()
 
 
-@pytest.mark.long
 async def test_a_promotion_that_has_obeyed_outdated_settings_must_be_repeated(
     tmp_path, monkeypatch
 ):

@@ -20,7 +20,6 @@ def three_sites(folder, wait_for_disk="never", changes=None):
     return site_nodes(folder, wait_for_disk, changes, THREE_SITES)
 
 
-@pytest.mark.long
 async def test_it_replaces_a_waiting_site_that_is_cut_off_and_never_learns_of_it(tmp_path):
     async with three_sites(tmp_path, "always", AUTOMATIC) as (net, east, west, north, _):
         await east.until_it_says("automatic promotion: site west is ready")
@@ -42,7 +41,6 @@ async def test_it_replaces_a_waiting_site_that_is_cut_off_and_never_learns_of_it
         await north.until_it_takes_orders()
 
 
-@pytest.mark.long
 async def test_it_follows_a_promotion_and_then_waits_in_place_of_the_lost_site(tmp_path):
     async with three_sites(tmp_path, "always", AUTOMATIC) as (_, east, west, north, _):
         await east.until_it_says("automatic promotion: site west is ready")
@@ -56,7 +54,6 @@ async def test_it_follows_a_promotion_and_then_waits_in_place_of_the_lost_site(t
         await west.until_it_says("automatic promotion: site west is ready")
 
 
-@pytest.mark.long
 async def test_no_order_waits_for_it_and_it_grants_no_lease(tmp_path):
     async with three_sites(tmp_path, "always") as (net, east, _, north, _):
         net.cut(("north", "east"), ("north", "west"))
@@ -72,7 +69,6 @@ async def test_no_order_waits_for_it_and_it_grants_no_lease(tmp_path):
         assert not await north.takes_orders()
 
 
-@pytest.mark.long
 async def test_it_is_promoted_by_force_when_both_other_sites_are_lost(tmp_path):
     async with three_sites(tmp_path) as (_, east, west, north, _):
         await asyncio.gather(east.destroy(), west.destroy())
@@ -82,7 +78,6 @@ async def test_it_is_promoted_by_force_when_both_other_sites_are_lost(tmp_path):
         assert await north.takes_orders()
 
 
-@pytest.mark.long
 async def test_it_rejoins_if_it_has_read_more_than_the_promoted_site(tmp_path):
     async with three_sites(tmp_path) as (net, east, west, north, _):
         net.cut(("west", "east"), ("west", "north"))
@@ -97,7 +92,6 @@ async def test_it_rejoins_if_it_has_read_more_than_the_promoted_site(tmp_path):
         await north.until_all("north follows west", lambda one: one["active_site"] == "west")
 
 
-@pytest.mark.long
 async def test_it_is_added_while_the_exchange_trades(tmp_path):
     async with site_nodes(tmp_path, "always", tls=False) as (net, east, west, _):
         host, folder = THREE_SITES["north"], tmp_path / "north"
@@ -125,7 +119,6 @@ async def test_it_is_added_while_the_exchange_trades(tmp_path):
             await north.stop()
 
 
-@pytest.mark.long
 async def test_it_serves_readers_market_data_and_reports(tmp_path):
     net = EmbeddedNetwork(asyncio.get_running_loop())
     changes = {

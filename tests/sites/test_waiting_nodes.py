@@ -42,7 +42,6 @@ async def test_a_mistyped_replacement_does_not_stop_trading(tmp_path):
         assert (await west.statuses())[8]["voters"] == [4, 5, 8]
 
 
-@pytest.mark.long
 async def test_the_waiting_site_grows_and_keeps_enough_working_nodes(tmp_path):
     async with site_nodes(tmp_path, "while-connected") as (_, east, west, _):
         assert "the sites are east, west" in await east.run(
@@ -65,7 +64,6 @@ async def test_the_waiting_site_grows_and_keeps_enough_working_nodes(tmp_path):
         assert await west.ended("node-6") == 0
 
 
-@pytest.mark.long
 async def test_a_promotion_during_a_replacement_makes_the_old_nodes_the_voters(tmp_path):
     async with site_nodes(tmp_path) as (_, east, west, _):
         await east.run("nodes", "replace", 5, WEST, "--wait", 0)

@@ -31,7 +31,7 @@ CALM = {
 
 def new_loop(start=START, seed=1):
     """`start` is a time with its zone, "now" for virtual time from now on, or None for the real
-    clock. Certificates, browsers and other programs need one of the last two."""
+    clock. Only browsers and other programs that compare times need one of the last two."""
     if start is None:
         return EmbeddedLoop()
     start_s = time.time() if start == "now" else datetime.fromisoformat(start).timestamp()

@@ -20,6 +20,7 @@ SEEDS = range(1, GROUP + 1)
 played = cache(run_seed)
 
 
+@pytest.mark.slow
 def test_a_group_of_seeds_passes_and_has_every_action_and_fault():
     counts = Counter()
     for outcome in map(played, SEEDS):
@@ -34,6 +35,7 @@ def test_a_group_of_seeds_passes_and_has_every_action_and_fault():
     assert {"fault: cut the power of all", "operation: bust trades", "deleted events"} < {*counts}
 
 
+@pytest.mark.slow
 def test_a_seed_repeats_in_another_process_with_other_hashes():
     outcome = played(SEEDS[-1])
     words = ["simulate", "--whole", "--seed", str(outcome.seed), "--seeds", "1", "--json"]
@@ -59,7 +61,7 @@ def test_each_group_of_seeds_divides_the_actions_and_tries_each_option(first):
     assert {one.pick("schedule", True, False) for one in draws} == {True, False}
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_every_view_is_right_after_a_site_has_promoted_itself():
     outcome = run_seed(2, spares=True, sites=True)
     assert not outcome.failure, describe(outcome, spares=True, sites=True)

@@ -10,16 +10,9 @@ from harness.whole import campaign
 from harness.whole.mutations import FOUND_AT, MISTAKES, find
 from harness.whole.run import Outcome
 
-IN_EVERY_RUN = ("FIX: sync the store", "web: resume after the last event")
 
-
-@pytest.mark.parametrize(
-    "number",
-    [
-        pytest.param(n, id=each.rule, marks=() if each.rule in IN_EVERY_RUN else pytest.mark.long)
-        for n, each in enumerate(MISTAKES)
-    ],
-)
+@pytest.mark.mutation
+@pytest.mark.parametrize("number", range(len(MISTAKES)), ids=[each.rule for each in MISTAKES])
 def test_a_seed_finds_the_mistake(number):
     seed, tried, _ = find(number, range(1, 19))
     assert seed is not None, f"{tried} seeds have not noticed that {MISTAKES[number].story}"

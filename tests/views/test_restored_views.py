@@ -224,7 +224,6 @@ async def play(folder, seed):
     return [await check_copy(world, folder / "copy", *backup) for backup in made]
 
 
-@pytest.mark.long
 @pytest.mark.embedded(seed=SEED)
 async def test_every_view_of_a_restored_backup_equals_the_original(tmp_path):
     trades = await play(tmp_path, SEED)

@@ -16,6 +16,7 @@ SEEDS = range(1, 22)
 IN_EVERY_RUN = (2, 3, 6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [pytest.param(n, marks=() if n in IN_EVERY_RUN else pytest.mark.long) for n in SEEDS]
 )
@@ -29,13 +30,13 @@ def test_these_seeds_have_every_story():
     assert {stories_of(seed)[0] for seed in SEEDS} == {*of_sites.STORIES, *of_records.STORIES}
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_seed_repeats():
     first, second = run_seed(4), run_seed(4)
     assert (first.digests, first.counts) == (second.digests, second.counts)
 
 
-@pytest.mark.long
+@pytest.mark.mutation
 @pytest.mark.parametrize("number", range(len(MISTAKES)), ids=[each.rule for each in MISTAKES])
 def test_a_seed_notices_a_missing_guard(number):
     seed, tried, _ = find(number, SEEDS)

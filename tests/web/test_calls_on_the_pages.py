@@ -9,7 +9,7 @@ from support.operations_lab import OperationsLab
 from oms.accounts.limits import AccountType
 from oms.commands import AdjustCash, AdjustPositions, CommandKind, SetAccountTypes, SetSecurities
 
-pytestmark = [pytest.mark.embedded(start=None), pytest.mark.slow]
+pytestmark = pytest.mark.embedded(start=None)
 
 
 async def test_both_pages_show_a_call_until_it_is_met(lab: OperationsLab) -> None:

@@ -22,7 +22,7 @@ from oms.commands import AddUser, CommandKind, EnterOrder, QueryUsers, RevokeUse
 from oms.events import EventKind
 from oms.events.users import ALL_WEB_SESSIONS, TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 
 HALT = SetTradingState(CommandKind.SET_TRADING_STATE, "MSFT", 3, "")

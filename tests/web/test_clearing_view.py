@@ -1,6 +1,6 @@
 """Clearing on the operations page, and the verbs of reconciliation, on a running exchange."""
 
-from datetime import date, timedelta
+from datetime import date
 
 import pytest
 from support.browser_lab import expect, log_in, opened, overflowing
@@ -12,7 +12,7 @@ from oms.commands import CommandKind
 from oms.events.codes import TradingState
 from oms.operators.market import state_change
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 
 MINUS = "\N{MINUS SIGN}"
@@ -53,7 +53,7 @@ async def run(lab, *words):
 
 
 async def test_wrong_requests_get_a_sentence(lab):
-    tomorrow = {"date": str(date.today() + timedelta(days=1)), "reason": "x"}
+    tomorrow = {"date": "2027-03-02", "reason": "x"}
     purchase = {"account": "ACC4", "symbol": "INTC", "quantity": 41, "reason": "x"}
     for user, path, body, status, words in [
         ("", "", None, 401, "logged in"),

@@ -20,7 +20,7 @@ from exchange.config.keys import ConfigError
 from exchange.teams import account_for, read_teams
 from harness.local import wait_for
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 
 TEAMS = "Team Name;Members\nBulls;a, b\n=SUM(1);c\nBären <b>;d\nacc1;e\n"

@@ -16,7 +16,7 @@ from gateway.records.rows import NEVER_NS
 from harness.local import wait_for
 from oms.commands import CommandKind
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 
 ORDERS = "/v1/compliance/orders"

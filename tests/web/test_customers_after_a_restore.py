@@ -12,10 +12,9 @@ from support.signup_lab import PASSWORD, signup_lab
 from cluster import system
 from gateway.login.codes import code_at
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 
-@pytest.mark.long
 async def test_an_empty_machine_serves_the_customers_of_a_backup(tmp_path):
     async with (
         PushService().running() as pushes,

@@ -21,7 +21,7 @@ from harness.local import wait_for
 from oms.commands import CommandKind, RevokeUser
 from replicated_exchange.clients.fix_client import FixClient
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 
 GRANTS = {

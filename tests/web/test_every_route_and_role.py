@@ -29,7 +29,7 @@ from posttrade.bus.records import KINDS as KINDS_OF_KAFKA
 from posttrade.gateway_port import Caller, GatewayPort
 from protocols.standard_webhooks import secret_of, signed_headers
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 MAY_CALL = {
     Access.PUBLIC: {"nobody", "viewer", "trader", "risk", "operator", "compliance"},
@@ -250,7 +250,6 @@ def lasting(answer):
     return status, without_moving(json.loads(text)) if text.startswith(("{", "[")) else text
 
 
-@pytest.mark.long
 async def test_no_answer_has_a_secret_or_changes_with_it(lab, tmp_path):
     order = {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": "99.00"}
     ann = next(each for each in lab.people if each.name == "ann")

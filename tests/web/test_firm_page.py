@@ -9,7 +9,7 @@ from support.web_lab import Site
 from oms.accounts.limits import Limits, Scope, Setter, Status
 from oms.commands import CommandKind
 
-pytestmark = [pytest.mark.embedded(start=None), pytest.mark.slow]
+pytestmark = pytest.mark.embedded(start=None)
 
 
 async def test_a_risk_user_sets_limits_and_uses_the_kill_switch(site: Site) -> None:

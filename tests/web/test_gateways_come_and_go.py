@@ -82,8 +82,7 @@ class Flow:
         assert sorted(self.ids) == sorted(self.updates) == sorted(in_book)
 
 
-@pytest.mark.long
-@pytest.mark.embedded(start="now")
+@pytest.mark.embedded
 async def test_a_new_gateway_takes_over_the_clients_of_one_that_leaves(tmp_path):
     changes = BUSY | WITH_POST_TRADE | {"web.removed_gateways": "[2]"}
     changes["notifications.webhook_hosts"] = '["hooks.example.com"]'
@@ -191,7 +190,6 @@ def test_a_removed_gateway_must_have_a_place_and_cannot_be_started(tmp_path):
         load(config.source)
 
 
-@pytest.mark.long
 @pytest.mark.processes
 async def test_config_apply_makes_exchange_up_start_and_stop_gateways(tmp_path):
     changes = BUSY | {"web.removed_gateways": "[]"}

@@ -13,7 +13,7 @@ from cluster import system
 from harness.fix_subscriber import FixSubscriber, subscription
 from harness.local import WITH_FIX_MARKET_DATA, wait_for
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 
 SESSION = '\n[[market_data_sessions]]\ncomp_id = "MD1"\n'

@@ -25,7 +25,7 @@ from gateway.http.errors import Code
 from gateway.web.v1.kyc import read_secrets
 from replicated_exchange.embedded.logs import log_path
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 
 OTHER_SECRET = "whsec_" + b64encode(bytes(32)).decode()

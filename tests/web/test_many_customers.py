@@ -72,6 +72,7 @@ def test_the_first_user_of_an_account_sees_its_orders_over_fix(tmp_path):
     in_lab(tmp_path, test)
 
 
+@pytest.mark.slow
 def test_an_account_that_has_left_the_memory_returns_as_it_was(tmp_path, monkeypatch):
     monkeypatch.setattr(journal, "IDLE_ACCOUNTS", 5)
 

@@ -91,7 +91,6 @@ async def test_the_file_and_the_commands_set_the_name_that_all_interfaces_show(t
             each.writer.close()
 
 
-@pytest.mark.long
 async def test_an_old_exchange_shows_the_names_of_its_file(tmp_path, monkeypatch):
     monkeypatch.setattr(settings, "first_name_commands", lambda config: ())
     async with (

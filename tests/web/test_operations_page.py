@@ -14,7 +14,7 @@ from support.operations_lab import OperationsLab
 
 from harness.local import wait_for
 
-pytestmark = [pytest.mark.embedded(start=None), pytest.mark.slow]
+pytestmark = pytest.mark.embedded(start=None)
 
 
 async def show(page: Any, view: str) -> None:

@@ -16,7 +16,7 @@ from support.page_lab import Desk, a_desk
 from harness.local import wait_for
 from oms.commands import CommandKind
 
-pytestmark = [pytest.mark.embedded(start=None), pytest.mark.slow]
+pytestmark = pytest.mark.embedded(start=None)
 
 
 BUY = {"symbol": "AAPL", "side": "BUY", "type": "LIMIT", "timeInForce": "DAY"}

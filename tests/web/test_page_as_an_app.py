@@ -11,7 +11,7 @@ from support.push_service import PushService, turn_on_push
 
 from harness.local import WITH_POST_TRADE
 
-pytestmark = [pytest.mark.embedded(start=None), pytest.mark.slow, pytest.mark.long]
+pytestmark = pytest.mark.embedded(start=None)
 
 NAME = 'Ann & "Co" <b>'
 SILENT_SERVICE = """() => {

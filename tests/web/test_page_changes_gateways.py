@@ -11,7 +11,7 @@ from support.web_lab import TWO_GATEWAYS, web_lab
 
 from harness.local import wait_for
 
-pytestmark = [pytest.mark.embedded(start=None), pytest.mark.long]
+pytestmark = pytest.mark.embedded(start=None)
 
 ORDER = {"symbol": "AAPL", "side": "BUY", "quantity": 7}
 

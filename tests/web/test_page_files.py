@@ -75,6 +75,7 @@ def test_nothing_on_the_page_needs_an_exception_from_its_policy() -> None:
         assert "innerHTML" not in script.read_text(), f"{script.name}: values are text nodes"
 
 
+@pytest.mark.slow
 def test_an_installed_package_serves_every_file(tmp_path: Path) -> None:
     """setuptools copies the files of a wheel, and a process that imports the copy serves them."""
     pytest.importorskip("setuptools")

@@ -17,7 +17,7 @@ from gateway.http.authentication import Authentication
 from gateway.http.errors import Code
 from harness.users import add_user
 
-pytestmark = [pytest.mark.embedded(start=None), pytest.mark.slow]
+pytestmark = pytest.mark.embedded(start=None)
 
 
 LOG_IN_AS_ANOTHER_TAB = """async (login) => (await fetch("/v1/login", {

@@ -8,7 +8,7 @@ from support.web_lab import web_lab
 
 from exchange.config.settings import web_gateway_settings
 
-pytestmark = [pytest.mark.embedded(start=None), pytest.mark.slow]
+pytestmark = pytest.mark.embedded(start=None)
 
 
 async def test_the_page_drops_a_lost_fill_and_shows_its_order_as_open_again(tmp_path):

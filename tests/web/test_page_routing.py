@@ -10,7 +10,7 @@ from support.router_stand_in import children_after
 from oms.commands import CommandKind as Kind
 from oms.events.routing import OF_THE_ROUTER
 
-pytestmark = [pytest.mark.embedded(start=None), pytest.mark.slow]
+pytestmark = pytest.mark.embedded(start=None)
 
 AT_B = OF_THE_ROUTER, "B"
 

@@ -53,7 +53,6 @@ def desk(tmp_path_factory: pytest.TempPathFactory, embedded_loop) -> Iterator[De
         yield found
 
 
-@pytest.mark.long
 def test_only_the_rows_in_view_are_drawn_and_followed(desk: Desk) -> None:
     followed: list[list[str]] = []
 
@@ -82,7 +81,6 @@ def test_only_the_rows_in_view_are_drawn_and_followed(desk: Desk) -> None:
     desk.run(run)
 
 
-@pytest.mark.long
 def test_find_selects_the_symbol_that_was_typed(desk: Desk) -> None:
     async def run() -> None:
         page = desk.page
@@ -104,7 +102,6 @@ def test_find_selects_the_symbol_that_was_typed(desk: Desk) -> None:
     desk.run(run)
 
 
-@pytest.mark.long
 def test_lists_have_their_true_counts_and_reach_every_row(desk: Desk) -> None:
     async def enter(count: int, side: str, price: str, **more: Any) -> None:
         for _ in range(count // 50):
@@ -177,7 +174,6 @@ def test_lists_have_their_true_counts_and_reach_every_row(desk: Desk) -> None:
     desk.run(run)
 
 
-@pytest.mark.long
 def test_an_exchange_that_counts_no_cash_shows_no_zeros(desk: Desk) -> None:
     async def run() -> None:
         await expect(desk.page.locator(".top .account")).to_contain_text("not tracked")
@@ -190,7 +186,6 @@ def test_an_exchange_that_counts_no_cash_shows_no_zeros(desk: Desk) -> None:
     desk.run(run)
 
 
-@pytest.mark.long
 def test_an_operator_finds_every_instrument_and_session(desk: Desk) -> None:
     async def run() -> None:
         page, exchange = desk.page, desk.lab.exchange

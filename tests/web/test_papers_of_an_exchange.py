@@ -16,7 +16,7 @@ from harness.local import WITH_POST_TRADE, wait_for
 from oms.commands import CommandKind as Kind
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 
 @pytest.fixture(scope="module")

@@ -21,7 +21,7 @@ from harness.local import wait_for
 from harness.software_passkey import PRESENT, SoftwarePasskey, text_of
 from oms.commands import CommandKind
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 TRADE = "https://trade.example.com"
 SETTINGS = TWO_GATEWAYS | ADDRESS | {
@@ -295,7 +295,6 @@ def test_passkeys_need_a_host_name_and_a_protected_connection():
     assert [each for each in good + bad if suits_passkeys(each)] == list(good)
 
 
-@pytest.mark.long
 async def test_a_restore_revives_no_assertion_and_no_removed_passkey_that_logs_in(lab, tmp_path):
     web, kim = lab.web, await with_passkey(lab, "kim", label="Zebulon", is_synced=True)
     stolen = kim.key

@@ -56,7 +56,6 @@ async def test_an_operator_must_enrol_and_then_logs_in_with_the_passkey_alone(la
         assert await page.evaluate("fetch('/v1/overview').then((each) => each.status)") == 200
 
 
-@pytest.mark.long
 async def test_a_trader_adds_names_uses_and_removes_passkeys(lab):
     ann = await lab.web.add_user("ann")
     async with opened(at_localhost(lab.web.url("/"))) as page:

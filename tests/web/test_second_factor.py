@@ -18,7 +18,7 @@ from gateway.login.codes import code_at
 from harness.local import wait_for
 from oms.commands import CommandKind
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 
 SETTINGS = TWO_GATEWAYS | ADDRESS | {

@@ -25,7 +25,7 @@ from oms.state.replicated_configuration import configuration_of_rules_5, replica
 from oms.state_machine import ExchangeStateMachine
 from protocols.standard_webhooks import secret_of, signed_headers
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 ORDER = {"symbol": "AAPL", "side": "BUY", "type": "LIMIT", "quantity": 1, "price": "99.00"}
 SETTINGS = TWO_GATEWAYS | {"signup.max_order_quantity": "50", "signup.attempts_per_client": "999"}
@@ -277,7 +277,6 @@ async def test_an_erasure_leaves_no_address(site):
     assert (await log_in(site, "quux@example.test")).status == 401
 
 
-@pytest.mark.long
 async def test_without_a_majority_customers_log_in_and_a_confirmation_can_be_repeated(site):
     await site.customer("max@example.test")
     before, token = await accounts(site), await site.token("ned@example.test")
@@ -362,7 +361,6 @@ async def test_the_provider_s_result_lets_a_customer_trade(tmp_path):
         ]
 
 
-@pytest.mark.long
 async def test_limits_hold_and_an_unconfirmed_sign_up_expires_without_a_trace(tmp_path):
     limits = {"attempts_per_client": "2", "mails_per_hour": "2", "link_minutes": "1"}
     changes = {f"signup.{key}": value for key, value in limits.items()}

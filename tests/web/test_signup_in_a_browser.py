@@ -10,7 +10,7 @@ from support.browser_lab import expect, opened, overflowing
 from support.passkeys import add_passkey, virtual_authenticator
 from support.signup_lab import PASSWORD, choose_password, sign_up_on_page, signup_lab
 
-pytestmark = [pytest.mark.embedded(start=None), pytest.mark.long]
+pytestmark = pytest.mark.embedded(start=None)
 
 ANN, TEAM = "ann@example.test", "<img src=x>"
 SETTINGS = {

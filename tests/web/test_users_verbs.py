@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from support.embedded import embedded_exchange
 
-pytestmark = pytest.mark.embedded(start="now")
+pytestmark = pytest.mark.embedded
 
 
 async def exchange(running, *arguments: str, stdin: str = "") -> tuple[int, Any]:

@@ -10,6 +10,7 @@ from random import Random
 
 import pytest
 from order_lab import BID, SYMBOLS, in_lab, over_fix
+from support.seeds import seeds
 
 from cluster.storage.database import DamagedDatabase
 from gateway.http.errors import ApiError
@@ -135,7 +136,8 @@ async def any_request(gateway, random):
             gateway.nodes.apply((CommandKind.BUST_TRADE, bust, ""))
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3, 4])
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds([1, 2, 3, 4], in_ci=2))
 def test_every_list_has_every_row_once_at_gateways_that_ran_were_killed_or_are_new(tmp_path, seed):
     async def test(lab):
         random = Random(seed)
@@ -173,6 +175,7 @@ def steps_of(work, connection):
     return len(steps)
 
 
+@pytest.mark.slow
 def test_the_cost_of_a_query_does_not_grow_with_the_rows_that_it_leaves_out(tmp_path):
     async def test(lab):
         gateway, first_ns = await lab.start(), lab.now_ns

@@ -34,7 +34,6 @@ def recording_of(rules: int):
 
 
 @pytest.mark.slow
-@pytest.mark.quick
 @pytest.mark.parametrize("rules", RELEASED)
 @pytest.mark.parametrize("new_node", [python_node, Node], ids=["python", "compiled"])
 def test_each_log_has_the_digests_of_its_release(rules, new_node):
