@@ -1,6 +1,6 @@
 """Reads and operator commands for tools: status, state hash at one place of the log, commands.
 
-Each call opens its own connections and closes them again. `tls` is an operator's context (see
+Queries share their connections (kept_connections.py). `tls` is an operator's context (see
 cluster.server.tls.client_context), None where the cluster runs without TLS. A call to one node
 raises Unreachable; a call with the addresses of all nodes also raises NoQuorum.
 """
@@ -12,18 +12,19 @@ import errno
 import os
 from collections import Counter
 from collections.abc import Callable, Iterable
-from contextlib import closing, suppress
+from contextlib import suppress
 from functools import partial
 from ssl import SSLContext
 from typing import Any, Final, TypeAlias
 
 from cluster import codec, system
 from cluster.client import ClientRefused, ClusterClient, ConnectionState, EventBatch
-from cluster.codec import MARK_STATE, NO_HASH, NO_ROOM, OPERATE, CodecError, FrameKind, Refusal
+from cluster.codec import MARK_STATE, NO_HASH, NO_ROOM, OPERATE, CodecError, Refusal
 from cluster.directory import NodeDirectory, note_members, voters_among
 from cluster.errors import InvalidCommand, no_node_answers
 from cluster.errors import NoQuorum as NoQuorum  # noqa: PLC0414
 from cluster.errors import Unreachable as Unreachable  # noqa: PLC0414
+from cluster.kept_connections import borrowed
 from cluster.server.tls import dial_options, reason
 from cluster.service import Command, Event
 from cluster.settings import Address
@@ -62,40 +63,23 @@ async def query(
     on_members: Callable[[str, Any], None] = lambda *_: None,
 ) -> Any:
     """Ask one node. With `tls`, `node_id` says whose certificate it must show. Raises ValueError
-    with the node's text on a refusal."""
+    with the node's text on a refusal. `timeout_s` starts after the ping of a kept connection."""
     options: dict[str, Any] = {}
     if tls is not None:
         assert node_id is not None, "with TLS the node id is required"
         options = dial_options(tls, node_id)
     try:
-        async with asyncio.timeout(timeout_s):
-            return await _ask(address, (sink, request), options, on_members)
-    except (OSError, TimeoutError, CodecError, asyncio.IncompleteReadError) as error:
+        async with borrowed(address, node_id, tls, on_members) as link, asyncio.timeout(timeout_s):
+            if link.transport is None:
+                loop = asyncio.get_running_loop()
+                await loop.create_connection(lambda: link, address.host, address.port, **options)
+            is_answered, value = await link.ask(sink, request)
+    except (OSError, TimeoutError, CodecError, ClientRefused) as error:
         why = "no answer" if isinstance(error, TimeoutError) else reason(error)
         raise Unreachable(f"node at {address}: {why}") from error
-
-
-async def _ask(
-    address: Address,
-    asked: tuple[str, Any],
-    options: dict[str, Any],
-    on_members: Callable[[str, Any], None],
-) -> Any:
-    reader, writer = await asyncio.open_connection(address.host, address.port, **options)
-    with closing(writer):
-        writer.write(codec.frame((FrameKind.QUERY, 1, *asked)))
-        frames = codec.FrameReader(codec.MAX_FRAME_BYTES)
-        while data := await reader.read(1 << 16):
-            for kind, *fields in map(codec.decode_node_frame, frames.feed(data)):
-                if kind == FrameKind.REFUSED:
-                    raise OSError(fields[0])
-                if kind == FrameKind.MEMBERS:
-                    on_members(*fields)
-                if kind == FrameKind.ANSWER and fields[0] == 1:
-                    if fields[1]:
-                        return fields[2]
-                    raise ValueError(str(fields[2]))
-        raise OSError("the node closed the connection")
+    if not is_answered:
+        raise ValueError(str(value))
+    return value
 
 
 async def status(

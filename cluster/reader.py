@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import ssl
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field
@@ -19,41 +19,35 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import native
 from cluster.codec import (
-    MAX_FRAME_BYTES,
     OLDER_PROGRAM,
     PROTOCOL_VERSION,
     CodecError,
     FrameKind,
-    FrameReader,
     LogFacts,
     Refusal,
     Standing,
     decode_log_answer,
-    decode_node_frame,
-    frame,
-    refusal_of,
 )
 from cluster.codec import Position as Position  # noqa: PLC0414
 from cluster.directory import note_members, voters_among
 from cluster.errors import ClientRefused, NoQuorum, Unreachable, no_node_answers
 from cluster.gaps import Gaps
+from cluster.kept_connections import QueryConnection, borrowed
 from cluster.resolver import Resolver
 from cluster.server.tls import dial_options, reason
 from cluster.service import Event
 from cluster.settings import Address
-from cluster.tcp import TcpConnection
 from native.events import NumberedEvents
 
 SILENCE_S: Final = 2.0
 """A node that does not answer for this long is given up."""
 _PAUSE_S: Final = 0.1
 _PAUSE_S_MAX: Final = 1.0
-"""Each round connects to every node, so the pause grows while none serves."""
+"""Each round asks every node, so the pause grows while none serves."""
 _STAY_S: Final = 2.0
 """How long a reader stays at the leader, or at a node that is behind, before it chooses again."""
-_UNREAD_FRAMES_MAX: Final = 4
-_MEMBERS_HEAD: Final = bytes((0x93, FrameKind.MEMBERS))
-"""The first bytes of a MEMBERS frame: an array of three, and its kind."""
+_STRAGGLERS_S: Final = 0.1
+"""How long a query may continue after its survey, because canceling it closes its connection."""
 _LARGE_PIECE_EVENTS: Final = 200
 _LONGER_GATHERING: Final = 5
 _JUMP_EVENTS: Final = 100_000
@@ -91,8 +85,8 @@ class Extent(NamedTuple):
 
 
 class EventReader:
-    """Reads events under a `name`, which with TLS is the one in the certificate. An instance holds
-    no connection between calls, and several calls may run at a time.
+    """Reads events under a `name`, which with TLS is the one in the certificate. An instance needs
+    no closing (see kept_connections.py), and several calls may run at a time.
 
     * `owners`: the sessions whose events are wanted, "" for events without one. None: all.
     * `categories`: names from Service.event_categories. None: all of these.
@@ -200,22 +194,26 @@ class EventReader:
 
     # --- one node ---
 
-    async def _connect(self, node_id: int) -> NodeConnection:
+    def _address_of(self, node_id: int) -> Address:
         if node_id not in self._nodes:
             raise OSError("it has been removed")
-        connection = NodeConnection(partial(note_members, self._nodes, node_id))
+        return self._nodes[node_id]
+
+    async def _connect(self, node_id: int, address: Address, connection: QueryConnection) -> None:
         async with asyncio.timeout(SILENCE_S):
             options = dial_options(self._tls, node_id)
-            await self._resolver.connect(lambda: connection, self._nodes[node_id], **options)
-        return connection
+            await self._resolver.connect(lambda: connection, address, **options)
+
+    async def _ask_node(self, node_id: int, sink: str, request: Any) -> tuple[bool, Any]:
+        address, on_members = self._address_of(node_id), partial(note_members, self._nodes, node_id)
+        async with borrowed(address, node_id, self._tls, on_members) as connection:
+            if connection.transport is None:
+                await self._connect(node_id, address, connection)
+            async with asyncio.timeout(SILENCE_S):
+                return await connection.ask(sink, request)
 
     async def _query(self, node_id: int, *question: int | str) -> tuple[LogFacts, Any]:
-        connection = await self._connect(node_id)
-        try:
-            connection.send(FrameKind.QUERY, 1, "node", ("log", *question))
-            _, is_good, result = await connection.receive(FrameKind.ANSWER)
-        finally:
-            connection.abort()
+        is_good, result = await self._ask_node(node_id, "node", ("log", *question))
         if not is_good:
             raise ValueError(result) if question else ClientRefused(OLDER_PROGRAM, Refusal.OLD_NODE)
         return decode_log_answer(result)
@@ -226,7 +224,9 @@ class EventReader:
         """Yield a node's pieces, each with the number of the node's last event, until it is time
         to look for a better node."""
         time = asyncio.get_running_loop().time
-        connection, leave_s = await self._connect(node_id), time() + _STAY_S
+        connection = NodeConnection(partial(note_members, self._nodes, node_id))
+        await self._connect(node_id, self._address_of(node_id), connection)
+        leave_s = time() + _STAY_S
         gaps, known_last = Gaps(facts.gaps), facts.last
         try:
             request = (PROTOCOL_VERSION, self._name, self._cluster_id, *self._filter, after)
@@ -302,14 +302,17 @@ class EventReader:
         """Ask all nodes at once, until the answers are enough or all nodes have answered or failed.
         Return the facts of those that belong to the reader's exchange."""
         found: dict[int, LogFacts] = {}
+        is_over = False
 
         async def ask(node_id: int) -> None:
             try:
                 found[node_id], _ = await self._query(node_id)
             except ClientRefused as refused:
-                search.refusals[node_id] = refused
+                if not is_over:
+                    search.refusals[node_id] = refused
             except _FAILURES as error:
-                search.problems[node_id] = _why(error)
+                if not is_over:
+                    search.problems[node_id] = _why(error)
 
         tasks = [asyncio.create_task(ask(node_id)) for node_id in self._nodes]
         try:
@@ -317,9 +320,14 @@ class EventReader:
                 await done
                 if is_enough(self._members(found, search)):
                     break
-        finally:
+        except BaseException:
             for task in tasks:
                 task.cancel()
+            raise
+        is_over = True
+        for task in tasks:
+            if not task.done():
+                asyncio.get_running_loop().call_later(_STRAGGLERS_S, task.cancel)
         return self._members(found, search)
 
     def _members(self, found: dict[int, LogFacts], search: Search) -> dict[int, LogFacts]:
@@ -384,49 +392,13 @@ class Search:
         self.problems.clear()
 
 
-class NodeConnection(TcpConnection):
-    """A connection on which a node answers each frame with one frame. `on_members` gets the
-    fields of the MEMBERS frames in between."""
-
-    def __init__(self, on_members: Callable[[str, Any], None] = lambda *_: None) -> None:
-        self._on_members = on_members
-        self._reader = FrameReader(MAX_FRAME_BYTES)
-        self._bodies: deque[bytes] = deque()
-        self._error: Exception | None = None
-        self._has_news = asyncio.Event()
-
-    def data_received(self, data: bytes) -> None:
-        try:
-            for body in self._reader.feed(data):
-                if body.startswith(_MEMBERS_HEAD):
-                    self._on_members(*decode_node_frame(body)[1:])
-                else:
-                    self._bodies.append(body)
-            if len(self._bodies) > _UNREAD_FRAMES_MAX:
-                raise CodecError("the node sends frames that the reader has not asked for")
-        except CodecError as error:
-            self._error = error
-            self.abort()
-        self._has_news.set()
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        self.transport = None
-        self._error = self._error or exc or OSError("the node closed the connection")
-        self._has_news.set()
-
-    def send(self, *value: Any) -> None:
-        if self.transport is not None and not self.transport.is_closing():
-            self.transport.write(frame(value))
+class NodeConnection(QueryConnection):
+    """A connection with one owner, who waits at most SILENCE_S for each frame."""
 
     async def receive(self, kind: FrameKind) -> tuple[Any, ...]:
         """Return the fields of the next frame of this kind. Raises ClientRefused, and _FAILURES."""
         async with asyncio.timeout(SILENCE_S):
-            while True:
-                value = decode_node_frame(await self._next_body())
-                if value[0] == kind:
-                    return value[1:]
-                if value[0] == FrameKind.REFUSED:
-                    raise ClientRefused(value[1], refusal_of(value[1], *value[3:]))
+            return await self._next(kind)
 
     async def receive_piece(self, keeps_packed: bool) -> tuple[int, int, Sequence[_Record]]:
         """Return the node's standing, its last event and the records. Raises as `receive` does."""
@@ -438,14 +410,6 @@ class NodeConnection(TcpConnection):
             self._bodies.appendleft(body)
         standing, last, records = await self.receive(FrameKind.PIECE)
         return standing, last, _numbered(records)
-
-    async def _next_body(self) -> bytes:
-        while not self._bodies:
-            if self._error is not None:
-                raise self._error
-            self._has_news.clear()
-            await self._has_news.wait()
-        return self._bodies.popleft()
 
 
 def _numbered(records: tuple[Any, ...]) -> list[_Record]:

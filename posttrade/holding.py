@@ -54,4 +54,4 @@ class HoldReporter:
                     await self._nodes.tell_all(*query)
 
     async def close(self) -> None:
-        self._nodes.close()
+        """It has nothing open."""

@@ -33,8 +33,8 @@ C = TypeVar("C", bound=_Connection)
 
 class ClientSlots(Generic[C]):
     """Each kind has its own slots, so exhausting one kind does not block the others. Unidentified
-    and tool connections are short-lived, so a new one is always accepted. A displaced connection is
-    sent the reason and has left before the method returns.
+    and tool connections are easy to replace, so a new one is always accepted. A displaced
+    connection is sent the reason and has left before the method returns.
 
     | connection | slots | at the limit |
     |---|---|---|

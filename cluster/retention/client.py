@@ -9,10 +9,10 @@ from typing import Any, Final, NamedTuple
 
 from cluster import system
 from cluster.access import ARCHIVE_QUERY, HOLD_QUERY
-from cluster.codec import CodecError, FrameKind, LogFacts, decode_log_answer
+from cluster.codec import CodecError, LogFacts, decode_log_answer
 from cluster.directory import voters_among
 from cluster.errors import ClientRefused, Unreachable
-from cluster.reader import EventReader, NodeConnection, Search
+from cluster.reader import EventReader, Search
 from cluster.retention.command_store import StoredEntry
 from cluster.retention.keeper import Archived
 from cluster.retention.source import Kept
@@ -35,20 +35,11 @@ class Holding(NamedTuple):
 
 
 class ArchiveClient(EventReader):
-    """Keeps one connection to each node. One call at a time; each may raise NodeFailure."""
-
-    def __init__(self, *arguments: Any, **options: Any) -> None:
-        super().__init__(*arguments, **options)
-        self._connections: dict[int, NodeConnection] = {}
-
-    def close(self) -> None:
-        while self._connections:
-            self._connections.popitem()[1].abort()
+    """Each call may raise NodeFailure."""
 
     async def holdings(self) -> tuple[LogFacts, list[Holding]]:
         """Return the leader's facts, and the holdings of a majority of the nodes or more. Raises
         the errors of EventReader, too."""
-        self.close()
         facts, leader_id = await self._find_leader(Search(self.patience_s))
         ours = facts[leader_id].cluster_id
         answers = await asyncio.gather(*map(self._holding, self._nodes), return_exceptions=True)
@@ -148,14 +139,8 @@ class ArchiveClient(EventReader):
         more than half of a node's time."""
         begun_s = system.monotonic()
         try:
-            connection = self._connections.get(node_id)
-            if connection is None or connection.transport is None:  # a node ends an idle one
-                connection = self._connections[node_id] = await self._connect(node_id)
-            connection.send(FrameKind.QUERY, 1, sink, request)
-            _, is_good, answer = await connection.receive(FrameKind.ANSWER)
+            is_good, answer = await self._ask_node(node_id, sink, request)
         except _FAILURES as error:
-            if node_id in self._connections:
-                self._connections.pop(node_id).abort()
             raise NodeFailure(f"node {node_id}: {str(error) or 'no answer'}") from error
         if not is_good:
             raise NodeFailure(answer)

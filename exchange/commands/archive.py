@@ -309,35 +309,30 @@ async def _flush(config: Config, timeout_s: int | None) -> int:
     timeout_s, answered_s = timeout_s or _FLUSH_S, system.monotonic()
     nodes, deadline_s = archive_client(config), answered_s + timeout_s
     progress_s = answered_s + _QUIET_S
-    try:
-        wanted = (await nodes.holdings())[0].last
-        while (archived := await nodes.flush(wanted)) < wanted:
-            if system.monotonic() > deadline_s:
-                raise Failed(
-                    f"after {timeout_s} s the nodes report that the archive ends at event "
-                    f"{archived} of {wanted}. `exchange status` shows whether the post-trade "
-                    "process waits"
-                )
-            status = None if watched is None else await post_trade_status(config, wanted)
-            part = status["parts"].get("archive", {}) if status else {}
-            if "later_events" in part:
-                raise Failed(part["problem"])
-            if system.monotonic() > progress_s:
-                progress_s = float("inf")
-                say(
-                    f"waiting for the events up to {wanted}; the archive has those up to {archived}"
-                )
-            if status is None or status["reachable"]:
-                answered_s = system.monotonic()
-            elif system.monotonic() - answered_s >= _SILENCE_S:
-                raise Failed(
-                    f"the post-trade process, which writes the archive, does not answer at "
-                    f"{watched}, and the archive ends at event {archived} of {wanted}: start the "
-                    "process, or wait with --timeout if it runs where this machine cannot reach it"
-                )
-            await asyncio.sleep(_LOOK_EVERY_S)
-    finally:
-        nodes.close()
+    wanted = (await nodes.holdings())[0].last
+    while (archived := await nodes.flush(wanted)) < wanted:
+        if system.monotonic() > deadline_s:
+            raise Failed(
+                f"after {timeout_s} s the nodes report that the archive ends at event "
+                f"{archived} of {wanted}. `exchange status` shows whether the post-trade "
+                "process waits"
+            )
+        status = None if watched is None else await post_trade_status(config, wanted)
+        part = status["parts"].get("archive", {}) if status else {}
+        if "later_events" in part:
+            raise Failed(part["problem"])
+        if system.monotonic() > progress_s:
+            progress_s = float("inf")
+            say(f"waiting for the events up to {wanted}; the archive has those up to {archived}")
+        if status is None or status["reachable"]:
+            answered_s = system.monotonic()
+        elif system.monotonic() - answered_s >= _SILENCE_S:
+            raise Failed(
+                f"the post-trade process, which writes the archive, does not answer at "
+                f"{watched}, and the archive ends at event {archived} of {wanted}: start the "
+                "process, or wait with --timeout if it runs where this machine cannot reach it"
+            )
+        await asyncio.sleep(_LOOK_EVERY_S)
     return wanted
 
 

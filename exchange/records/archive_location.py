@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
@@ -161,8 +161,8 @@ async def check_is_shared(config: Config, process: Process) -> None:
         numbers = archive.numbers()
         return archive.part(numbers[-1]).last_event if numbers else 0
 
-    with closing(archive_client(config, process)) as nodes:
-        reported = await nodes.archived()
+    nodes = archive_client(config, process)
+    reported = await nodes.archived()
     if (found := await asyncio.to_thread(last_event)) < reported:
         raise Unavailable(
             f"the archive {config.archive.folder} ends at event {found} on this machine, and at "

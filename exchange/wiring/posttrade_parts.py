@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Awaitable, Callable
-from contextlib import aclosing, closing
+from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -194,11 +194,11 @@ async def _next_kept(config: Config, process: Process, after: int) -> tuple[int,
 
 async def _restate(config: Config, process: Process, effect: str) -> None:
     """Let the leader put all accounts, sessions and balances into the log."""
-    with closing(archive_location.archive_client(config, process)) as nodes:
-        try:
-            await nodes.restate()
-        except (NodeFailure, NoQuorum, Unreachable) as error:
-            raise Unavailable(f"{effect}: the balances are needed ({error})") from error
+    nodes = archive_location.archive_client(config, process)
+    try:
+        await nodes.restate()
+    except (NodeFailure, NoQuorum, Unreachable) as error:
+        raise Unavailable(f"{effect}: the balances are needed ({error})") from error
 
 
 def alert_writer(config: Config) -> AlertWriter:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator
-from contextlib import aclosing, closing
+from contextlib import aclosing
 from dataclasses import replace
 from typing import Any, Final
 
@@ -114,12 +114,12 @@ class Standby:
         """The retention of the store waits for the archive, and the other site may finish an
         upgrade."""
         config, process = self._config, self._process
-        with closing(archive_location.archive_client(self._own, process)) as nodes:
-            while True:
-                await asyncio.sleep(_ROUND_S)
-                await RulesCheck(config, process).ask()
-                if config.archive.is_configured:
-                    self._archived_seq = await nodes.archived()
+        nodes = archive_location.archive_client(self._own, process)
+        while True:
+            await asyncio.sleep(_ROUND_S)
+            await RulesCheck(config, process).ask()
+            if config.archive.is_configured:
+                self._archived_seq = await nodes.archived()
 
     def _of_store(self) -> list[Part]:
         config, process = self._config, self._process

@@ -136,7 +136,6 @@ class Archiver:
             self._wait_s = min(2 * self._wait_s, LONGEST_WAIT_S)
 
     async def close(self) -> None:
-        self._nodes.close()
         await asyncio.to_thread(self._thread.shutdown)
 
     async def _call(self, method: Callable[..., _Result], *arguments: Any) -> _Result:

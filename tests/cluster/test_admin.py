@@ -30,7 +30,8 @@ async def ask(is_answered: Callable[[int], bool]) -> dict[str, dict[str, object]
             query = decode_client_frame(body)
             assert isinstance(query, Query)
             writer.write(frame((FrameKind.ANSWER, query.query_id, True, ANSWERS[query.request[0]])))
-        await reader.read()
+        else:
+            await reader.read()
         writer.close()
 
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
