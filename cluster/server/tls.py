@@ -21,6 +21,8 @@ import ssl
 import stat
 from collections.abc import Callable, Container
 from dataclasses import dataclass, field
+from functools import lru_cache
+from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final, cast
 
@@ -110,6 +112,23 @@ def client_context(settings: TlsSettings) -> ssl.SSLContext:
     context = _context(ssl.PROTOCOL_TLS_CLIENT, settings)
     context.hostname_checks_common_name = False
     return context
+
+
+def shared_client_context(settings: TlsSettings) -> ssl.SSLContext:
+    """`client_context`, but the same object until one of the files changes. Only questions with
+    the same context share a connection (cluster/kept_connections.py)."""
+    check_private(settings.private_key)
+    files = settings.certificate, settings.private_key, settings.authority
+    try:
+        digests = tuple(sha256(each.read_bytes()).digest() for each in files)
+    except OSError:
+        return client_context(settings)  # its error names the file and the expected content
+    return _client_context_of(settings, digests)
+
+
+@lru_cache(64)
+def _client_context_of(settings: TlsSettings, _digests: tuple[bytes, ...]) -> ssl.SSLContext:
+    return client_context(settings)
 
 
 def dial_options(context: ssl.SSLContext | None, node_id: int) -> dict[str, Any]:

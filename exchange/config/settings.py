@@ -15,7 +15,7 @@ from cluster.access import EVERYBODY, OPERATOR, Grant, Role
 from cluster.directory import NodeDirectory
 from cluster.membership import Member, Membership, with_addresses
 from cluster.server.admission.tls import ListenerTls
-from cluster.server.tls import TlsError, client_context, client_name
+from cluster.server.tls import TlsError, client_name, shared_client_context
 from cluster.settings import Address, NodeSettings, SiteRules, TlsSettings
 from exchange.config import process_table as kinds
 from exchange.config.clearing import clearing_commands
@@ -138,10 +138,11 @@ def clients_of(config: Config, process: Process) -> dict[str, Any]:
 
 
 def client_tls(config: Config, process: str = OPERATOR) -> ssl.SSLContext | None:
-    """The TLS context of a process towards the nodes; None without TLS. Raises ConfigError."""
+    """The TLS context of a process towards the nodes; None without TLS. Callers share it, and must
+    not change it. Raises ConfigError."""
     settings = tls_settings(config, process)
     try:
-        return None if settings is None else client_context(settings)
+        return None if settings is None else shared_client_context(settings)
     except TlsError as error:
         raise tls_problem(error) from error
 
