@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+from collections import deque
 from collections.abc import Sequence
+from functools import cache
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -36,6 +38,9 @@ _SCHEMES: Final = {
     "token": {"type": "http", "scheme": "bearer", "bearerFormat": "JWT"},
     "login": {"type": "apiKey", "in": "cookie", "name": "exchange_login"},
 }
+
+_built: Final = deque[tuple[object, msgspec.Raw]](maxlen=8)
+"""The latest definitions, which all gateways of a process with the same routes share."""
 
 
 def openapi(title: str, routes: Sequence[Route]) -> dict[str, Any]:
@@ -151,10 +156,25 @@ def _without_null(schema: dict[str, Any]) -> dict[str, Any]:
     return kinds[0] if kinds else schema
 
 
-def definition(version: str, document: dict[str, Any]) -> Route:
-    """The route at which clients read a definition."""
+def definition(version: str, title: str, routes: Sequence[Route]) -> Route:
+    """The route at which clients read the definition of `routes`. Its first request builds it."""
 
-    async def show(call: Call) -> dict[str, Any]:
-        return document
+    @cache
+    def document() -> msgspec.Raw:
+        return _encoded(title, routes)
+
+    async def show(call: Call) -> msgspec.Raw:
+        return document()
 
     return Route("GET", f"/{version}/openapi.json", show, "Show this definition", Access.PUBLIC)
+
+
+def _encoded(title: str, routes: Sequence[Route]) -> msgspec.Raw:
+    # A handler belongs to one gateway, and would keep it in memory.
+    wanted = title, [route._asdict() | {"handler": None} for route in routes]
+    for described, document in _built.copy():  # each embedded exchange has its own thread
+        if described == wanted:
+            return document
+    document = msgspec.Raw(msgspec.json.encode(openapi(title, routes)))
+    _built.append((wanted, document))
+    return document

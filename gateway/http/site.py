@@ -1,7 +1,8 @@
 """Static files, and the page of error codes at `/errors`.
 
-Files are read and compressed once. aiohttp's FileResponse would need a compressed and a plain copy
-of each file on disk, and it ignores `gzip;q=0`.
+A process reads the files once, at its start, so an upgrade cannot mix the pages of two releases. It
+compresses each file at the first request for it. aiohttp's FileResponse would need a compressed and
+a plain copy of each file on disk, and it ignores `gzip;q=0`.
 """
 
 from __future__ import annotations
@@ -9,11 +10,11 @@ from __future__ import annotations
 import gzip
 import hashlib
 import re
-from collections.abc import Iterator, Mapping
-from functools import cache
+from collections.abc import Mapping
+from functools import cache, cached_property
 from html import escape
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from cluster.server.http_library import web
 from gateway.http.endpoint import add_public
@@ -44,38 +45,35 @@ _REFERENCE_POLICY: Final = (
 )
 
 
-class _File(NamedTuple):
-    body: bytes
-    """Compressed, if that is of use."""
-    is_gzip: bool
-    type: str
-    tag: str
-    policy: str
+class _File:
+    def __init__(self, name: str, data: bytes, policy: str, *, is_packed: bool = False) -> None:
+        """`is_packed`: `data` is already compressed with gzip."""
+        suffix = Path(name).suffix
+        self.is_gzip = suffix not in _COMPRESSED
+        self.type, self.policy = _TYPES[suffix], policy
+        self._data, self._is_packed = data, is_packed
+
+    @cached_property
+    def body(self) -> bytes:
+        """Compressed, if that is of use."""
+        if self._is_packed or not self.is_gzip:
+            return self._data
+        return gzip.compress(self._data, compresslevel=6, mtime=0)
+
+    @cached_property
+    def tag(self) -> str:
+        return hashlib.sha256(self._data).hexdigest()[:16]
 
 
 @cache
-def _compressed(data: bytes) -> bytes:
-    """The gateways of an embedded exchange share this work."""
-    return gzip.compress(data, compresslevel=6, mtime=0)
-
-
-def _files(folder: Path, policy: str) -> Iterator[tuple[str, _File]]:
+def _files(folder: Path, policy: str) -> Mapping[str, _File]:
     """The files that browsers ask for, by their path below `folder`."""
+    found = {}
     for path in sorted(folder.rglob("*")):
-        name = path.relative_to(folder).as_posix()
-        data = path.read_bytes() if path.is_file() else b""
-        packed = None
-        if name.endswith(".gz"):
-            name, packed, data = name.removesuffix(".gz"), data, gzip.decompress(data)
-        if path.is_file() and Path(name).suffix in _TYPES:
-            yield name, _file(name, data, policy, packed)
-
-
-def _file(name: str, data: bytes, policy: str, packed: bytes | None = None) -> _File:
-    suffix = Path(name).suffix
-    is_gzip = suffix not in _COMPRESSED
-    body = (packed or _compressed(data)) if is_gzip else data
-    return _File(body, is_gzip, _TYPES[suffix], hashlib.sha256(data).hexdigest()[:16], policy)
+        name = path.relative_to(folder).as_posix().removesuffix(".gz")
+        if Path(name).suffix in _TYPES and path.is_file():
+            found[name] = _File(name, path.read_bytes(), policy, is_packed=path.suffix == ".gz")
+    return found
 
 
 def _accepts_gzip(accept_encoding: str) -> bool:
@@ -102,9 +100,9 @@ class Site:
             for place, folder in folders.items()
             for name, file in _files(
                 folder, _REFERENCE_POLICY if place == _REFERENCE else _PAGE_POLICY
-            )
+            ).items()
         }
-        self._files |= {at: _file(at, data, _PAGE_POLICY) for at, data in (made or {}).items()}
+        self._files |= {at: _File(at, data, _PAGE_POLICY) for at, data in (made or {}).items()}
         self._has_reference = _REFERENCE in folders
 
     def register(self, application: web.Application) -> None:

@@ -24,7 +24,7 @@ from gateway.http.authentication import Authentication
 from gateway.http.decoding import BODY_BYTES_MAX
 from gateway.http.endpoint import Access, Call, Endpoints, Route, error_as_problem
 from gateway.http.errors import ApiError
-from gateway.http.openapi import definition, openapi
+from gateway.http.openapi import definition
 from gateway.http.proxy import Proxy
 from gateway.http.readers import StreamLimit
 from gateway.http.site import Site
@@ -295,7 +295,7 @@ class WebSite:
         endpoints.register(application, routes)
         for version, title in (("v1", "Exchange"), ("v2", "Exchange: Alpaca's interface")):
             of_version = [route for route in routes if route.is_of(version)]
-            endpoints.register(application, [definition(version, openapi(title, of_version))])
+            endpoints.register(application, [definition(version, title, of_version)])
         Site(FOLDERS, app_files(self.settings.app_name)).register(application)
         return HttpServer(
             application,
