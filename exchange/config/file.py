@@ -15,7 +15,7 @@ import tomllib
 from collections import Counter
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import lru_cache, partial
 from itertools import chain
 from pathlib import Path
 from typing import Annotated, Any, Final, TypeAlias, TypeVar
@@ -86,6 +86,8 @@ from oms.state.users import web_session
 ALL_WEB_SESSIONS: Final = web_session(EVERYBODY)
 FILE_NAME: Final = location.FILE_NAME
 ACCOUNTS_MAX: Final = 100_000
+_KEPT_LENGTH_MAX: Final = 50_000
+"""The TOML document of a longer file would take too much memory to keep."""
 
 Section = TypeVar("Section")
 ReferenceData: TypeAlias = tuple[
@@ -523,12 +525,18 @@ def load(path: Path | None) -> Config:
     example = "exchange init my-exchange writes my-exchange/exchange.toml"
     text = read_text_file(path, example)
     try:
-        document = tomllib.loads(text)
+        document = _document_of(text) if len(text) <= _KEPT_LENGTH_MAX else tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         raise ConfigError(str(path), toml_problem(text, str(error)), example) from error
     # A link is not followed, so that a reload finds its new target. Kubernetes updates files so.
     source = path.parent.resolve() / path.name
     return replace(resolved(document, path.resolve().parent), source=source)
+
+
+@lru_cache(maxsize=4)
+def _document_of(text: str) -> dict[str, Any]:
+    """Each command of an embedded exchange reads the file. Nothing may change the result."""
+    return tomllib.loads(text)
 
 
 def resolved(document: dict[str, Any], folder: Path) -> Config:
@@ -539,7 +547,9 @@ def resolved(document: dict[str, Any], folder: Path) -> Config:
     def resolve(key: str, value: Any) -> Any:
         if key in TABLES:
             values = same_names(keys_of(TABLES[key]), value)
-            return replace(value, **{n: resolve(f"{key}.{n}", v) for n, v in values.items()})
+            places = {n: v for n, v in values.items() if v and isinstance(v, (Path, tuple))}
+            found = {n: resolve(f"{key}.{n}", v) for n, v in places.items()}
+            return replace(value, **found) if found else value
         if isinstance(value, Path):
             if key == "kyc.webhook_secret_file":  # read at each delivery, and a link may change
                 return (folder / value).parent.resolve() / value.name

@@ -6,6 +6,7 @@ import dataclasses
 import re
 import tomllib
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -432,3 +433,15 @@ def test_check_config_shows_no_secret():
     assert "hunter" not in str(rows)
     assert rows["fix_sessions[1].password"] == "***"
     assert rows["fix_sessions[1].password_hash"] == ""
+
+
+def test_a_text_is_parsed_once_and_each_change_of_a_file_is_seen(tmp_path: Path) -> None:
+    path, listed = tmp_path / "exchange.toml", tmp_path / "listed.csv"
+    text = f'# {tmp_path}\ninstruments = "listed.csv"\n'
+    with patch.object(tomllib, "loads", wraps=tomllib.loads) as loads:
+        for base_port, symbol, parsed in ((1, "AAA", 1), (1, "BBB", 1), (2, "BBB", 2)):
+            path.write_text(f"{text}base_port = {base_port}\n")
+            listed.write_text(f"symbol,reference_price\n{symbol},10.00\n")
+            config = load(path)
+            assert (config.base_port, config.instruments[0].symbol) == (base_port, symbol)
+            assert loads.call_count == parsed
