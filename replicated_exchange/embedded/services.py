@@ -16,7 +16,14 @@ from cluster.server import bugs
 from cluster.server.http_library import forget_servers
 from exchange import pairs, processes
 from exchange.config.file import Config
-from exchange.config.process_table import NODE, POST_TRADE, RELAY, Process
+from exchange.config.process_table import (
+    FIX_MARKET_DATA,
+    MARKET_DATA,
+    NODE,
+    POST_TRADE,
+    RELAY,
+    Process,
+)
 from exchange.wiring.running import build_labels
 from oms.events import EventKind
 from oms.events.schema import as_json
@@ -99,15 +106,19 @@ class Services:
             process_metrics.describe(build_labels(), {})
         self._add_partitions()
         local = [(each, one) for each in self.partitions for one in each.config.local_processes()]
+        # A receiver that has missed the first messages of the feed waits a second for a heartbeat.
+        first = (NODE, MARKET_DATA, FIX_MARKET_DATA) if self.loop.clock is None else (NODE,)
         for each, process in local:
             processes.check_data_dir(each.config)
-            if process.kind is NODE:
+            if process.kind in first:
                 each.spawn(process.name, each.config)
         for each in () if self.config.sites.of_nodes else self.partitions:
             await each.leading_node()
         for each, process in local:
-            if process.kind is not NODE:
+            if process.kind not in first:
                 each.spawn(process.name, each.config)
+            else:  # `running` has the order of the process table
+                each.running[process.name] = each.running.pop(process.name)
         for each, process in local:
             await each.until_ready(process.name)
 
