@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from functools import cache
 from typing import Final, NamedTuple
 
 
@@ -48,6 +49,7 @@ class LayoutField(NamedTuple):
 _TOKEN: Final = re.compile(r"([0-9]+)(!?)(\(?)|(\))|(\S.{0,19})")
 
 
+@cache  # all messages of a version have the same header and trailer
 def parse_layout(text: str) -> tuple[LayoutField, ...]:
     """The fields of a layout. Raises ValueError for invalid notation."""
     return _parse_fields(_TOKEN.finditer(text), "")
