@@ -9,12 +9,14 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from cluster.core import NodeCore
 from cluster.identity import listed
 from cluster.runtime import Runtime, Timer
 from cluster.snapshots.node_storage import NodeStorage
+
+if TYPE_CHECKING:
+    from cluster.core import NodeCore
 
 _TICK_S: Final = 0.2
 _LOOK_EVERY_S: Final = 1.0

@@ -7,10 +7,12 @@ page of details is valid as of the feed's next message at the moment when a node
 from __future__ import annotations
 
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from marketdata.instrument_facts import statistics_of_today
-from oms.state.exchange_state import ExchangeState
+
+if TYPE_CHECKING:
+    from oms.state.exchange_state import ExchangeState
 
 PAGE_INSTRUMENTS: Final = 250
 

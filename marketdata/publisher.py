@@ -18,7 +18,7 @@ import socket
 from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import native
 from cluster import system
@@ -32,8 +32,10 @@ from marketdata.message_store import MessageStore
 from marketdata.settings import FeedSettings
 from marketdata.snapshot_pieces import SnapshotPieces
 from marketdata.unicast import UnicastSender
-from oms.state.exchange_state import ExchangeState
 from protocols import itch50, moldudp64
+
+if TYPE_CHECKING:
+    from oms.state.exchange_state import ExchangeState
 
 SINK_NAME = "itch"
 MAX_QUERY_MESSAGES = 2_000

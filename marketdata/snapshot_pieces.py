@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator, Sequence
 from itertools import count, islice
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.interface import AppliedBatch
 from marketdata.depth import MarketDepth
@@ -26,10 +26,12 @@ from marketdata.feed import ItchFeed
 from marketdata.instrument_facts import statistics_of_today
 from oms import events as e
 from oms.events import Event, EventKind, SystemEventCode
-from oms.state.exchange_state import ExchangeState
 from oms.state.work import JobKind
 from oms.trading.reports import book_added
 from protocols import itch50
+
+if TYPE_CHECKING:
+    from oms.state.exchange_state import ExchangeState
 
 PIECE_ORDERS: Final = 1_000
 """Orders examined for one piece."""

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import native
 from cluster.codec import (
@@ -29,12 +29,14 @@ from cluster.codec import (
     pack,
     some_events,
 )
-from cluster.core import NodeCore
 from cluster.gaps import Gaps
 from cluster.runtime import Runtime
 from cluster.service import Service
 from cluster.status import CLOSE_ENTRIES
 from cluster.storage.event_store import EventStore, EventStoreError, Record
+
+if TYPE_CHECKING:
+    from cluster.core import NodeCore
 
 PIECE_EVENTS: Final = 4_000
 """A piece ends with the record that reaches this number of events, sent or not."""

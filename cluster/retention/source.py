@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
 from itertools import chain
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from cluster.clients.readers import PIECE_BYTES, PIECE_EVENTS
 from cluster.codec import (
@@ -32,7 +32,6 @@ from cluster.codec import (
     unpack,
     unpack_commands,
 )
-from cluster.core import NodeCore
 from cluster.retention.command_store import StoredEntry
 from cluster.retention.keeper import Archived, Keeper
 from cluster.runtime import Runtime
@@ -42,6 +41,9 @@ from cluster.snapshots.store import encode_snapshot
 from cluster.storage.day_files import DayFileError
 from cluster.storage.event_store import EventStoreError, Record
 from native.events import kinds_in
+
+if TYPE_CHECKING:
+    from cluster.core import NodeCore
 
 _PIECE_RECORDS: Final = 256
 _COPY: Final = "outgoing.tmp"

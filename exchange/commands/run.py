@@ -24,7 +24,6 @@ from exchange.config.sections import Addresses
 from exchange.config.simulated_traders import users_at
 from exchange.config.warnings import warnings
 from exchange.exchange_ids import learn_nodes
-from exchange.healthcheck import check
 from exchange.output import config_words, program, say
 from exchange.processes import (
     check_data_dir,
@@ -288,6 +287,8 @@ for each in PROCESSES:
 @click.option("--timeout", "timeout_s", type=float, default=2.0, show_default=True)
 def healthcheck(url: str, timeout_s: float) -> None:
     """Exit 0 when URL answers with status 200, else 1."""
+    from exchange.healthcheck import check
+
     try:
         click.echo(check(url, timeout_s))
     except ValueError as error:

@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar
 from cluster import admin
 from cluster.errors import NO_NODE_ANSWERS, NoQuorum, Unreachable
 from cluster.gaps import SHARD_NUMBERS, shard_among
-from oms.commands import HOME
+from oms.commands.partitions import HOME
 
 T = TypeVar("T")
 AWAY: Final = (Unreachable, NoQuorum)

@@ -24,9 +24,9 @@ from gateway.web.order_entry import PATIENCE_S, NotKnown, NotSent, WebOrderEntry
 from oms.commands import Command, CommandKind, DescribeAccount, QueryAccountOrders
 from oms.events import AccountDescribed, Event, EventKind, OrderListed
 from oms.events.users import ALL_WEB_SESSIONS
-from oms.handlers.queries import ORDERS_PER_PAGE
 from oms.state.replicated_configuration import ReplicatedConfiguration
 from oms.state.users import User, web_session
+from oms.state.work import ORDERS_PER_PAGE
 
 _ASKED_TOGETHER: Final = 64
 """Accounts whose queries are under way at a time."""

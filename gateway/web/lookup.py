@@ -35,9 +35,9 @@ from oms.commands import (
     QueryAccountOrders,
 )
 from oms.events import AccountReported, OrderListed
-from oms.handlers.queries import ORDERS_PER_PAGE
 from oms.linked_orders import Link
 from oms.state.users import web_session
+from oms.state.work import ORDERS_PER_PAGE
 from oms.terms import as_terms
 from protocols.event_positions import Position
 

@@ -32,11 +32,11 @@ from oms.events import (
     RejectReason,
 )
 from oms.handlers.orders import enter_late_order, enter_order, refuse_order
-from oms.handlers.queries import ORDERS_PER_PAGE
 from oms.handlers.replaces import refusal_of_replace, replace_open_order
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, SpecialOrder, limit_of, terms_of
 from oms.state.sessions import Session
+from oms.state.work import ORDERS_PER_PAGE
 from oms.terms import Instruction, Terms, change_terms, said_in
 from oms.trading import reports
 from oms.trading.account_checks import refusal_of_session

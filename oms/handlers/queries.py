@@ -19,11 +19,9 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.sessions import VISITS_PER_UNIT
 from oms.state.trading_state import Listing
+from oms.state.work import ORDERS_PER_PAGE
 from oms.trading import reports
 from oms.trading.work import spend
-
-ORDERS_PER_PAGE = 500
-"""OrderListed events in one answer to QueryOrders: about 30 kB."""
 
 INSTRUMENTS_PER_EVENT = 50
 """Rows of one InstrumentsListed: as many as fit into one gateway message."""

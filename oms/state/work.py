@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from enum import IntEnum
 from typing import Any, Final, TypeAlias
 
-from oms.commands import as_tuples
+from oms.commands.kinds import as_tuples
 
 UNITS_TOGETHER = 3_000
 """The budget of one timestamp, that is, of one log entry. A unit is about a microsecond of work.
@@ -28,6 +28,9 @@ The compiled core cannot stop within a command, so it leaves the larger ones to 
 
 Cursor: TypeAlias = tuple[Any, ...]
 """Where a job continues: plain values that a snapshot can carry. () is the start."""
+
+ORDERS_PER_PAGE: Final = 500
+"""OrderListed events in one answer to QueryOrders: about 30 kB."""
 
 
 class JobKind(IntEnum):

@@ -18,7 +18,7 @@ from typing import Final
 
 from oms.commands import Command, QueryOrders
 from oms.events import Event, EventKind, InstrumentsListed, OrderListed, PositionListed
-from oms.handlers.queries import ORDERS_PER_PAGE
+from oms.state.work import ORDERS_PER_PAGE
 from protocols.fix import FixMessage
 
 NOTED_KINDS: Final = frozenset(

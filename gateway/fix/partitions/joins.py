@@ -34,7 +34,7 @@ from oms.events import (
     PositionListed,
 )
 from oms.events.linked_orders import ListOccasion, ListReported
-from oms.handlers.queries import ORDERS_PER_PAGE
+from oms.state.work import ORDERS_PER_PAGE
 from protocols.fix import FixMessage
 
 _ID_OF_COMMAND: Final = QueryOrders._fields.index("request_id")
