@@ -17,6 +17,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Executor
 from contextvars import Context, copy_context
 from functools import partial
+from heapq import heapify, heappop, heappush
 from random import Random
 from typing import Any, Final, TypeVar, cast
 from weakref import WeakKeyDictionary, WeakValueDictionary
@@ -33,6 +34,10 @@ _CLIENT_PORTS: Final = range(61_000, 65_536)
 _ENDING_ROUNDS: Final = 100
 _ENDING_S: Final = 0.05
 """A task that needs longer to end is canceled again."""
+_CANCELED_TIMERS_MIN: Final = 100
+"""More canceled timers than this are removed at once if they are the majority."""
+_LONGEST_WAIT_S: Final = 86_400.0
+_RESOLUTION_S: Final = 1e-9
 
 T = TypeVar("T")
 
@@ -63,6 +68,10 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         super().__init__(self.poller)
         self._base: Any = super()
         self._inner: Any = self
+        self._timers: list[tuple[float, int, Any]] = []
+        """A heap. Tuples compare in C, and timers of the same time keep their order."""
+        self._timer_numbers = itertools.count()
+        self._canceled_timers = 0
         self._seed = seed
         self._host_names: Counter[str] = Counter()
         self._connects: Counter[int] = Counter()
@@ -174,7 +183,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         """Remove what a host has left on the loop, as the end of its process would."""
         self.cut_off(host)
         await self._end(lambda each: each is host)
-        for timer in self._inner._scheduled:
+        for _, _, timer in self._timers:
             if host_of(timer._context) is host:
                 timer.cancel()
         for key in list(self.poller.get_map().values()):
@@ -210,6 +219,56 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
     def _peer_of(self, transport: asyncio.Transport | None) -> Host | None:
         peer = None if transport is None else self._by_ends.get(_ends(transport)[::-1])
         return None if peer is None else self._owners.get(peer)
+
+    # --- timers and turns ---
+
+    def call_later(self, delay: float, callback: Any, *args: Any, context: Any = None) -> Any:  # type: ignore[override]
+        return self._add_timer(self.time() + delay, callback, args, context)
+
+    def call_at(self, when: float, callback: Any, *args: Any, context: Any = None) -> Any:  # type: ignore[override]
+        return self._add_timer(float(when), callback, args, context)
+
+    def _add_timer(self, when_s: float, callback: Any, args: Any, context: Any) -> Any:
+        self._inner._check_closed()
+        timer: Any = asyncio.TimerHandle(when_s, callback, args, self, context)
+        timer._scheduled = True
+        heappush(self._timers, (when_s, next(self._timer_numbers), timer))
+        return timer
+
+    def _timer_handle_cancelled(self, timer: Any) -> None:
+        self._canceled_timers += timer._scheduled
+
+    def _run_once(self) -> None:
+        """One turn, with the steps of asyncio's own."""
+        inner, timers, canceled = self._inner, self._timers, self._canceled_timers
+        if canceled > _CANCELED_TIMERS_MIN and 2 * canceled > len(timers):
+            timers[:] = [each for each in timers if not each[2]._cancelled]
+            heapify(timers)
+            self._canceled_timers = 0
+        while timers and timers[0][2]._cancelled:
+            heappop(timers)
+            self._canceled_timers -= 1
+        wait_s = None
+        if inner._ready or inner._stopping:
+            wait_s = 0.0
+        elif timers:
+            wait_s = min(max(0.0, timers[0][0] - self.time()), _LONGEST_WAIT_S)
+        if sockets := self.poller.select(wait_s):
+            inner._process_events(sockets)
+        end_s = self.time() + _RESOLUTION_S
+        while timers and timers[0][0] < end_s:
+            timer = heappop(timers)[2]
+            timer._scheduled = False
+            self._canceled_timers -= timer._cancelled
+            inner._ready.append(timer)
+        for _ in range(len(inner._ready)):
+            handle = inner._ready.popleft()  # a callback may replace the queue
+            if not handle._cancelled:
+                handle._run()
+
+    def close(self) -> None:
+        super().close()
+        self._timers.clear()
 
     # --- asyncio's methods, for the host that calls them ---
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import math
+import select
 import selectors
 import socket
 import sys
@@ -35,6 +36,7 @@ class Poller(_Selector):
     def __init__(self, clock: VirtualClock | None) -> None:
         super().__init__()
         self._clock = clock
+        self._inner: Any = self
         self.delay_s: Callable[[selectors.SelectorKey], float] | None = None
         """Returns how long the bytes wait that a socket has just received."""
         self.is_paused: Callable[[selectors.SelectorKey], bool] | None = None
@@ -96,7 +98,10 @@ class Poller(_Selector):
         return self._poll(None if wait_s == math.inf else wait_s)
 
     def _poll(self, timeout_s: float | None) -> Ready:
-        found = ready = super().select(timeout_s)
+        found = ready = self._ready_now() if timeout_s == 0 else super().select(timeout_s)
+        if not (found or self._due_s):
+            self._holds_some = False
+            return found
         if len(ready) > 1:
             ready.sort(key=lambda each: self._places[each[0].fd])
         if (is_paused := self.is_paused) is not None:
@@ -109,6 +114,16 @@ class Poller(_Selector):
         if self.is_lost is not None:
             for key, _ in ready:
                 _drop_datagrams(key.fileobj, self.is_lost)
+        return ready
+
+    def _ready_now(self) -> Ready:
+        """The base class's select(0), without the steps that only a wait needs."""
+        keys, ready = self._inner._fd_to_key, []
+        for descriptor, flags in self._inner._selector.poll(0):
+            if (key := keys.get(descriptor)) is not None:
+                reads = selectors.EVENT_READ if flags & ~select.POLLOUT else 0
+                writes = selectors.EVENT_WRITE if flags & ~select.POLLIN else 0
+                ready.append((key, (reads | writes) & key.events))
         return ready
 
     def _due(self, key: selectors.SelectorKey, events: int) -> int:

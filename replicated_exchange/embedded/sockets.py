@@ -9,6 +9,9 @@ import termios
 from typing import Any, Final
 
 _NOTHING: Final = bytes(4)
+_FIRST_READ_BYTES: Final = 448
+"""Most messages fit into a small object of Python. asyncio asks for 256 KiB, which malloc may map
+and unmap at each read."""
 
 
 def without_pacing(link: socket.socket) -> None:
@@ -29,7 +32,7 @@ class WholeReads(socket.socket):
         return fcntl.ioctl(self.fileno(), termios.FIONREAD, _NOTHING) != _NOTHING
 
     def recv(self, size: int, flags: int = 0, /) -> bytes:
-        data = super().recv(size, flags)
+        data = super().recv(size if flags else min(size, _FIRST_READ_BYTES), flags)
         while not flags and len(data) < size and self._has_more():
             data += super().recv(size - len(data))
         return data
