@@ -26,6 +26,8 @@ from cluster.codec import (
     MAX_CLIENT_FRAME_BYTES,
     MAX_FRAME_BYTES,
     OLDER_PROGRAM,
+    PING,
+    PONG_BODY,
     PROTOCOL_VERSION,
     TEMPORARY,
     Claim,
@@ -56,6 +58,7 @@ from cluster.server.tls import HANDSHAKE_TIMEOUT_S, PeerRefused, PeerWarnings, d
 from cluster.service import Command, Event
 from cluster.settings import Address
 from cluster.tcp import TcpConnection
+from cluster.ticks import EARLY_S, until_tick_s
 from cluster.timings import Timings
 from cluster.traces import ClientTrace
 from native.events import NumberedEvents
@@ -228,6 +231,7 @@ class NodeLink(TcpConnection):
         self.closed = asyncio.Event()
         self.lost_by: Exception | None = None
         self.has_answered = False
+        self.next_ping: asyncio.TimerHandle | None = None
         self._client = client
         self._reader = FrameReader(MAX_FRAME_BYTES)
         self._time = time
@@ -251,7 +255,8 @@ class NodeLink(TcpConnection):
     def _read(self, data: bytes) -> None:
         try:
             for body in self._reader.feed(data):
-                self._client.received(self, decode_node_frame(body, self._client.keeps_packed))
+                if body != PONG_BODY:
+                    self._client.received(self, decode_node_frame(body, self._client.keeps_packed))
         except Exception as error:
             self._handle_error(error)
 
@@ -494,22 +499,40 @@ class ClusterClient:
                     self._failures[node_id] = self._failure(error)
                     pause_s = await self._rest(pause_s)
                     continue
-            link.write((FrameKind.QUERY, 0, "node", ("ping",)))
-            stands_by = link.has_answered and self.leader_id not in (None, node_id)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_PING_FOLLOWER_EVERY_S if stands_by else _PING_EVERY_S):
-                    await link.closed.wait()
-            if link.has_answered:
-                self._warnings.end(node_id)
-                self._failures.pop(node_id, None)
+            self._ping(link)
+            try:
+                await link.closed.wait()
+            finally:
+                if link.next_ping is not None:
+                    link.next_ping.cancel()
+            self._note_answer(link)
+            if node_id not in self._failures:
                 pause_s = _FIRST_PAUSE_S
-            elif link.closed.is_set():
+            if not link.has_answered:
                 # Accepted and then closed: the node is full or refuses the certificate.
                 self._warnings.about(node_id, link.lost_by)
                 self._failures[node_id] = self._failure(link.lost_by or ConnectionResetError())
                 pause_s = await self._rest(pause_s)
-            if link.silent_for_s > _SILENCE_S:
-                link.abort()
+
+    def _ping(self, link: NodeLink) -> None:
+        if link.transport is not None:
+            link.transport.write(PING)
+        stands_by = link.has_answered and self._leader not in (None, link)
+        every_s = _PING_FOLLOWER_EVERY_S if stands_by else _PING_EVERY_S
+        pause_s = until_tick_s(self._loop.time(), every_s)
+        link.next_ping = self._loop.call_later(pause_s, self._check_link, link)
+
+    def _check_link(self, link: NodeLink) -> None:
+        self._note_answer(link)
+        if link.silent_for_s > _SILENCE_S - EARLY_S or link.node_id not in self._nodes:
+            link.abort()
+        elif self._state is not ConnectionState.REFUSED:
+            self._ping(link)
+
+    def _note_answer(self, link: NodeLink) -> None:
+        if link.has_answered and link.node_id in self._failures:
+            self._warnings.end(link.node_id)
+            del self._failures[link.node_id]
 
     def _failure(self, error: Exception) -> str:
         """Event loops report the time limit of a handshake as ConnectionAbortedError."""

@@ -145,6 +145,13 @@ def frame(value: Any) -> bytes:
     return _LENGTH.pack(len(body)) + body
 
 
+PING: Final = frame((FrameKind.QUERY, 0, "node", ("ping",)))
+PONG: Final = frame((FrameKind.ANSWER, 0, True, "pong"))
+"""The frames of an idle client and its nodes. Both ends recognize them without decoding."""
+PING_BODY: Final = PING[_LENGTH.size :]
+PONG_BODY: Final = PONG[_LENGTH.size :]
+
+
 class FrameReader:
     """Splits a byte stream into frames. Sans-I/O; holds at most one frame of the allowed size."""
 

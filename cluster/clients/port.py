@@ -42,6 +42,8 @@ from cluster.codec import (
     MAX_NAME_LENGTH,
     NOT_YET,
     OPERATE,
+    PING_BODY,
+    PONG,
     REASON_LENGTH,
     TAKEN_OVER,
     TEMPORARY,
@@ -82,6 +84,7 @@ from cluster.steady import NO_WAY
 from cluster.storage.event_store import EventStore
 from cluster.submissions import reader_of
 from cluster.tcp import TcpConnection
+from cluster.ticks import next_tick
 from cluster.upgrades import TooNew
 
 _SILENCE_S: Final = 10.0
@@ -284,7 +287,7 @@ class ClientPort:
     async def _watch(self) -> None:
         """Once per second: log refusals, send positions and abort silent connections."""
         while True:
-            await asyncio.sleep(1)
+            await next_tick(1)
             if self._refusals:
                 text = "client port: %d connections were refused or displaced; last reason: %s"
                 logger.warning(text, self._refusals, self._last_refusal)
@@ -369,7 +372,9 @@ class ClientConnection(TcpConnection):
             for body in self._frames:
                 if self._is_closing:
                     return
-                if not self._port.steady.client_frame(self, body):
+                if body == PING_BODY and self._has_sent_all():
+                    self._write_frame(PONG)
+                elif not self._port.steady.client_frame(self, body):
                     self._handle(decode_client_frame(body))
                 if time() >= end_s:
                     self._act_later()
@@ -386,6 +391,11 @@ class ClientConnection(TcpConnection):
         if self._is_behind:
             self._is_behind = False
             self.read_when_due()
+
+    def _has_sent_all(self) -> bool:
+        """Whether no answer waits for the client to read. `_answer` limits those that do."""
+        transport = self.transport
+        return bool(self.stream.is_writable and transport and not transport.get_write_buffer_size())
 
     def _act_later(self) -> None:
         self._port.turns.add(self._act)
