@@ -1,8 +1,8 @@
 """The node's side of its HTTP port.
 
-A separate process serves the pages (cluster/pages.py). It receives the node's condition once a
-second and requests its progress for each page, at most twenty times a second. Connections, requests
-and text cost the node's event loop nothing.
+A separate process serves the pages (cluster/pages.py). It requests the node's progress for each
+page, at most twenty times a second. The node's condition precedes the answer if the last one is a
+second old. Connections, requests and text cost the node's event loop nothing.
 
 The node opens the port and hands it to that process. The two share a socket; when it closes, for
 whatever reason, the process ends.
@@ -53,7 +53,7 @@ class Watched(Protocol):
         """The values of a Progress, for each request."""
 
     def condition(self) -> Condition:
-        """Once a second."""
+        """At most once a second."""
 
 
 class NodeHttp:
@@ -74,7 +74,7 @@ class NodeHttp:
         self._socket: socket.socket | None = None
         self._again_s = _AGAIN_S
         self._restart: asyncio.TimerHandle | None = None
-        self._report: asyncio.TimerHandle | None = None
+        self._condition_due_s = 0.0
 
     async def start(self) -> None:
         """Listen. Raises OSError when the port is taken."""
@@ -118,6 +118,9 @@ class NodeHttp:
         if data == QUESTION:
             self._again_s = _AGAIN_S
             self.answers += 1
+            if system.monotonic() >= self._condition_due_s:
+                self.tell_condition()
+                begun_s = system.thread_time()  # the condition has counted its own time
             self._tell(PROGRESS, self._progress)
             if is_timed:
                 ended_s = system.thread_time()
@@ -137,13 +140,11 @@ class NodeHttp:
         return progress
 
     def tell_condition(self) -> None:
-        """Send the condition now and once a second."""
+        """Send the condition now."""
         if self._socket is None:
             return
         begun_s = system.thread_time()
-        if self._report is not None:
-            self._report.cancel()
-        self._report = asyncio.get_running_loop().call_later(CONDITION_S, self.tell_condition)
+        self._condition_due_s = system.monotonic() + CONDITION_S
         self._tell(CONDITION, self._node.condition)
         self.used_s += system.thread_time() - begun_s
 
@@ -167,8 +168,6 @@ class NodeHttp:
         self._again_s = min(2 * self._again_s, _AGAIN_MAX_S)
 
     def _hang_up(self) -> None:
-        if self._report is not None:
-            self._report.cancel()
         if self._socket is not None:
             asyncio.get_running_loop().remove_reader(self._socket)
             self._socket.close()

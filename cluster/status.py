@@ -1,7 +1,7 @@
 """The status of a node: the facts that it collects, and the values derived from them.
 
 A node matches nothing while it collects facts, and cold code takes three times as long as in a
-loop. So a request for a page costs only a Progress; the Condition is collected once a second.
+loop. So a request for a page costs only a Progress, and at most once a second a Condition.
 Derived values are computed where they are shown: in the HTTP process (cluster/pages.py), or in the
 node for a query on the client port.
 """
