@@ -43,13 +43,15 @@ class Histogram(NamedTuple):
 class Timings:
     """Durations of one stage of the hot path, in seconds."""
 
-    __slots__ = ("_before", "_counts", "_mark", "total_s")
+    __slots__ = ("_before", "_counts", "_mark", "_summarized", "total_s")
 
     def __init__(self) -> None:
         self.total_s = 0.0
         self._counts = [0] * (len(_EDGES_S) + 1)
         self._before = self._mark = self._counts.copy()
         """The counts where the recent values begin, and where they will begin next."""
+        self._summarized: tuple[float, list[int], dict[str, float]] = 0.0, [], {}
+        """The total and the counts at the last summary, and that summary."""
 
     @native.twin
     def add(self, seconds: float) -> None:
@@ -73,6 +75,11 @@ class Timings:
 
     def summary(self) -> dict[str, float]:
         """count and mean since the start, recent p50 and p99, in microseconds."""
+        if self._summarized[:2] != self.counted:
+            self._summarized = self.total_s, self._counts.copy(), self._summarize()
+        return self._summarized[2].copy()
+
+    def _summarize(self) -> dict[str, float]:
         count = self.count
         if count - sum(self._mark) >= _WINDOW:
             self._before, self._mark = self._mark, self._counts.copy()

@@ -88,6 +88,8 @@ def _has_restarted(earlier: Any, status: Any, seconds: float) -> bool:
 
 
 def _added(earlier: Sequence[int], counts: Sequence[int]) -> Counter[int]:
+    if counts == earlier:
+        return Counter()
     pairs = enumerate(zip(earlier, counts, strict=True))
     return Counter({place: count - old for place, (old, count) in pairs if count > old})
 
