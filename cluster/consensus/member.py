@@ -489,8 +489,8 @@ class Consensus:
         """Take an append_entries that continues the log, or return False. A new commit index
         without an entry needs no answer."""
         core, entries, commit_index = self._core, message["entries"], message["commit_index"]
-        commits, is_idle = commit_index > core.commit_index, self._idle_beat is not None
-        is_usual = (entries or commits or is_idle) and core.follows(peer_id, message)
+        commits = commit_index > core.commit_index
+        is_usual = (entries or commits or self._is_idle()) and core.follows(peer_id, message)
         if not (is_usual and self._gate.has_room()):
             return False
         if not (entries or commits):
@@ -509,7 +509,10 @@ class Consensus:
     def _take_idle_heartbeat(self, peer_id: int, message: Message) -> None:
         """Every second answer suffices, because the leader waits twice as long as a follower. The
         heartbeat also replaces this member's timer, so that it wakes only once."""
-        assert self._idle_beat is not None, "this member is idle"
+        if self._idle_beat is None:  # heartbeat_ms is too long to leave anything out
+            self._heard_leader(peer_id, message)
+            self._answer_heartbeat(peer_id)
+            return
         self._idle_beat.cancel()
         self._discount_lateness()
         self._heard_leader(peer_id, message)
@@ -517,10 +520,13 @@ class Consensus:
         if self._skips_answer:
             self._plan_beat(now_s, (self._timer.deadline_s - now_s) / 2)
         else:
-            answer = guard.answer(self.journal.last_index + 1, success=True)
-            self._acknowledge(peer_id, answer, is_heartbeat=True)
+            self._answer_heartbeat(peer_id)
             self._beat_due_s = min(self._beat_due_s, now_s)
             self._beat()
+
+    def _answer_heartbeat(self, peer_id: int) -> None:
+        answer = guard.answer(self.journal.last_index + 1, success=True)
+        self._acknowledge(peer_id, answer, is_heartbeat=True)
 
     def _heard_leader(self, peer_id: int, message: Message) -> None:
         now_s, standby = self._time(), message.get("standby", "")
@@ -737,8 +743,8 @@ class Consensus:
         self._discount_lateness()
         now_s = self._time()
         self.pauses.add(now_s - self._beat_due_s)
-        self._plan_beat(now_s, self._idle_period_s(now_s))
-        self.clock.beat(is_idle=self._idle_beat is not None)
+        self._plan_beat(now_s, idle_period_s := self._idle_period_s(now_s))
+        self.clock.beat(is_idle=idle_period_s > 0 and self._is_idle())
         if self.epochs.is_unsettled:
             self._or_fail(self.epochs.settle)
         if self.is_leader and self._gate.hangs:
@@ -753,7 +759,7 @@ class Consensus:
         else:
             self._founding.note((0, 0), None, now_s)
             self._or_fail(self.observer.beat)
-        if self._has_work() or (self.is_leader and self._idle_beat is None):
+        if self._has_work() or (self.is_leader and not (idle_period_s and self._is_idle())):
             self._tick()
             return
         if self.is_leader:
@@ -783,6 +789,12 @@ class Consensus:
         if any(map(self.lag, peers)) or max(core.silences_ms) > timeout_ms:
             return 0.0
         return _IDLE_HEARTBEAT * timeout_ms / 1000
+
+    def _is_idle(self) -> bool:
+        """Whether the log has rested. A long `heartbeat_ms` stays the interval even then."""
+        if self._settings.heartbeat_ms / 1000 <= _IDLE_PERIOD_S_MAX:
+            return self._idle_beat is not None
+        return self._time() - self._busy_s >= _IDLE_AFTER_S and not self._has_work()
 
     def _end_idleness(self) -> None:
         """An election or a connection may have moved a deadline."""
