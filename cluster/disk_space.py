@@ -1,8 +1,9 @@
 """The free disk space of the nodes. A disk that is nearly full restricts the service.
 
-Each node measures its own disk and tells its peers whether it is short of room. The leader puts the
-list of such nodes into the log whenever it differs from the replicated one, so all nodes refuse the
-same commands, and a new leader continues from there. docs/reference/capacity.md gives the reasons.
+Each node measures its own disk and reports a shortage of room, and its end, to its peers. The
+leader puts the list of such nodes into the log whenever it differs from the replicated one, so all
+nodes refuse the same commands, and a new leader continues from there. docs/reference/capacity.md
+gives the reasons.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.identity import listed
 from cluster.runtime import Runtime, Timer
 from cluster.snapshots.node_storage import NodeStorage
+from cluster.ticks import until_tick_s
 
 if TYPE_CHECKING:
     from cluster.core import NodeCore
@@ -84,13 +86,17 @@ class DiskSpace:
         self._short_nodes = ShortNodes()
         self._logged: Sequence[int] = ()
         self._timer: Timer | None = None
-        self._is_looking = False
+        self._is_looking = self._has_been_short = False
         self._looked_s = runtime.time()
         self._judge(*self._measure())
 
     def start(self) -> None:
         """Call it once the node has replayed its journal."""
-        self._timer = self._runtime.call_later(_TICK_S, self._tick)
+        self._plan_tick(_TICK_S)
+
+    def _plan_tick(self, period_s: float) -> None:
+        pause_s = until_tick_s(self._runtime.time(), period_s)
+        self._timer = self._runtime.call_later(pause_s, self._tick)
 
     def close(self) -> None:
         if self._timer is not None:
@@ -108,10 +114,13 @@ class DiskSpace:
         )
 
     def _tick(self) -> None:
-        self.start()
         core, now_s = self._core, self._runtime.time()
         is_close = self.free_bytes < self.reserve.bytes + _CLOSE_BYTES
-        if not self._is_looking and (is_close or now_s - self._looked_s >= _LOOK_EVERY_S):
+        knows_shortage = core.service.short_disks() or any(core.raft.disk_reports.values())
+        may_rest = not (is_close or knows_shortage or core.raft.is_leader)
+        self._plan_tick(_LOOK_EVERY_S if may_rest else _TICK_S)
+        is_due = now_s - self._looked_s > _LOOK_EVERY_S - _TICK_S / 2
+        if not self._is_looking and (is_close or may_rest or is_due):
             self._is_looking, self._looked_s = True, now_s
             self._runtime.background(self._measure, self._looked)
         self._decide()
@@ -129,6 +138,9 @@ class DiskSpace:
             return
         if sizes is not None:
             self._judge(*sizes)
+        self._has_been_short |= self.reserve.is_short
+        if not (self._has_been_short or self._core.service.short_disks()):
+            return  # a peer without a report assumes that there is room
         network = self._core.raft.network
         for peer_id in network.connected:
             network.send(peer_id, {"type": "disk", "is_short": self.reserve.is_short})
