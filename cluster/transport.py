@@ -40,6 +40,7 @@ from cluster.server.tls import (
 from cluster.settings import Address, TlsSettings
 from cluster.steady import NO_WAY
 from cluster.tcp import TcpConnection
+from cluster.ticks import until_tick_s
 from cluster.timings import PEER_STALL_FACTOR
 
 _VERSION: Final = 2
@@ -254,7 +255,8 @@ class PeerNetwork:
         while True:
             now_s = loop.time()
             heard_s = min((link.last_received_s for link in self._links.values()), default=now_s)
-            pause_s = _DOUBT_EVERY_S if now_s - heard_s > _SILENCE_S / 2 else _PING_EVERY_S
+            is_in_doubt = now_s - heard_s > _SILENCE_S / 2
+            pause_s = _DOUBT_EVERY_S if is_in_doubt else until_tick_s(now_s, _PING_EVERY_S)
             expected_s = now_s + pause_s
             await asyncio.sleep(pause_s)
             now_s = loop.time()

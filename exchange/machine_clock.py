@@ -19,6 +19,7 @@ from cluster import admin, system
 from cluster.guarded_clock import GUARDS, ClockState, GuardedClock, current_guard
 from cluster.server.failures import report_failure
 from cluster.server.small_files import write_file
+from cluster.ticks import until_tick_s
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.config.settings import client_tls, node_addresses
@@ -87,7 +88,9 @@ class _Watch:
             self._look()
 
     def _tick(self) -> None:
-        self._timer: asyncio.Handle = asyncio.get_running_loop().call_later(_LOOK_S, self._tick)
+        loop = asyncio.get_running_loop()
+        pause_s = until_tick_s(loop.time(), _LOOK_S)
+        self._timer: asyncio.Handle = loop.call_later(pause_s, self._tick)
         self._look()
         if self.clock.state.jump_ns and (self._asking is None or self._asking.done()):
             self._asking = asyncio.create_task(self._ask_leader())

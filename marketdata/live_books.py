@@ -18,6 +18,7 @@ from cluster import system
 from cluster.client import ClusterClient
 from cluster.gaps import Gap
 from cluster.server.failures import report_failure
+from cluster.ticks import next_tick
 from marketdata.arrivals import Arrivals
 from marketdata.candle_retention import expire_candles
 from marketdata.candle_store import file_name
@@ -211,7 +212,7 @@ class LiveBooks:
             if is_silent and (position := await self.nodes.position()) is not None:
                 self.receiver.announce(position)
             self.first_kept = await self.nodes.first_kept() or self.first_kept
-            await asyncio.sleep(POSITION_INTERVAL_S)
+            await next_tick(POSITION_INTERVAL_S)
 
     async def _follow_revisions(self) -> None:
         """Read the facts about instruments whenever the leader has another revision."""
@@ -220,7 +221,7 @@ class LiveBooks:
             revision = await self.nodes.revision()
             if revision not in (None, taken) and await self._take_facts():
                 taken = revision
-            await asyncio.sleep(POSITION_INTERVAL_S if revision is None else REVISION_INTERVAL_S)
+            await next_tick(POSITION_INTERVAL_S if revision is None else REVISION_INTERVAL_S)
 
     async def _take_facts(self) -> bool:
         """Correct all books, page by page; False if that must be tried again."""

@@ -25,6 +25,7 @@ from cluster import system
 from cluster.access import Names
 from cluster.gaps import Gap
 from cluster.server.failures import report_failure
+from cluster.ticks import next_tick
 from marketdata.live_books import LiveBooks
 from marketdata.publisher import MAX_QUERY_MESSAGES
 from marketdata.settings import MarketDataSettings
@@ -371,7 +372,7 @@ class ItchStream(SoupPort[Reader]):
     async def _keep_time(self) -> None:
         while True:
             asleep_s = system.monotonic()
-            await asyncio.sleep(TICK_S if self._connections else HEARTBEAT_S / 2)
+            await next_tick(TICK_S if self._connections else HEARTBEAT_S / 2)
             now_s = system.monotonic()
             for reader in list(self._connections):
                 if now_s - asleep_s > HEARTBEAT_S:  # a pause of this process is not their silence

@@ -34,6 +34,7 @@ from cluster.runtime import Runtime
 from cluster.service import Service
 from cluster.status import CLOSE_ENTRIES
 from cluster.storage.event_store import EventStore, EventStoreError, Record
+from cluster.ticks import until_tick_s
 
 if TYPE_CHECKING:
     from cluster.core import NodeCore
@@ -192,7 +193,7 @@ class Readers:
             self._events.on_next_append = self._gather
         if not self._is_beating:
             self._is_beating = True
-            self._runtime.call_later(HEARTBEAT_S / 2, self._beat)
+            self._plan_beat()
 
     def _gather(self) -> None:
         if self._waiting and not self._is_gathering:
@@ -207,6 +208,9 @@ class Readers:
         if self._waiting:
             self._events.on_next_append = self._gather
 
+    def _plan_beat(self) -> None:
+        self._runtime.call_later(until_tick_s(self._runtime.time(), HEARTBEAT_S / 2), self._beat)
+
     def _beat(self) -> None:
         long_ago_s = self._runtime.time() - HEARTBEAT_S / 2
         for reading, since_s in list(self._waiting.items()):
@@ -214,7 +218,7 @@ class Readers:
                 self._queue(reading, has_waited=True)
         self._is_beating = bool(self._waiting)
         if self._is_beating:
-            self._runtime.call_later(HEARTBEAT_S / 2, self._beat)
+            self._plan_beat()
 
     # --- pieces ---
 

@@ -19,6 +19,7 @@ from cluster import system
 from cluster.client import ClusterClient
 from cluster.gaps import Gap
 from cluster.server.failures import report_failure
+from cluster.ticks import next_tick
 from marketdata.depth import FeedError
 from marketdata.fix.market import Market
 from marketdata.fix.subscriptions import Subscriber, Subscriptions
@@ -137,7 +138,7 @@ class FeedFollower:
             self._runs += 1
             log.error("the books are read again: %s", await run.broken)
             await run.close()
-            await asyncio.sleep(POLL_S)
+            await next_tick(POLL_S)
             run = await self._new_run()
 
 
@@ -284,7 +285,7 @@ class _Run:
                 wanted = nodes.gaps.number_after(receiver.next_sequence_number - 1)
                 if wanted < first_kept:
                     self._break(f"message {wanted} is missing, and the nodes no longer have it")
-            await asyncio.sleep(POLL_S)
+            await next_tick(POLL_S)
 
     def lines_heard(self) -> int:
         """The number of lines that do not count as silent."""
@@ -310,7 +311,7 @@ class _Run:
             # The lines and the gap may be those of a restored exchange.
             elif self._cluster.is_level and moved_s == now_s:
                 hub.set_delay("")
-            await asyncio.sleep(POLL_S)
+            await next_tick(POLL_S)
 
     def _spawn(self, work: Coroutine[None, None, None]) -> None:
         task = asyncio.create_task(work)

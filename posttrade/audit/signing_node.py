@@ -151,7 +151,8 @@ class SigningNode(Node):
                 await self._grow()
             if system.monotonic() < self._due_s:
                 with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(self._has_requests.wait(), _LOOK_EVERY_S)
+                    async with asyncio.timeout(_LOOK_EVERY_S):
+                        await self._has_requests.wait()
 
     def _is_due(self) -> bool:
         is_over = self.state.system_hours_ended and self.core.service.continuation() is None

@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from cluster.access import WITHHELD_QUERY
 from cluster.client import ClusterClient, ConnectionState, EventBatch
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.ticks import next_tick
 from oms.accounts.limits import clamped
 from oms.commands import Command, CommandKind, StateFails
 from oms.events.clearing import OF_THE_LEDGER
@@ -33,7 +34,7 @@ Row: TypeAlias = tuple[str, str, int, int, int, int]
 
 ROWS_TOGETHER = 500
 """A command ends with the account that reaches so many rows, so that orders do not wait long."""
-_POLL_S: Final = 0.2
+_POLL_S: Final = 0.25
 _PATIENCE_S: Final = 10.0
 _AGAIN_S: Final = 1.0
 
@@ -212,7 +213,7 @@ class StatingFollower:
     async def _state_fails(self) -> None:
         done, taken = None, NOTHING
         while True:
-            await asyncio.sleep(_POLL_S)
+            await next_tick(_POLL_S)
             found = self._ledger.open_items
             if found is None or found is done:
                 continue

@@ -13,6 +13,7 @@ from datetime import UTC
 from typing import Any, Final, Protocol
 
 from cluster import system
+from cluster.ticks import next_tick
 from cluster.topology import topology
 
 AGE_S: Final = 1.0
@@ -53,7 +54,7 @@ class Failovers:
         """Note each change of the leader, until canceled."""
         known = self._cluster.leader_id
         while True:
-            await asyncio.sleep(WATCH_S)
+            await next_tick(WATCH_S)
             leader = self._cluster.leader_id
             if leader is not None and leader != known:
                 if known is not None:
