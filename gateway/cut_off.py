@@ -25,6 +25,10 @@ class CutOffMonitor:
         self._clock_s = clock_s
         self._level_s = clock_s()
 
+    def note_level(self) -> None:
+        """The process has had a leader from the last tick until now."""
+        self._level_s = self._clock_s()
+
     def tick(self, cluster: ClusterClient) -> bool:
         """Call it several times a second; returns whether the process was cut off or is back."""
         before, now_s = self.reason, self._clock_s()

@@ -31,14 +31,13 @@ from cluster.server.tls import Listener
 from cluster.settings import Address
 from gateway.cut_off import CutOffMonitor
 from gateway.metrics import GatewayMetrics
-from gateway.outage import TICKS_PER_S
 from gateway.settings import ProcessSettings
+from gateway.ticker import Ticker
 
 _AHEAD: Final = (Refusal.NOT_YET, Refusal.OTHER_HISTORY)
 
 logger = logging.getLogger(__name__)
 
-_TICK_S = 1 / TICKS_PER_S
 _CLOSE_TIMEOUT_S = 2.0
 _PROGRESS_S = 5.0
 _PAGES_SHARE = 0.05
@@ -53,7 +52,7 @@ class OrderEntry(Protocol):
     """What the process needs of every gateway. Everything runs on the event loop."""
 
     def on_time(self) -> None:
-        """Heartbeats and time limits; called about ten times a second."""
+        """Heartbeats and time limits; called ten times a second unless the gateway is idle."""
 
     def abandon(self) -> None:
         """Behave like a killed process after a failure."""
@@ -91,7 +90,8 @@ class GatewayProcess(ABC, Generic[Settings]):
         self._order_entry: OrderEntry | None = None
         self._listener: Listener | None = None
         self._http: HttpServer | None = None
-        self._timer: asyncio.TimerHandle | None = None
+        self._ticker = Ticker(self._tick, self._is_idle)
+        self._ticked_event_seq = 0
         self._stopped: asyncio.Future[None] | None = None
         self._is_closing = self._has_failed = False
         self._cut_off = CutOffMonitor(settings.cut_off_after_s)
@@ -143,6 +143,10 @@ class GatewayProcess(ABC, Generic[Settings]):
     @abstractmethod
     async def _end_clients(self) -> None:
         """End the connections of clients before the gateway stops. Their last commands are sent."""
+
+    def _needs_every_tick(self) -> bool:
+        """Whether a client is connected, or anything else has a time limit or counts ticks."""
+        return True
 
     def _awaits_clients(self) -> bool:
         """Whether a client has yet to confirm the end of its session."""
@@ -199,7 +203,7 @@ class GatewayProcess(ABC, Generic[Settings]):
         self._stopped = stopped = loop.create_future()
         listener = client_listener(
             f"{self.protocol} port",
-            lambda names: self._refusal() if self._cut_off.reason else self._connection(),
+            lambda names: self._accept(),
             settings.tls,
             self._handshake_timeout_s,
         )
@@ -231,7 +235,7 @@ class GatewayProcess(ABC, Generic[Settings]):
         await listener.start(settings.bind)
         self._listener = listener
         await self._on_listening(cluster)
-        self._tick()
+        self._ticker.run()
         logger.info("%s gateway %s listens on %s", self.protocol, settings.gateway_id, self.address)
 
     async def _until_answered(self, cluster: ClusterClient) -> None:
@@ -259,8 +263,7 @@ class GatewayProcess(ABC, Generic[Settings]):
             if not self._has_failed:
                 await self._before_closing()
             self._listener.close()
-        if self._timer is not None:
-            self._timer.cancel()
+        self._ticker.stop()
         if self._order_entry is not None and (cluster := self._cluster) is not None:
             if self._listener is not None:
                 await self._end_clients()
@@ -277,9 +280,20 @@ class GatewayProcess(ABC, Generic[Settings]):
         if self._stopped is not None and not self._stopped.done():
             self._stopped.set_result(None)
 
+    def _accept(self) -> asyncio.Protocol:
+        self._ticker.wake()
+        return self._refusal() if self._cut_off.reason else self._connection()
+
+    def _is_idle(self) -> bool:
+        """Whether there is a leader, but no client, no command and no event since the last call."""
+        cluster = self._cluster
+        if cluster is None or self._needs_every_tick():
+            return False
+        before, self._ticked_event_seq = self._ticked_event_seq, cluster.last_event_seq
+        return before == cluster.last_event_seq and cluster.is_level and not cluster.pending
+
     def _tick(self) -> None:
         assert self._order_entry is not None, "start() comes first"
-        self._timer = asyncio.get_running_loop().call_later(_TICK_S, self._tick)
         if self._cluster is not None and self._cut_off.tick(self._cluster):
             self._on_cut_off(self._cut_off.reason)
         self._order_entry.on_time()
@@ -287,6 +301,9 @@ class GatewayProcess(ABC, Generic[Settings]):
 
     def _on_cluster_state(self, state: ConnectionState) -> None:
         logger.info("cluster: %s", state)
+        if self._ticker.is_resting:
+            self._cut_off.note_level()
+        self._ticker.wake()
         self._metrics.observe_leader(state is ConnectionState.READY, system.monotonic())
         if state is ConnectionState.REFUSED:
             assert self._cluster is not None, "start() comes first"

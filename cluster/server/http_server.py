@@ -257,6 +257,10 @@ class HttpServer:
         assert self._server is not None, "start() comes first"
         return Address(*self._server.sockets[0].getsockname()[:2])
 
+    @property
+    def has_connections(self) -> bool:
+        return bool(self._connections)
+
     def connection(self) -> HttpConnection:
         """The protocol of a new connection, after set_up()."""
         assert self._runner.server is not None, "setup() makes it"

@@ -880,6 +880,11 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
 
     # ---- time ----
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no client is connected, and no store waits for a tick."""
+        return not (self._admission.connections or self._retention.has_work)
+
     def on_time(self) -> None:
         """Handle heartbeats, timeouts, progress and outages. Call it TICKS_PER_S times a second."""
         if self.is_abandoned:

@@ -144,6 +144,9 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
                 if self._listener is not None:  # until then, an event may make a session owed
                     self._taken[site] = found.heading.stamp
 
+    def _needs_every_tick(self) -> bool:
+        return not self._fix.is_idle
+
     async def _take_late_receipts(self) -> None:
         for pause_s in _AFTER_START_S:
             await asyncio.sleep(pause_s)

@@ -72,6 +72,7 @@ from gateway.operations.partitions.sources import (
 from gateway.operations.sampler import OF_THE_EXCHANGE, Sampler, figures_of
 from gateway.operations.settings import OperationsSettings, Watched
 from gateway.records.store_search import AskStore
+from gateway.ticker import Ticker
 from gateway.web.page import PAGE
 from gateway.web.page.status import Questions
 from oms.events.users import TO_OPERATIONS_PAGES, UserRole
@@ -80,7 +81,6 @@ COOKIE: Final = "exchange_operations"
 _HANDSHAKE_S: Final = 10.0
 _NODES_S: Final = 3.0
 """How long a search waits while no node serves it."""
-_TICK_S: Final = 0.1
 _REQUESTS_PER_MINUTE: Final = 6_000
 _BURST: Final = 300
 """Each window of a browser asks once a second, and must not keep an operator from acting."""
@@ -143,6 +143,7 @@ class OperationsSite:
         self._notifications, self._partitions = notifications, partitions
         self._users = UserDirectory(TO_OPERATIONS_PAGES)
         self._knows_users = False
+        self._ticker = Ticker(self._on_time, self._is_idle)
         self._counters = Counters()
         self._log = None
         if settings.access_log.enabled:
@@ -204,7 +205,7 @@ class OperationsSite:
         self._stopped = loop.create_future()
         handle_failures(loop, self._fail)
         passwords = PasswordChecks(system.monotonic_ns, self._threads.run_aside)
-        authentication = Authentication(
+        self._authentication = authentication = Authentication(
             self._users,
             Tokens(read_or_make_key(self._settings.token_key)),
             passwords,
@@ -227,7 +228,9 @@ class OperationsSite:
         await self._listener.start(self._settings.bind)
         watching = [work for e in self._sources for work in (e.overview.watch(), e.sampler.run())]
         watching += [self._dates.follow(), *(link.run() for link in self._links)]
-        for work in (self._connect(), *watching, self._on_time(authentication)):
+        self._cut_off = CutOffMonitor(self._settings.cut_off_after_s)
+        self._ticker.run()
+        for work in (self._connect(), *watching):
             task = asyncio.create_task(work)
             task.add_done_callback(report_failure)
             self._tasks.append(task)
@@ -241,6 +244,7 @@ class OperationsSite:
     async def close(self) -> None:
         """End all connections."""
         self._listener.close()
+        self._ticker.stop()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -257,6 +261,7 @@ class OperationsSite:
 
     def _connection(self) -> asyncio.Protocol:
         assert self._http is not None, "start() comes first"
+        self._ticker.wake()
         return self._http.connection()
 
     # --- the exchange ---
@@ -268,16 +273,19 @@ class OperationsSite:
             await self._users.load()
             self._knows_users = True
 
-    async def _on_time(self, authentication: Authentication) -> None:
-        monitor = CutOffMonitor(self._settings.cut_off_after_s)
-        while True:
-            await asyncio.sleep(_TICK_S)
-            monitor.tick(self._cluster)
-            self._users.distrust = monitor.reason
-            authentication.on_time()
+    def _is_idle(self) -> bool:
+        return self._cluster.is_level and not (self._http and self._http.has_connections)
+
+    def _on_time(self) -> None:
+        self._cut_off.tick(self._cluster)
+        self._users.distrust = self._cut_off.reason
+        self._authentication.on_time()
 
     def _on_state(self, state: ConnectionState) -> None:
         logger.info("cluster: %s", state)
+        if self._ticker.is_resting:
+            self._cut_off.note_level()
+        self._ticker.wake()
         if state is ConnectionState.REFUSED and self._cluster.refusal_code is Refusal.NOT_KEPT:
             assert self._stopped is not None, "start() comes first"
             self._stopped.set_result(None)  # a new one asks for all users again

@@ -657,6 +657,14 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
 
     # ---- time ----
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no client is connected, and no session waits for a tick."""
+        if self._connections or self._unsettled:
+            return False
+        is_saved = self._positions_seq > self.last_event_seq - SAVED_EVERY_EVENTS
+        return is_saved and not any(each.close_pending for each in self.sessions.values())
+
     def on_time(self) -> None:
         """Send heartbeats and enforce timeouts. Call about ten times per second."""
         if self.is_abandoned:

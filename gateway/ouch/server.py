@@ -45,6 +45,9 @@ class OuchGateway(SessionGateway[OuchGatewaySettings]):
         self._metrics.register(order_entry.counters, gauges)
         return order_entry
 
+    def _needs_every_tick(self) -> bool:
+        return not self._ouch.is_idle
+
     async def _prepare(self, cluster: ClusterClient) -> None:
         await self._ouch.find_start()
         cluster.begin_at(self._ouch.from_event_seq)

@@ -132,6 +132,9 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
     def _connection(self) -> asyncio.Protocol:
         return self._site.server.connection()
 
+    def _needs_every_tick(self) -> bool:
+        return self._site.server.has_connections
+
     def _refusal(self) -> asyncio.Protocol:
         return self._connection()  # its requests get 503
 

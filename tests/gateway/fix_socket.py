@@ -82,7 +82,7 @@ class Trader:
 
 def kill(gateway):
     """What SIGKILL does: sockets are reset, nothing is logged out, written or told."""
-    gateway._timer.cancel()
+    gateway._ticker.stop()
     gateway._listener.close()
     entry = gateway._order_entry
     gateway._cluster.kill()

@@ -299,6 +299,10 @@ class FakeClusterClient:
         return self.state is ConnectionState.READY
 
     @property
+    def last_event_seq(self) -> int:
+        return self._next_event_seq - 1
+
+    @property
     def leader_id(self) -> int:
         return self._cluster.leader_id
 

@@ -311,6 +311,10 @@ class FaultyOrderEntry(OrderEntry):
 
     # ---- time ----
 
+    @property
+    def is_idle(self) -> bool:
+        return not self.active and super().is_idle
+
     def on_time(self) -> None:
         if self.active and not self.is_abandoned:
             now_ns = self.clock_ns()

@@ -51,6 +51,9 @@ class _Common(FixGateway):
         self._connectors = dict(connectors)
         self._connectors[HOME], self._partition_of = of_home, partition_of
 
+    def _needs_every_tick(self) -> bool:
+        return True  # the outage of each partition counts ticks
+
     @property
     def _each(self) -> list[Link]:
         return cast(Merging, self._fix).links

@@ -41,6 +41,10 @@ class Retention:
         self._due: deque[StoredSession] = deque()
         self._round_ns = 0
 
+    @property
+    def has_work(self) -> bool:
+        return bool(self._due or self._left)
+
     def tick(
         self, sessions: Collection[StoredSession], settings: FixGatewaySettings, now_ns: int
     ) -> None:

@@ -77,6 +77,9 @@ class RecordingGateway(FixGateway):
     def _has_first_answers(self, cluster: ClusterClient) -> bool:
         return not cluster.pending and super()._has_first_answers(cluster)
 
+    def _needs_every_tick(self) -> bool:
+        return True  # the records for the spare count ticks
+
     def _tick(self) -> None:
         """Without a leader no heartbeat or rejection can be sent, and the spare may have one."""
         if self._outage.tick(self._client.state):

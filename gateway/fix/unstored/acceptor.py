@@ -210,6 +210,11 @@ class Acceptor(BaseOrderEntry[FixGatewaySettings]):
             client.conversation = self.application.open(client)
         return ended
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no client is connected."""
+        return not self._admission.connections
+
     def on_time(self) -> None:
         """Heartbeats, time limits and the end of the session hours."""
         if self.is_abandoned:

@@ -66,6 +66,9 @@ class MarketDataGateway(SessionGateway[FixGatewaySettings]):
     def _has_first_answers(self, cluster: ClusterClient) -> bool:
         return self._acceptor.application.is_open
 
+    def _needs_every_tick(self) -> bool:
+        return not self._acceptor.is_idle
+
     def _problem(self) -> str:
         return self._acceptor.application.problem
 

@@ -80,6 +80,9 @@ class CommonWebGateway(WebGateway):
         self._opening: list[asyncio.Task[None]] = []
         super().__init__(settings, cluster=cluster)
 
+    def _needs_every_tick(self) -> bool:
+        return True  # the outage of each partition counts ticks
+
     def _new_site(self) -> CommonWebSite:
         return CommonWebSite(self.settings, self._new_cluster, self._threads, self._further)
 
