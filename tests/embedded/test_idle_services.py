@@ -1,0 +1,104 @@
+"""An idle exchange does little more than its heartbeats."""
+
+import socket
+from collections import Counter
+
+import pytest
+
+from cluster.client import ClusterClient
+from cluster.clients.port import ClientConnection
+from cluster.consensus.member import Consensus
+from cluster.http import NodeHttp
+from cluster.timings import Timings
+from gateway.operations.server import OperationsSite
+from gateway.process import GatewayProcess
+from replicated_exchange import Exchange
+from replicated_exchange.embedded.poller import Poller
+
+SECONDS = 10
+LABELS = {
+    (Poller, "select"): lambda *_: "turn",
+    (GatewayProcess, "_tick"): lambda gateway: gateway.protocol,
+    (OperationsSite, "_on_time"): lambda _: "operations",
+    (NodeHttp, "tell_condition"): lambda _: "condition",
+    (Timings, "_summarize"): lambda _: "summary",
+    (Consensus, "_handle"): lambda _, peer, message: message["type"],
+    (ClusterClient, "_ping"): lambda *_: "sent ping",
+    (ClientConnection, "_query"): lambda _, query: f"decoded {query.request[0]}",
+}
+
+
+@pytest.fixture(scope="module")
+def watched():
+    """An exchange, and a function that counts its calls during the next SECONDS."""
+    calls = Counter()
+
+    def counted(original, label):
+        def call(*arguments):
+            calls[label(*arguments)] += 1
+            return original(*arguments)
+
+        return call
+
+    def count():
+        calls.clear()
+        exchange.advance(seconds=SECONDS)
+        return calls.copy()
+
+    with pytest.MonkeyPatch.context() as patch:
+        for (owner, name), label in LABELS.items():
+            patch.setattr(owner, name, counted(getattr(owner, name), label))
+        with Exchange(start="2027-03-01T10:00") as exchange:
+            count()
+            yield exchange, count
+
+
+@pytest.fixture(scope="module")
+def idle(watched):
+    return watched[1]()
+
+
+def test_timers_share_the_turns_of_the_loop(idle):
+    assert 0 < idle["turn"] <= 110 * SECONDS
+
+
+def test_pings_are_not_decoded(idle):
+    assert idle["sent ping"] >= 20 * SECONDS
+    assert idle["decoded ping"] == 0
+
+
+def test_nodes_compute_no_status_that_is_unwanted_or_unchanged(idle):
+    assert idle["decoded status"] > 0
+    assert idle["condition"] == idle["summary"] == 0
+
+
+def test_nodes_with_room_send_no_reports_about_their_disks(idle):
+    assert idle["disk"] == 0
+
+
+def test_rare_heartbeats_take_the_direct_path_and_clocks_are_compared_each_second(idle):
+    assert idle["append_entries"] == 0
+    assert 0 < idle["clock_request"] <= 6 * (SECONDS + 1)
+
+
+def test_a_gateway_ticks_at_the_full_rate_only_while_it_has_a_client(watched, idle):
+    exchange, count = watched
+    keys = {"FIX": "fix", "OUCH": "ouch", "FIX market data": "fix_market_data"}
+    keys |= {"web": "web", "operations": "operations"}
+    assert all(0 < idle[name] <= 2 * SECONDS + 1 for name in keys)
+    links = [socket.create_connection(exchange.address(key)) for key in keys.values()]
+    calls = count()
+    for link in links:
+        link.close()
+    assert all(calls[name] > 5 * SECONDS for name in keys)  # some reach their time limit
+    calls = count()
+    assert all(calls[name] <= 2 * SECONDS + 2 for name in keys)
+
+
+def test_a_gateway_without_a_leader_ticks_at_the_full_rate(watched, idle):
+    exchange, count = watched
+    killed = [exchange.kill_leader(), exchange.kill_leader()]
+    calls = count()
+    for name in killed:
+        exchange.restart(name)
+    assert min(calls["FIX"], calls["operations"]) >= 10 * SECONDS - 1
