@@ -16,6 +16,7 @@ def events(updates):
     return [(each.event, each.filled) for each in updates]
 
 
+@pytest.mark.quick
 def test_an_order_has_its_fills_and_stays_up_to_date(ann, bob):
     sale = ann.sell("AAPL", 10, "100.00")
     assert (sale.status, sale.remaining, sale.average_price) == ("open", 10, None)

@@ -141,6 +141,7 @@ async def test_a_node_that_lost_its_disk_elects_nobody_who_may_lack_what_it_forg
     assert len(await cluster.state_hashes()) == 1
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_an_uncross_of_100_000_orders_costs_no_election(cluster):
     """It runs in pieces that follow each other without a break."""

@@ -80,6 +80,7 @@ def test_an_exchange_leaves_nothing_behind(start, shared, recwarn, caplog, capsy
     assert loop() is None
 
 
+@pytest.mark.quick
 def test_the_examples_of_the_manual_run(capsys):
     examples = re.findall(r"^```python\n(.*?)^```", PAGE.read_text(), re.DOTALL | re.MULTILINE)
     scripts = [each for each in examples if "pytest" not in each]

@@ -101,6 +101,7 @@ def all_parts_of_a_file_wait_for_the_second_operator(operator: Operator) -> None
     assert operator(f"accounts import-positions {saved_again} --yes") == {"waits_for_approval": [3]}
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_an_operator_runs_the_accounts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -214,6 +214,7 @@ def five_nodes() -> dict[str, str]:
     return changes
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_five_nodes_become_three_and_clients_go_on(tmp_path: Path) -> None:
     base_port = free_base_port()

@@ -59,6 +59,7 @@ async def run(exchange: EmbeddedExchange) -> None:
         await client.stop()
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_every_report_is_copied_once_whoever_is_killed(tmp_path: Path) -> None:
     async with embedded_exchange(tmp_path, more=READER) as exchange:

@@ -54,6 +54,7 @@ async def lines(local, *words):
     ]
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_events_as_lines_with_roles(tmp_path):
     async with embedded_exchange(tmp_path, tls=True) as local:

@@ -83,6 +83,7 @@ async def trade_through_a_failover(lab):
     assert len(set(filter(None, (await exchange.state_hashes()).values()))) == 1
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_an_idle_leader_releases_orders_and_so_does_its_successor(tmp_path):
     async with web_lab(tmp_path) as lab:

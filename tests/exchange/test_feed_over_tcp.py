@@ -42,6 +42,7 @@ async def first_line_of_example(code: str, config: Config) -> str:
         await child.wait()
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_nothing_is_lost_or_doubled_when_the_leader_and_market_data_are_killed(
     tmp_path: Path,

@@ -197,7 +197,7 @@ async def removed_clients_are_logged_out(members: Members, fix: FixClient, copy:
     assert (await members.buy(await members.fix("NFIX"), "E")).get(150) == "0"
 
 
-@pytest.mark.slow
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_a_firm_and_its_members(tmp_path: Path) -> None:
     async with web_lab(tmp_path, tls=True, more=ACCOUNTS + FIX + OUCH + COPIES) as lab:

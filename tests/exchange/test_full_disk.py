@@ -132,8 +132,8 @@ def test_a_gateway_on_a_full_disk_stops_and_owes_no_report_when_it_is_back(tmp_p
         asyncio.run(run())
 
 
+@pytest.mark.long
 @pytest.mark.processes
-@pytest.mark.slow
 @needs_mounts
 def test_nodes_on_full_disks_trade_and_take_their_snapshots_later(tmp_path: Path) -> None:
     changes = {"cluster.segment_bytes": str(SEGMENT_BYTES), "cluster.disk_reserve_segments": "0"}

@@ -156,6 +156,7 @@ async def trade(config: Any) -> None:
     await client.stop()
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_processes_trade_and_end_although_nobody_reads_what_they_log(tmp_path: Path) -> None:
     exchange = UnreadLogs(load(write_exchange_folder(tmp_path / "x", base_port=free_base_port())))

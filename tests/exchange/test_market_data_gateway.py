@@ -51,6 +51,7 @@ async def has_the_books_of_the_feed(local, client, *, has_all_trades):
     assert client.problems == []
 
 
+@pytest.mark.quick
 async def test_subscribers_keep_the_books_of_the_feed_while_processes_are_killed(tmp_path):
     sessions = "".join(map(SESSION.format, (1, 2, 3)))
     async with embedded_exchange(tmp_path, WITH_FIX_MARKET_DATA, tls=True, more=sessions) as local:

@@ -107,6 +107,7 @@ async def check_readiness_without_a_leader(exchange: EmbeddedExchange) -> None:
     await wait_for(says_why, "it misses a leader", 20)
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_what_machines_that_watch_a_node_read(tmp_path: Path) -> None:
     async with embedded_exchange(tmp_path) as exchange:

@@ -14,8 +14,8 @@ from harness.machines import missing
 LAB = Path(__file__).with_name("name_server_lab.py")
 
 
+@pytest.mark.long
 @pytest.mark.processes
-@pytest.mark.slow
 @pytest.mark.skipif(missing() is not None, reason=str(missing()))
 def test_trading_goes_on_when_a_node_is_gone_and_the_name_server_hangs() -> None:
     namespaces = ["unshare", "--net", "--mount"]

@@ -95,8 +95,8 @@ async def operators_see_it(lab):
     assert REFUSAL in (local.config.data_dir / "log" / "node-2.log").read_text()
 
 
+@pytest.mark.long
 @pytest.mark.processes
-@pytest.mark.slow
 @needs_mounts
 async def test_orders_are_refused_while_the_disk_of_any_node_is_nearly_full(tmp_path):
     local = new_local_exchange(tmp_path / "x", WITH_WEB | ADDRESS)

@@ -66,6 +66,7 @@ def pauses_in_logs(exchange: LocalExchange) -> Iterator[str]:
             yield f"{ending.split(': ', 1)[1]}: no leader for {pause_ms:.0f} ms"
 
 
+@pytest.mark.long
 @pytest.mark.processes
 async def test_the_leader_is_replaced_under_exchange_up(tmp_path: Path):
     async with local_exchange(tmp_path / "exchange") as exchange:
@@ -85,6 +86,7 @@ async def test_the_leader_is_replaced_under_exchange_up(tmp_path: Path):
             exchange.config.process(NODE, old)
 
 
+@pytest.mark.long
 @pytest.mark.processes
 async def test_a_node_that_is_killed_while_it_is_removed_is_forgotten(tmp_path: Path):
     async with local_exchange(tmp_path / "exchange") as exchange:
@@ -139,6 +141,7 @@ async def voters_are(exchange: EmbeddedExchange, voters: list[int]) -> None:
     await wait_for(has_ended, f"nodes {voters} vote", 30, poll_s=0.2)
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_nodes_and_gateways_that_have_missed_a_change_catch_up(tmp_path: Path):
     """Each service starts by itself. Without nodes.json it is as on a machine that has only the

@@ -66,6 +66,7 @@ class Lab:
         assert sum([len(batch.events) async for batch in batches]) == self.orders
 
 
+@pytest.mark.quick
 async def test_an_observer_follows_serves_and_delays_nobody(tmp_path: Path) -> None:
     async with AsyncExitStack() as stack:
         running = embedded_exchange(tmp_path, WITH_OBSERVER, tls=True)

@@ -154,6 +154,7 @@ def test_the_waiting_pod_is_evicted_first_and_counts_as_up_to_date():
     assert pods.plan((), has_all=True) == []
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_a_client_reconnects_once_in_a_roll_and_keeps_its_numbers(tmp_path):
     async with spare_lab(tmp_path, None, *GATEWAYS) as lab:

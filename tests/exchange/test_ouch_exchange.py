@@ -185,6 +185,7 @@ def executions(trader: Trader) -> dict[int, tuple[int, int]]:
     return by_match
 
 
+@pytest.mark.quick
 async def test_nothing_is_lost_or_doubled_between_two_gateways_with_kills_in_the_middle(
     tmp_path: Path,
 ) -> None:

@@ -135,6 +135,7 @@ async def story(exchange: EmbeddedExchange) -> None:
     await client.stop()
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_a_pause_outlives_its_leader_and_an_emergency_close_ends_everything(
     tmp_path: Path,

@@ -13,6 +13,7 @@ from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_an_operator_provokes_faults_and_every_view_agrees(tmp_path: Path) -> None:
     async with embedded_exchange(tmp_path, {"fix.test_exchange": "true"}) as exchange:

@@ -159,6 +159,7 @@ async def test_every_recovery_command_works_on_the_folder(tmp_path, monkeypatch,
         await exchange.start_only(*NODES)
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_a_fix_spare_continues_the_sessions(tmp_path, monkeypatch):
     in_the_rules(monkeypatch.setattr)

@@ -55,6 +55,7 @@ def test_every_command_and_option_still_parses(commit):
     assert found == []
 
 
+@pytest.mark.long
 @pytest.mark.processes
 @pytest.mark.parametrize("part", PARTS)
 def test_the_commands_of_the_guides_give_their_exit_codes_and_json_keys(part, tmp_path):

@@ -29,7 +29,7 @@ def states(config: str) -> dict[str, str]:
     return {one["symbol"]: one["trading_state"] for one in status["instruments"]}
 
 
-@pytest.mark.slow
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_each_certificate_opens_what_its_role_needs(tmp_path: Path) -> None:
     exchange = new_embedded_exchange(tmp_path, tls=True)

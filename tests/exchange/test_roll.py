@@ -330,6 +330,7 @@ def test_an_upgrade_under_load_loses_and_doubles_nothing(tmp_path, capsys, monke
         print(f"{drill.requests:,} requests, none lost or doubled")
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_each_release_takes_the_snapshots_of_the_other_and_all_go_back(tmp_path, monkeypatch):
     program = next_release.install(tmp_path / "next")
@@ -437,6 +438,7 @@ def test_an_upgrade_from_a_release_under_load_loses_and_doubles_nothing(commit, 
         print(f"{drill.requests:,} requests, none lost or doubled")
 
 
+@pytest.mark.long
 @pytest.mark.processes
 @EACH_RELEASE
 async def test_web_gateways_of_a_release_and_of_this_program_serve_nodes_of_the_other(

@@ -68,7 +68,7 @@ async def index_at(lab, user, level: str) -> list:
     return await wait_for(candles, f"the index stands at {level}", PATIENCE_S, 0.5)
 
 
-@pytest.mark.slow
+@pytest.mark.quick
 async def test_routing_and_an_index_outlast_a_restore(tmp_path):
     tls, other, pair = tmp_path / "tls", tmp_path / "other", tmp_path / "router.pem"
     make_certificates(tls, ["CLIENT1"], for_members=True)

@@ -46,6 +46,7 @@ async def log_in(exchange: SpreadExchange, folder: Path) -> None:
         await client.stop()
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_an_exchange_with_certificates_starts_on_several_machines(tmp_path: Path) -> None:
     async def scenario(exchange: SpreadExchange) -> None:

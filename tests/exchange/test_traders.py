@@ -20,6 +20,7 @@ ENDLESS_HALT = '[[event]]\nkind = "halt"\nat = "0s"\nsymbols = ["INTC"]\nlasts =
 QUICK = ("--pace", "10", "--seed", "7")
 
 
+@pytest.mark.long
 @pytest.mark.processes
 async def test_a_start_cleans_up_after_a_killed_process_and_sigterm_leaves_no_order(tmp_path):
     exchange = new_local_exchange(tmp_path, with_prices=True)
@@ -63,7 +64,7 @@ async def test_a_start_cleans_up_after_a_killed_process_and_sigterm_leaves_no_or
         await exchange.stop()
 
 
-@pytest.mark.slow
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_the_traders_keep_a_market_through_faults_and_changes(tmp_path):
     async with embedded_exchange(tmp_path, with_prices=True) as exchange:

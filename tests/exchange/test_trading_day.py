@@ -105,6 +105,7 @@ class Day:
         return events, crosses
 
 
+@pytest.mark.quick
 async def test_a_trading_day_goes_on_when_its_leader_is_killed(tmp_path: Path) -> None:
     exchange = new_embedded_exchange(tmp_path, SCHEDULE)
     day = Day(exchange)

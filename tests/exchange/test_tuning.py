@@ -134,6 +134,7 @@ def cores_of_children(pid: int) -> set[int]:
     return found
 
 
+@pytest.mark.long
 @pytest.mark.processes
 async def test_a_pinned_exchange_with_restarts_and_its_doctor(tmp_path):
     pins = {"tuning.cores": f'["node-1={LAST}"]', "tuning.huge_pages": '["marketdata"]'}

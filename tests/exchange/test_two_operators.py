@@ -128,7 +128,7 @@ async def a_lost_operator_is_replaced(local: EmbeddedExchange, ann: Proposer) ->
     assert ann("access list")["bob"]["role"] == "nobody"
 
 
-@pytest.mark.slow
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_two_operators_run_an_exchange(tmp_path: Path) -> None:
     changes = {"operators.approvals": "2", "tls.operator": '"operator"'}

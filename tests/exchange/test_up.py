@@ -215,6 +215,7 @@ async def a_gateway_started_by_hand_is_known_by_its_pid_file(exchange: LocalExch
     await child.wait()
 
 
+@pytest.mark.long
 @pytest.mark.processes
 async def test_nothing_starts_twice_and_a_killed_up_leaves_no_process(tmp_path: Path) -> None:
     async with local_exchange(tmp_path / "first") as exchange:
@@ -268,6 +269,7 @@ async def test_whoever_starts_an_exchange_and_is_killed_leaves_no_process_behind
     )
 
 
+@pytest.mark.long
 @pytest.mark.processes
 async def test_orders_are_accepted_and_announced_while_market_data_is_not_ready(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -160,6 +160,7 @@ def test_a_process_creates_nothing_in_place_of_its_data_folder(config):
     assert not list(data.iterdir())
 
 
+@pytest.mark.long
 @pytest.mark.processes
 @pytest.mark.parametrize("is_deleted", [False, True])
 def test_up_stops_when_its_folder_is_gone(tmp_path, is_deleted):
@@ -228,6 +229,7 @@ def test_a_taken_port_is_named_before_anything_starts(config):
     assert not list((config.data_dir / "log").iterdir())
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_an_exchange_in_the_background(config):
     started = run(config, "up", "--detach")
@@ -249,6 +251,7 @@ def test_an_exchange_in_the_background(config):
     assert run(config, "book", "AAPL").returncode == 3
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_a_failed_start_shows_its_cause_and_leaves_nothing(config):
     (config.data_dir / "restore.partial").mkdir()
@@ -259,6 +262,7 @@ def test_a_failed_start_shows_its_cause_and_leaves_nothing(config):
     assert (lifecycle.supervisor_pid(config), lifecycle.own_pids(config)) == (None, {})
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_up_speaks_to_a_terminal_and_down_stops_it(config):
     ours, theirs = pty.openpty()

@@ -47,6 +47,7 @@ def test_a_full_disk_is_no_mistake_of_the_configuration(tmp_path, monkeypatch, c
     assert said.endswith('see "A disk is full" in docs/operate/runbooks.md\n')
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_what_is_unwise_or_has_no_effect_is_said_and_the_end(tmp_path: Path) -> None:
     zone = {"trading_day.enabled": "true", "trading_day.time_zone": '"EST"'}

@@ -9,6 +9,7 @@ from cluster.build import run_module
 from harness.deadlines import scaled
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_an_order_is_filled_at_three_exchanges(tmp_path):
     line = [*run_module("exchange"), "demo", "--venues", "--json", "--dir", str(tmp_path)]

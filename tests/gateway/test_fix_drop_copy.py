@@ -183,7 +183,7 @@ async def test_numbered_orders_are_copied_too(tmp_path):
 async def test_a_logon_that_begins_the_numbers_anew_may_come_in_one_piece_with_others(tmp_path):
     def raw(msg_type, seq, *fields):
         message = simplefix.FixMessage()
-        sent = time.strftime("%Y%m%d-%H:%M:%S", time.gmtime())
+        sent = time.strftime("%Y%m%d-%H:%M:%S", time.gmtime(system.time_ns() // 10**9))
         head = [(8, "FIX.4.4"), (35, msg_type), (49, "RISK"), (56, "EXCH"), (34, seq), (52, sent)]
         for tag, value in (*head, *fields):
             message.append_pair(tag, value)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 from free_money import TINY_BUDGET, search, search_both
-from support.seeds import seeds
 
 from harness.whole.broker import Objection
 from matching.types import OrderType
@@ -31,7 +30,7 @@ CORRECTIONS = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", seeds([ALL_KINDS, 2, 1, 4], in_ci=1))
+@pytest.mark.parametrize("seed", [ALL_KINDS, 2, 1, 4])
 def test_a_broker_has_no_objection_with_and_without_the_compiled_core(seed, monkeypatch):
     if seed % 2 == 0:
         monkeypatch.setattr(work, "UNITS_TOGETHER", TINY_BUDGET)

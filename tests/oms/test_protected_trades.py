@@ -110,7 +110,7 @@ def play(seed: int, count: int) -> Counter:
     return seen + prices.counts
 
 
-@pytest.mark.parametrize("seed", seeds(range(6)))
+@pytest.mark.parametrize("seed", seeds(range(6), in_ci=2))
 def test_no_trade_passes_a_protected_price(seed, monkeypatch):
     if seed % 2:
         monkeypatch.setattr(work, "UNITS_TOGETHER", 30)

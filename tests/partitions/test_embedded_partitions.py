@@ -12,6 +12,7 @@ from tests.support.embedded import embedded_exchange
 pytestmark = pytest.mark.embedded
 
 
+@pytest.mark.quick
 async def test_an_order_gets_the_cash_of_home_through_the_relays(tmp_path):
     async with embedded_exchange(tmp_path, partitions=2, with_pages=True) as exchange:
         await exchange.verb("accounts", "type", "ACC1", "cash")

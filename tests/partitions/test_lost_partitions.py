@@ -9,6 +9,7 @@ from harness.bench.partitions import run_partitions
 pytestmark = pytest.mark.processes
 
 
+@pytest.mark.long
 async def test_without_the_nodes_of_one_partition_the_other_takes_every_funded_order():
     facts = await run_partitions(["isolation"], 1, 3.0)
     assert facts["problems"] == []
@@ -16,6 +17,7 @@ async def test_without_the_nodes_of_one_partition_the_other_takes_every_funded_o
         assert facts["isolation"][f"without partition {lost}"]["orders"] > 0
 
 
+@pytest.mark.long
 async def test_funded_orders_cause_no_message_between_partitions():
     facts = await run_partitions(["scaling"], 1, 0.5)
     assert (facts["problems"], facts["scaling"]["relayed_messages"]) == ([], 0)

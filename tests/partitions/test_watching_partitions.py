@@ -11,7 +11,7 @@ from cluster.build import run_module
 from exchange.http_client import get_text
 from gateway.relay.problems import relay_problems
 from harness.deadlines import scaled
-from harness.local import local_exchange, new_local_exchange
+from harness.local import local_exchange, new_local_exchange, wait_for
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from tests.support.embedded import embedded_exchange, verb
 from tests.support.web_lab import web_lab
@@ -102,13 +102,17 @@ def test_the_targets_and_the_dashboards_have_the_partition(tmp_path):
         assert all('partition="$partition"' in each["expr"] for each in panel["targets"])
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_up_runs_the_processes_of_all_partitions(tmp_path):
     async with local_exchange(tmp_path, tls=True, partitions=2) as exchange:
         assert [each["partition"] for each in exchange.ready["partitions"]] == [0, 1]
         leader = await exchange.partition(1).leader()
-        facts = (await exchange.partition(1).statuses())[leader]["partition"]
-        assert (facts["number"], facts["comparing"]) == (1, [])
+
+        async def has_compared():
+            facts = (await exchange.partition(1).statuses())[leader]["partition"]
+            return (facts["number"], facts["comparing"]) == (1, [])
+
+        await wait_for(has_compared, "the status, which can be a second old, shows it", 10)
         assert exchange.pid("partition-1/relay") == exchange.ready["pids"]["partition-1/relay"]
         await exchange.kill("partition-1/relay")
         await exchange.restart("partition-1/relay")
@@ -116,7 +120,7 @@ async def test_up_runs_the_processes_of_all_partitions(tmp_path):
     assert not any(map(exchange.pid, exchange.ready["pids"]))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_one_partition_of_a_common_up_stops_and_starts_while_the_other_runs(tmp_path):
     async def run(*words):
         line = *run_module("exchange"), *words, "--partition", "1", "--config", str(config.source)

@@ -13,7 +13,7 @@ from support.recorded_flow import AAPL_HOUR, public_file
 
 from replicated_exchange.backtest import Settings, backtest
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 AMZN_DAY = "AMZN_2012-06-21_34200000_57600000_{}_1.csv.xz"
 

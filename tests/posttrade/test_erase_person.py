@@ -73,6 +73,7 @@ class Operator:
         return str(refused.value)
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_no_file_keeps_a_person_and_no_restore_brings_one_back(tmp_path, monkeypatch):
     async with MailServer().running() as mail, web_lab(tmp_path, settings(mail)) as lab:

@@ -14,6 +14,7 @@ from exchange.config.keys import ConfigError
 from harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_from_reference_data_to_the_file_of_a_regulator(tmp_path):
     async with embedded_exchange(tmp_path / "x", WITH_WEB | WITH_POST_TRADE, tls=True) as exchange:

@@ -71,6 +71,7 @@ async def lists_show_a_day_and_its_run(lab):
     return name, late
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_the_ledger_is_listed_checked_and_rebuilt(tmp_path):
     async with a_lab(tmp_path, {"risk.enabled": "true"}) as lab:

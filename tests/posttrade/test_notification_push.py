@@ -40,6 +40,7 @@ def content(delivery):
     return json.loads(push.content_of(delivery))
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_a_device_reads_its_fill_after_the_service_has_failed(tmp_path):
     async with PushService().running() as service:

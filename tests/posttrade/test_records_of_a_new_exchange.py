@@ -37,6 +37,7 @@ def test_a_file_that_can_lose_records_gets_a_warning(tmp_path, keys, words):
     assert sum(words in each for each in exchange_warnings(load(path))) == 1
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_a_reset_starts_a_new_archive_and_keeps_the_old_one(tmp_path):
     changes = CALM | WITH_POST_TRADE | {key: toml_text(one) for key, one in WITH_ARCHIVE.items()}

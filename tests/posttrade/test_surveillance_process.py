@@ -35,6 +35,7 @@ def enter(session, side, quantity, price):
     return Kind.ENTER_ORDER, session, number, "", f"o{number}", "AAPL", side, 2, 0, quantity, price
 
 
+@pytest.mark.quick
 async def test_alerts_outlive_a_kill_a_rebuild_and_a_restore(tmp_path):
     changes = {"surveillance.enabled": "true", "archive.folder": '"archive"'}
     changes |= {"store.enabled": "false", "risk.enabled": "true", "audit.checkpoint_s": "0"}

@@ -42,7 +42,7 @@ def test_the_site_promotes_itself_only_if_nothing_is_lost(name: str):
     assert outcome.statistics[ENDS[name]] == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_plot_alone_and_among_faults():
     said: list[str] = []
     facts = run_campaign(SEEDS[: 4 * len(PLOTS)], 2, said.append)

@@ -109,6 +109,7 @@ async def test_fix_clients_get_what_they_have_missed(tmp_path, embedded_loop, is
         assert "was restored" in reader.news[0]
 
 
+@pytest.mark.quick
 async def test_an_ouch_client_continues_with_its_numbers_and_misses_nothing(
     tmp_path, embedded_loop
 ):

@@ -166,6 +166,7 @@ async def test_a_hand_back_leaves_no_gap_without_a_common_archive(tmp_path, chan
     async with old_exchange(tmp_path, changes) as (east, west, _):
         promoted = await west.verb("promote", "--planned")
         assert ("Keep the archive of that site" in promoted.stderr) == bool(changes)
+        await asyncio.sleep(1)  # the last node opens its ports again after the command has ended
         await trade(west, "new", 2)
         await settle(west)
 

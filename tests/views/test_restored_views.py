@@ -17,7 +17,7 @@ import pytest
 
 from cluster import admin
 from cluster.client import EventBatch
-from exchange.config.process_table import PROCESSES, WITNESS
+from exchange.config.process_table import PROCESSES, RELAY, WITNESS
 from exchange.config.settings import node_addresses
 from exchange.data_files import kind_of, unknown_files
 from exchange.records.store_location import store_location
@@ -207,7 +207,7 @@ async def play(folder, seed):
     world = World(draw, new_config(draw, folder, WITHOUT_SCHEDULE | WITH_ROUTER), folder)
     world.nights_change_the_date = False  # a copy would close the books of its backup's date
     data = world.config.data_dir
-    assert {process.kind for process in world.config.processes()} == {*PROCESSES} - {WITNESS}
+    assert {process.kind for process in world.config.processes()} == {*PROCESSES} - {WITNESS, RELAY}
     with created_files(data) as created:
         async with world.opened(), AsyncExitStack() as stack:
             stack.callback(asyncio.create_task(watch_files(data, unknown)).cancel)

@@ -153,6 +153,7 @@ async def a_bust_waits_for_the_second_operator(desk: Desk) -> None:
     assert "NVDA" not in await desk.holdings()
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_an_operator_applies_actions_and_busts_trades(tmp_path):
     async with web_lab(tmp_path) as lab:

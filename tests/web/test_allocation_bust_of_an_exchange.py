@@ -6,6 +6,7 @@ from support.web_lab import web_lab
 from harness.local import WITH_POST_TRADE, wait_for
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_the_bust_reaches_the_account_of_the_allocation(tmp_path):
     async with web_lab(tmp_path, WITH_POST_TRADE) as lab:

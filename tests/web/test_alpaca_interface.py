@@ -13,6 +13,7 @@ from harness.deadlines import scaled
 from harness.local import wait_for
 
 
+@pytest.mark.quick
 async def test_a_margin_account_sells_short_with_side_sell(site: Site) -> None:
     lab, ann, bob = site.lab, site.ann, site.bob
     await lab.verb("accounts", "type", "ACC1", "margin")

@@ -13,6 +13,7 @@ from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_every_interface_reports_a_call_and_the_liquidation(tmp_path: Path) -> None:
     async with web_lab(tmp_path) as lab:

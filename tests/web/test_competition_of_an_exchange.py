@@ -125,6 +125,7 @@ class Organizer:
             assert reply.status == 201, reply.body
 
 
+@pytest.mark.quick
 async def test_teams_join_trade_and_start_again(tmp_path, monkeypatch):
     async with web_lab(tmp_path / "x") as lab:
         organizer, member = Organizer(lab, tmp_path), await lab.add_user("ann", "ACC1")

@@ -15,6 +15,7 @@ from gateway.login.codes import code_at
 pytestmark = pytest.mark.embedded
 
 
+@pytest.mark.quick
 async def test_an_empty_machine_serves_the_customers_of_a_backup(tmp_path):
     async with (
         PushService().running() as pushes,

@@ -17,6 +17,7 @@ rates = { add = "-0.0020", remove = "0.0030" }
 """
 
 
+@pytest.mark.quick
 @pytest.mark.embedded
 async def test_every_interface_shows_the_same_fees(tmp_path: Path) -> None:
     async with web_lab(tmp_path, more=FEES) as lab:

@@ -190,6 +190,7 @@ def test_a_removed_gateway_must_have_a_place_and_cannot_be_started(tmp_path):
         load(config.source)
 
 
+@pytest.mark.long
 @pytest.mark.processes
 async def test_config_apply_makes_exchange_up_start_and_stop_gateways(tmp_path):
     changes = BUSY | {"web.removed_gateways": "[]"}

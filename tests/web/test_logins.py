@@ -33,6 +33,7 @@ async def is_served(socket: aiohttp.ClientWebSocketResponse) -> bool:
     return False
 
 
+@pytest.mark.quick
 async def test_a_logout_ends_that_login_and_its_streams_everywhere_and_no_other(site: Site) -> None:
     lab = site.lab
     ended, other = await log_in(lab, site.ann), await log_in(lab, site.ann)

@@ -21,6 +21,7 @@ def order(**fields: Any) -> dict[str, Any]:
     return plain | {"clientOrderId": f"n{next(_names)}"} | fields
 
 
+@pytest.mark.quick
 async def test_an_order_is_entered_found_changed_and_canceled(site: Site) -> None:
     lab, ann = site.lab, site.ann
     entered = await lab.ask(ann, "POST", "/v1/orders", order())
