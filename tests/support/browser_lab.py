@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
 import shutil
@@ -11,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from cluster import system
 from harness.deadlines import scaled
 from harness.local import WatchedExchange
 from support.quoted_market import QuotedMarket
@@ -49,6 +51,8 @@ async def opened(url: str) -> AsyncIterator[Any]:
             page.set_default_timeout(PATIENCE_MS)
             errors: list[str] = []
             page.on("pageerror", lambda error: errors.append(str(error)))
+            if getattr(asyncio.get_running_loop(), "clock", None) is not None:  # virtual time
+                await page.clock.set_system_time(system.time_ns() // 10**9)
             await page.goto(url)
             await page.evaluate("window.isSamePage = true")
             yield page
