@@ -80,6 +80,7 @@ async def forget(active, *others):
         for _ in range(2):
             for line in ("market end-day", "market open"):
                 await typed(active, line)
+        await asyncio.sleep(0.5)  # an observer that lacks deleted entries restarts on a snapshot
         for node in (node for site in (active, *others) for node in site.nodes()):
             await typed(active, f"snapshot --node {node.core.node_id}")
         if active.config.archive.is_configured:
@@ -166,7 +167,6 @@ async def test_a_hand_back_leaves_no_gap_without_a_common_archive(tmp_path, chan
     async with old_exchange(tmp_path, changes) as (east, west, _):
         promoted = await west.verb("promote", "--planned")
         assert ("Keep the archive of that site" in promoted.stderr) == bool(changes)
-        await asyncio.sleep(1)  # the last node opens its ports again after the command has ended
         await trade(west, "new", 2)
         await settle(west)
 

@@ -28,6 +28,7 @@ from harness.whole.checks import check, views_of
 from harness.whole.client import running
 from harness.whole.days import night
 from harness.whole.draw import Draw
+from harness.whole.features.fair_access import change_fair_access
 from harness.whole.features.fix import expected_fix_reports, fix_reports
 from harness.whole.features.market_data import volumes_of_the_model
 from harness.whole.features.old_events import delete_old_events
@@ -141,6 +142,7 @@ async def make_backups(world, trading, folder):
     made, chance, key = [], world.draw.chance("operations"), folder / "key"
     operations = [*registry.operation]
     chance.shuffle(operations)
+    operations.remove(change_fair_access)  # a copy releases the delayed orders, which then trade
     operations = cycle(operations)
     await typed(world, "backup-key", key)
     for number in range(BACKUPS):
