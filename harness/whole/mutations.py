@@ -169,7 +169,7 @@ FOUND_AT: Final[dict[str, int]] = {
     "FIX: store before the position moves": 3,
     "FIX: sync the store": 4,
     "drop copy: fills at venues": 3,
-    "OUCH: broken trades": 2,
+    "OUCH: broken trades": 5,
     "web: resume after the last event": 3,
     "web: busted fills": 3,
     "databases: rows with their position": 4,
@@ -181,8 +181,8 @@ FOUND_AT: Final[dict[str, int]] = {
     "nodes: a stop-loss waits": 1,
     "exits: follow the position": 2,
     "exits: outlast a partly filled entry": 1,
-    "fair access: stops and pegs wait": 1,
-    "fair access: own orders wait behind": 1,
+    "fair access: stops and pegs wait": 3,
+    "fair access: own orders wait behind": 3,
     "routing: CumQty of a fill": 3,
 }
 """The seed that is tried first. A change of the product or of a feature may move it."""
