@@ -34,6 +34,9 @@ wheels: $(VENV)/.wheels  ## wheelhouse/: Linux on x86-64 and Arm, each Python (n
 .bytecode: $(VENV)/.test
 	$(PYTEST) --collect-only -qqq
 
+newest-python:  ## the demo and the README's example on the newest Python (needs micromamba)
+	bash .ci/python
+
 test-quick: test  ## another name of make test
 
 test-long: part-long  ## further seeds and sizes

@@ -34,6 +34,7 @@ part-guides part-benchmarks part-mutations-of-the-whole: PART_WORKERS = $(WORKER
 
 part-quick: test ;
 part-kubernetes-drills: test-kubernetes ;
+part-bench-smoke: bench-smoke ;
 part-fuzz: fuzz ;
 part-lowest-sqlite: test-sqlite ;
 

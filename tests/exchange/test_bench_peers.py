@@ -62,6 +62,7 @@ def measured(replicator: Replicator, folder: Path) -> dict[str, object]:
     return asyncio.run(measure(replicator, folder, Load(seconds=0.5, in_flight=4)))
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_stock_pysyncobj_replicates(tmp_path: Path) -> None:
     facts = measured(Pysyncobj(), tmp_path)
@@ -69,6 +70,7 @@ def test_stock_pysyncobj_replicates(tmp_path: Path) -> None:
     assert facts["nodes_cpu_us_per_command"]
 
 
+@pytest.mark.long
 @pytest.mark.processes
 @pytest.mark.parametrize("make", [Etcd, Nats])
 def test_a_server_of_others_replicates_where_it_is_installed(
@@ -95,6 +97,7 @@ def test_without_java_its_peers_say_what_to_install(tmp_path, monkeypatch) -> No
         measured(Aeron("park"), tmp_path)
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_our_gateway_is_measured_as_an_acceptor() -> None:
     facts = asyncio.run(measure_exchange(FixLoad(seconds=0.5, clients=2, window=4)))

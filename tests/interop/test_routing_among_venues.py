@@ -29,7 +29,7 @@ from oms.events.table import decode
 from replicated_exchange.clients.fix_client import FixClient, new_order_single, order_cancel_request
 from replicated_exchange.embedded.ports import free_port
 
-pytestmark = pytest.mark.interop
+pytestmark = [pytest.mark.interop, pytest.mark.services]
 """It needs only Java and Maven, so `make test-services` can run it too."""
 
 ROUTER = "gateway-router"

@@ -16,7 +16,6 @@ SKIPS = "EXCHANGE_SKIPS"
 ALLOWED_SKIPS = (
     "is missing: set EXCHANGE_FLOWS",  # recorded order flow is not ours to distribute
     "systemd is not installed",
-    "(etcd|nats-server) is not installed",  # peers of a benchmark
 )
 
 
