@@ -32,7 +32,7 @@ wheels: $(VENV)/.wheels  ## wheelhouse/: Linux on x86-64 and Arm, each Python (n
 
 # In a new checkout, each worker would compile all modules and rewrite all assertions for itself.
 .bytecode: $(VENV)/.test
-	$(PYTEST) --collect-only -qqq
+	$(PYTEST) --collect-only -qqq --part quick
 
 newest-python:  ## the demo and the README's example on the newest Python (needs micromamba)
 	bash .ci/python
