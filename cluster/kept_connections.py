@@ -92,6 +92,11 @@ class QueryConnection(TcpConnection):
         _, is_answered, value = await self._next(FrameKind.ANSWER)
         return is_answered, value
 
+    async def ping(self) -> None:
+        """As `ask`, with the frame that a node answers without decoding it."""
+        self.send(FrameKind.QUERY, 0, "node", ("ping",))
+        await self._next(FrameKind.ANSWER)
+
     async def _next(self, kind: FrameKind) -> tuple[Any, ...]:
         while True:
             value = decode_node_frame(await self._next_body())
@@ -135,7 +140,7 @@ async def borrowed(
 async def _answers(connection: QueryConnection) -> bool:
     try:
         async with asyncio.timeout(PING_S):
-            await connection.ask("node", ("ping",))
+            await connection.ping()
     except (OSError, CodecError, ClientRefused):
         return False
     return connection.transport is not None
