@@ -16,6 +16,7 @@ import time
 import urllib.request
 import weakref
 from concurrent.futures import ThreadPoolExecutor
+from importlib.metadata import entry_points
 from pathlib import Path
 
 import pytest
@@ -301,7 +302,8 @@ def test_the_fixture_is_fresh_reports_events_and_costs_other_runs_no_import(tmp_
         "def pytest_sessionfinish():\n"
         "    assert '@py_builtins' not in vars(sys.modules['cluster.node'])\n"
     )
-    line = [sys.executable, "-m", "pytest", "--strict-markers", "-p", "no:anyio"]
+    others = entry_points(group="pytest11").names - {"replicated_exchange"}  # some import asyncio
+    line = [sys.executable, "-m", "pytest", "--strict-markers", *(f"-pno:{x}" for x in others)]
     done = subprocess.run(line, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert "1 failed, 2 passed" in done.stdout, done.stdout + done.stderr
     assert re.search(r"Last events of the exchange.*OrderAccepted.*quantity=7", done.stdout, re.S)

@@ -10,12 +10,13 @@ import random
 from collections import Counter
 from itertools import permutations
 
+from support.partitioned import BUY, SELL, SYMBOLS, UNIT, Partitioned, common_data, names
+
 from oms.accounts.limits import Limits, Scope, Setter, Status
 from oms.accounts.statuses import Party
 from oms.commands import CommandKind as Kind
 from oms.events import AccountBooked, BookingReason, OrderExecuted
 from oms.state.partitions import Link
-from tests.support.partitioned import BUY, SELL, SYMBOLS, UNIT, Partitioned, common_data, names
 
 ACCOUNTS = {"ANN": ("cash", 10_000), "BOB": ("margin", 10_000), "CAT": ("cash", 3_000)}
 STOPPED = {"SID": ("house", 0)}

@@ -6,6 +6,7 @@ import random
 from itertools import permutations
 
 import pytest
+from support.partitioned import BUY, SYMBOLS, UNIT, Partitioned
 from support.seeds import seeds
 
 from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind
@@ -14,7 +15,6 @@ from oms.events import CircuitBreakerTripped, TradingState
 from oms.events.codes import DELISTING_REASON
 from oms.events.indices import Weighting
 from oms.queries.indices import index_composition, index_levels, levels_answer
-from tests.support.partitioned import BUY, SYMBOLS, UNIT, Partitioned
 
 HALTED, TRADING, CALL = TradingState.HALTED, TradingState.TRADING, TradingState.AUCTION_CALL
 CLOSED = TradingState.CLOSED

@@ -8,6 +8,14 @@ from collections import Counter
 from contextlib import asynccontextmanager, suppress
 
 import pytest
+from support.drop_copy_reader import READER, Reader
+from support.embedded import (
+    EmbeddedExchange,
+    embedded_exchange,
+    new_embedded_exchange,
+    started,
+)
+from support.resetting_client import ResettingClient
 
 import native
 from cluster import system
@@ -23,14 +31,6 @@ from protocols.ouch50_codes import RejectReason
 from protocols.ouch50_messages import EnterOrder
 from replicated_exchange.clients.fix_client import FixClient, FixClientError, new_order_single
 from replicated_exchange.clients.ouch_client import OuchClient
-from tests.support.drop_copy_reader import READER, Reader
-from tests.support.embedded import (
-    EmbeddedExchange,
-    embedded_exchange,
-    new_embedded_exchange,
-    started,
-)
-from tests.support.resetting_client import ResettingClient
 
 pytestmark = pytest.mark.embedded
 

@@ -6,6 +6,7 @@ from itertools import product
 from pathlib import Path
 
 import pytest
+from support.partitioned import BUY, SELL, SYMBOLS, UNIT, Partitioned, document_of, names
 
 from exchange.config.file import resolved
 from exchange.config.settings import first_commands
@@ -17,7 +18,6 @@ from oms.commands import CommandKind as Kind
 from oms.events import LimitNeared, RejectReason, TradingState
 from oms.trading.renumbering import count_from
 from posttrade.surveillance.monitor import Monitor
-from tests.support.partitioned import BUY, SELL, SYMBOLS, UNIT, Partitioned, document_of, names
 
 ACCOUNTS = {"ANN": ("house", 0, "F"), "BOB": ("house", 0, "F")}
 ANN, FIRM = (Scope.ACCOUNT, "ANN"), (Scope.FIRM, "F")

@@ -6,6 +6,9 @@ import json
 import shutil
 
 import pytest
+from support.embedded import EmbeddedExchange, embedded_exchange, started, verb
+from support.resetting_client import ResettingClient
+from support.web_lab import WebLab
 
 from cluster import admin
 from cluster.server.http_library import aiohttp
@@ -18,9 +21,6 @@ from harness.local import wait_for
 from oms.commands import CommandKind as Kind
 from posttrade.store.connect import read_store
 from replicated_exchange.clients.fix_client import new_order_single
-from tests.support.embedded import EmbeddedExchange, embedded_exchange, started, verb
-from tests.support.resetting_client import ResettingClient
-from tests.support.web_lab import WebLab
 
 pytestmark = pytest.mark.embedded
 

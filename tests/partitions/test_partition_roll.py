@@ -9,6 +9,12 @@ from contextlib import AsyncExitStack
 import pytest
 from click.testing import CliRunner
 from cryptography import x509
+from support import next_release
+from support.embedded import (
+    EmbeddedExchange,
+    new_embedded_exchange,
+    started,
+)
 
 from exchange.certificates import issue, make_authority
 from exchange.commands.options import ExitWith, cli
@@ -24,12 +30,6 @@ from harness.drill import Drill
 from harness.local import new_local_exchange
 from harness.report import check_sessions, check_trades, settle
 from oms.version import RULES_VERSION
-from tests.support import next_release
-from tests.support.embedded import (
-    EmbeddedExchange,
-    new_embedded_exchange,
-    started,
-)
 
 
 @pytest.mark.embedded

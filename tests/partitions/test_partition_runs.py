@@ -7,8 +7,7 @@ from collections import Counter
 import pytest
 from partition_runs import Run
 from support.seeds import seeds
-
-from tests.support.twins import python_only
+from support.twins import python_only
 
 
 @pytest.mark.slow

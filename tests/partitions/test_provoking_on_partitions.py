@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
+from test_common_fix import open_orders, trading, until
 
 from exchange.console.gateways import Gateways
 from exchange.console.updates import Updates
-from tests.partitions.test_common_fix import open_orders, trading, until
 
 BASE = 10**15
 

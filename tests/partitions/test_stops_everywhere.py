@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
+from support.partitioned import BUY, SYMBOLS, Partitioned, names
 
 from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind as Kind
 from oms.events import TradingState
-from tests.support.partitioned import BUY, SYMBOLS, Partitioned, names
 
 HALTED, TRADING = TradingState.HALTED, TradingState.TRADING
 

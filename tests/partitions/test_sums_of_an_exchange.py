@@ -7,12 +7,12 @@ import json
 
 import aiohttp
 import pytest
+from support.embedded import embedded_exchange
 
 from cluster import admin
 from exchange.config.settings import client_tls, node_addresses
 from harness.local import wait_for
 from oms.commands import CommandKind as Kind
-from tests.support.embedded import embedded_exchange
 
 pytestmark = pytest.mark.embedded
 

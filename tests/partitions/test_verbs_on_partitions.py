@@ -5,11 +5,11 @@ from __future__ import annotations
 from itertools import count
 
 import pytest
+from support.embedded import embedded_exchange
 
 from cluster import admin
 from exchange.config.settings import client_tls, node_addresses
 from oms.commands import CommandKind as Kind
-from tests.support.embedded import embedded_exchange
 
 pytestmark = pytest.mark.embedded
 

@@ -6,6 +6,8 @@ import asyncio
 import json
 
 import pytest
+from support.embedded import embedded_exchange, verb
+from support.web_lab import web_lab
 
 from cluster.build import run_module
 from exchange.http_client import get_text
@@ -13,8 +15,6 @@ from gateway.relay.problems import relay_problems
 from harness.deadlines import scaled
 from harness.local import local_exchange, new_local_exchange, wait_for
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
-from tests.support.embedded import embedded_exchange, verb
-from tests.support.web_lab import web_lab
 
 
 @pytest.mark.embedded
