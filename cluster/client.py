@@ -61,6 +61,7 @@ from cluster.tcp import TcpConnection
 from cluster.ticks import EARLY_S, until_tick_s
 from cluster.timings import Timings
 from cluster.traces import ClientTrace
+from cluster.waits import wait_at_most
 from native.events import NumberedEvents
 
 _COMMAND_BYTES_MAX: Final = MAX_CLIENT_FRAME_BYTES - 32
@@ -548,9 +549,7 @@ class ClusterClient:
         wait, because the unreachable node may be the next leader."""
         if self._loop.time() < self._hurry_until_s:
             pause_s = _FIRST_PAUSE_S
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(pause_s):
-                await self._leader_lost.wait()
+        await wait_at_most(self._leader_lost, pause_s)
         return min(pause_s * 1.5, _LONGEST_PAUSE_S)
 
     def _lose_leader(self) -> None:

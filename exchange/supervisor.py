@@ -17,6 +17,7 @@ from cluster.build import run_module
 from cluster.forks import CRASHES
 from cluster.server.tls import is_node_name
 from cluster.sites import losses
+from cluster.waits import wait_at_most
 from exchange import pairs
 from exchange.announcements import Event, as_json, ending
 from exchange.config.differences import DIFFERS, differences, zone_warning
@@ -477,9 +478,7 @@ class Supervisor:
         return {name: child.pid for name, child in self._children.items()}
 
     async def _stopped_within(self, seconds: float) -> bool:
-        with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._stop.wait(), seconds)
-        return self._stop.is_set()
+        return await wait_at_most(self._stop, seconds)
 
     def _has_started(self, name: str) -> bool:
         return name in self._children and has_started(self._config, name, self._children[name].pid)

@@ -14,6 +14,7 @@ from cluster.codec import Refusal
 from cluster.errors import ClientRefused
 from cluster.reader import Position, ReadBatch
 from cluster.server import bugs
+from cluster.waits import attempt, wait_at_most
 from posttrade.consumer import Consumer, EventSource, SkippingConsumer, Unavailable
 from posttrade.failing_event import FailingEvent
 from posttrade.missed import Missed
@@ -88,7 +89,7 @@ class ConsumerRunner:
         stored, so nothing that was half changed stays in use."""
         while True:
             try:
-                await self._follow()
+                await attempt(self._follow())
             except* _Skipped:
                 self.lacks_events, self._problem, self._wait_s = False, "", FIRST_WAIT_S
                 self._failing = None
@@ -254,7 +255,7 @@ class _Waiting:
     async def take(self, timeout_s: float) -> list[ReadBatch] | None:
         """All waiting batches; [] after the timeout; None after the last one."""
         if not self._is_finished:
-            await _wait(self._has_some, timeout_s)
+            await wait_at_most(self._has_some, timeout_s)
         batches, self._batches, self._events = self._batches, [], 0
         if self._is_finished:
             return batches or None
@@ -265,10 +266,4 @@ class _Waiting:
 
     async def pause(self, seconds: float) -> None:
         """Let batches accumulate, unless enough wait."""
-        await _wait(self._is_full, seconds)
-
-
-async def _wait(event: asyncio.Event, timeout_s: float) -> None:
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(timeout_s):
-            await event.wait()
+        await wait_at_most(self._is_full, seconds)

@@ -17,6 +17,7 @@ from cluster.server.failures import handle_failures, report_failure
 from cluster.server.http_library import web
 from cluster.server.http_server import HttpServer
 from cluster.settings import Address
+from cluster.waits import attempt
 from posttrade.gateway_port import GatewayPort, answer_refusals
 from posttrade.takeover import Takeover
 
@@ -95,7 +96,7 @@ class Parts:
         pause_s = _FIRST_PAUSE_S
         while True:
             try:
-                await part.run()
+                await attempt(part.run())
             except* Exception as errors:
                 is_repeated = self._problem_of(part).startswith(bugs.MARK)
                 pause_s = min(2 * pause_s, _LONGEST_PAUSE_S) if is_repeated else _FIRST_PAUSE_S

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections import deque
 from collections.abc import Callable
 from datetime import tzinfo
@@ -17,6 +16,7 @@ from textual.widget import Widget
 from textual.widgets import Footer, Input
 
 from cluster import system
+from cluster.waits import wait_at_most
 from exchange.top import panels
 from exchange.top.joint_monitor import JointMonitor
 from exchange.top.monitor import LATENCY_WINDOW_S, Facts, Monitor
@@ -156,8 +156,7 @@ class Top(App[None]):
                 self._market = facts
                 self._symbol = facts["book"]["symbol"] if facts["book"] else symbol
                 self._redraw()
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._is_market_wanted.wait(), self._interval_s)
+            await wait_at_most(self._is_market_wanted, self._interval_s)
 
     def _redraw(self) -> None:
         cluster = self._cluster

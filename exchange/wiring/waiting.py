@@ -22,6 +22,7 @@ from cluster.server.failures import report_failure
 from cluster.server.small_files import write_file
 from cluster.sites.link import Links
 from cluster.sites.messages import Facts, Look
+from cluster.waits import wait_at_most
 from exchange.active_rules import RulesCheck
 from exchange.config import settings
 from exchange.config.exposure import check_exposure
@@ -224,8 +225,7 @@ class AtActiveSite:
         from exchange.wiring.standby import Standby
 
         while self._newest.active_site in ("", self._config.sites.here):
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._is_active.wait(), _POLL_S)
+            if await wait_at_most(self._is_active, _POLL_S):
                 return
         standby = self._standby = Standby(self._config, self._process)
         tasks = [asyncio.create_task(each) for each in (standby.run(), self._is_active.wait())]

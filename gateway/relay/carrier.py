@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -12,6 +11,7 @@ from typing import Annotated, Any, Final
 from cluster import system
 from cluster.client import ClusterClient, ConnectionState, EventBatch
 from cluster.errors import ClientRefused
+from cluster.waits import wait_at_most
 from oms.commands import Command, CommandKind, TakeMessages
 from oms.events import OF_THE_RELAY
 
@@ -120,9 +120,7 @@ class Carrier:
                 self.is_level = TakeMessages(0, "", *page).is_last
                 wait_s = _LOOK_S if self.is_level else _AGAIN_S
                 self._note("")
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(wait_s):
-                    await self._news.wait()
+            await wait_at_most(self._news, wait_s)
         raise ClientRefused(client.refusal)
 
     async def _ask(self, client: ClusterClient, question: str, *values: int) -> Any:

@@ -24,6 +24,7 @@ from cluster.server.http_library import aiohttp
 from cluster.server.limited_log import LimitedLog
 from cluster.server.websockets import INTERVAL_MS
 from cluster.settings import Address
+from cluster.waits import wait_at_most
 from gateway.http.errors import ApiError, Code
 from gateway.web.market_data_choice import NO_ANSWER, ProcessChoice
 
@@ -231,9 +232,7 @@ class MarketData:
             for interval_ms, topics in missing.items():
                 await _send(socket, {"action": "subscribe", "intervalMs": interval_ms}, topics)
             sent = wanted
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_SUBSCRIBE_AGAIN_S):
-                    await self._changed.wait()
+            await wait_at_most(self._changed, _SUBSCRIBE_AGAIN_S)
 
     def _take(self, data: bytes) -> None:
         tick = _read_tick(data)

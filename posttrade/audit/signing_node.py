@@ -4,7 +4,6 @@ keeps their answers, and does nothing for an order or an event."""
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from pathlib import Path
 from typing import Any, Final
@@ -16,6 +15,7 @@ from cluster.server.failures import report_failure
 from cluster.settings import NodeSettings
 from cluster.snapshots.node_storage import NodeFolders
 from cluster.status import Condition
+from cluster.waits import wait_at_most
 from oms.commands import CommandKind, StartAuditTree
 from posttrade.audit.leaves import SALT_KEY_BYTES, Tree, trees_of
 from posttrade.audit.merkle import TILE_WIDTH
@@ -150,9 +150,7 @@ class SigningNode(Node):
             if self._is_due():
                 await self._grow()
             if system.monotonic() < self._due_s:
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(_LOOK_EVERY_S):
-                        await self._has_requests.wait()
+                await wait_at_most(self._has_requests, _LOOK_EVERY_S)
 
     def _is_due(self) -> bool:
         is_over = self.state.system_hours_ended and self.core.service.continuation() is None

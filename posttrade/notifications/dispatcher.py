@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 import sqlite3
 from functools import partial
 from typing import Any, Final
 
 from cluster.server import bugs
+from cluster.waits import wait_at_most
 from posttrade.consumer import Unavailable
 from posttrade.notifications.database import Database, now_ms
 from posttrade.notifications.mail import Mailer
@@ -72,9 +72,7 @@ class Dispatcher:
                 except Unavailable as error:
                     self._database_problem = str(error)
                 self._log_problem()
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(wait_s):
-                        await self._has_news.wait()
+                await wait_at_most(self._has_news, wait_s)
 
     async def close(self) -> None:
         await self._webhooks.close()

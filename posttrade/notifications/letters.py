@@ -23,6 +23,7 @@ from cluster import system
 from cluster.errors import ClientRefused
 from cluster.server import bugs
 from cluster.server.http_library import web
+from cluster.waits import wait_at_most
 from posttrade.consumer import Unavailable
 from posttrade.gateway_port import Caller, PortRoute, Refusal
 from posttrade.notifications.database import Database, address_key, now_ms
@@ -185,9 +186,7 @@ class Letters:
                 except Unavailable as error:
                     due, self._database_problem = [], str(error)
                 if not due:
-                    with contextlib.suppress(TimeoutError):
-                        async with asyncio.timeout(_LOOK_S):
-                            await self._has_news.wait()
+                    await wait_at_most(self._has_news, _LOOK_S)
 
     def _due(self, db: sqlite3.Connection) -> list[tuple[Letter, int]]:
         """Like notifications, letters wait after a restore until an operator has confirmed it."""

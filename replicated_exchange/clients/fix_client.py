@@ -10,13 +10,13 @@ must not block.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import ssl
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from cluster import system
 from cluster.settings import Address
+from cluster.waits import wait_at_most
 from gateway.fix.connection import Connection
 from gateway.fix.inbox import Inbox
 from gateway.fix.session_layer.session import Ended, FixSession, LoggedOn, Received, Role, Traffic
@@ -195,8 +195,7 @@ class FixClient:
             now_ns = self.clock_ns()
             self._session.ask_for_logout(now_ns)
             self._connection.flush(now_ns)
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._closed.wait(), timeout_s)
+            await wait_at_most(self._closed, timeout_s)
         self.drop_connection()
         await cancel(self._runner)
 
@@ -228,9 +227,7 @@ class FixClient:
     async def _keep_alive(self, connection: Connection) -> None:
         logon_due_s = system.monotonic() + self._heartbeat_s
         while not self._closed.is_set():
-            with contextlib.suppress(TimeoutError):
-                turn_s = min(1.0, self._heartbeat_s / TURNS_PER_HEARTBEAT)
-                await asyncio.wait_for(self._closed.wait(), turn_s)
+            await wait_at_most(self._closed, min(1.0, self._heartbeat_s / TURNS_PER_HEARTBEAT))
             now_ns = self.clock_ns()
             is_late = self._spare and not self.is_logged_on and system.monotonic() > logon_due_s
             if self._session.on_time(now_ns) is not None or is_late:

@@ -14,6 +14,7 @@ from cluster.errors import ClientRefused
 from cluster.reader import Position, ReadBatch
 from harness.local import wait_for
 from posttrade import follower as module
+from posttrade import server
 from posttrade.consumer import Consumer, Unavailable
 from posttrade.follower import ConsumerRunner
 
@@ -147,3 +148,52 @@ async def test_a_bug_is_narrowed_down_to_its_event(bug, unlucky):
         await wait_for(lambda: f"take event {unlucky}." in follower.problem, "it is named", 120)
     assert consumer.rows == list(range(1, unlucky))
     assert len(bug.reported) <= 4
+
+
+class FailingPart:
+    """Fails in a TaskGroup, as the parts for notifications can."""
+
+    name, problem, failures = "failing", "", 0
+
+    def facts(self):
+        return {}
+
+    async def fail(self):
+        self.failures += 1
+        raise OSError("full")
+
+    async def run(self):
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self.fail())
+
+    async def close(self):
+        pass
+
+
+def failing_follower():
+    async def call(method, *_):
+        if method.__name__ == "write":
+            raise OSError("full")
+
+    follower = ConsumerRunner(Rows(), Log(5))
+    follower._call = call  # a thread would make the turn of the failure vary
+    return follower
+
+
+@pytest.mark.parametrize("new_part", [FailingPart, failing_follower])
+async def test_a_failing_part_is_repeated_until_a_stop_in_any_turn(monkeypatch, new_part):
+    monkeypatch.setattr(server.bugs, "report", lambda *_: None)
+    monkeypatch.setattr(server, "_FIRST_PAUSE_S", 0)
+    monkeypatch.setattr(module, "FIRST_WAIT_S", 0)
+    for turns in range(40):
+        parts = server.Parts([part := new_part()])
+        [task] = parts.start()
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        assert task.cancel()
+        _, running = await asyncio.wait([task], timeout=5)
+        while task.cancel():  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        await parts.close()
+        assert not running, f"the stop after {turns} turns is lost"
+    assert part.failures > 2

@@ -7,7 +7,6 @@ up for that time.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import ssl
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -16,6 +15,7 @@ from typing import Any, Final, NamedTuple
 from cluster import system
 from cluster.server.http_library import CLIENT_ERRORS, aiohttp
 from cluster.settings import Address
+from cluster.waits import wait_at_most
 from exchange.config.simulated_traders import SEATS
 from exchange.output import listed
 from oms.events import TradingState
@@ -228,8 +228,7 @@ class Driver:
             for session in self._sessions.values():
                 session.end_if_stuck()
             await asyncio.sleep(_SOON_S)
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._look_now.wait(), pause_s - _SOON_S)
+            await wait_at_most(self._look_now, pause_s - _SOON_S)
 
     async def _look(self) -> float:
         """Bring the desks into line with the listings. Returns the seconds until the next look."""
