@@ -683,6 +683,16 @@ class ClusterClient:
         """Replace the constructor's `on_batch`."""
         self._on_batch = on_batch
 
+    def also_deliver_to(self, on_batch: Callable[[EventBatch], None]) -> None:
+        """Add a second receiver of the batches."""
+        first = self._on_batch
+
+        def to_both(batch: EventBatch) -> None:
+            first(batch)
+            on_batch(batch)
+
+        self._on_batch = to_both
+
     def claim_again(self, claim: Claim) -> None:
         """Repeat the claim of the name, in this form."""
         if not self._opened:

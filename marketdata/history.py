@@ -72,6 +72,7 @@ class TradeHistory:
         """Rises whenever candles may have changed."""
         self.is_whole = False
         """Whether no missed messages remain to be read."""
+        self._has_new_gap = asyncio.Event()
         self._path = path
         self._zone = zone
         self._calendar_due_s = 0.0
@@ -211,6 +212,7 @@ class TradeHistory:
             text = "%d trades are waiting for their date or the disk: they will be read again"
             log.error(text, MAX_WAITING)
             await self._do(lambda store: store.skip(end))
+            self._has_new_gap.set()
         if self.damage:
             self._waiting.drop_before(self._depth.next_sequence_number)
         if self.damage or self._written >= self._depth.next_sequence_number:
@@ -243,10 +245,13 @@ class TradeHistory:
     async def _fill_gaps(self) -> None:
         """Fill the gaps one at a time, newest first."""
         while True:
+            self._has_new_gap.clear()
             gaps = await self._do(lambda store: store.gaps)
             self.is_whole = gaps == []
             if gaps:
                 await self._fill(gaps[-1])
+            elif self.is_whole:
+                await self._has_new_gap.wait()
             await asyncio.sleep(INTERVAL_S)
 
     async def _fill(self, gap: tuple[int, int]) -> None:

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from cluster import system
+from marketdata.activity import LogActivity
 from marketdata.history import TradeHistory
 from marketdata.index_candles import Sample
 from marketdata.nodes import Nodes
@@ -70,10 +71,12 @@ class LiveIndices:
         self._waiting: deque[Sample] = deque(maxlen=SAMPLES_WAITING_MAX)
         self._has_waiting = asyncio.Event()
 
-    async def follow(self) -> None:
+    async def follow(self, activity: LogActivity) -> None:
         """Read the levels until canceled."""
         while True:
             self.take(await next_levels(self._nodes), system.time_ns())
+            if not self.by_name:
+                await activity.rest()
 
     def take(self, levels: Levels, now_ns: int) -> None:
         """Publish levels. Candles get those of market hours, and the close that ends them,

@@ -19,6 +19,7 @@ from cluster.client import ClusterClient
 from cluster.gaps import Gap
 from cluster.server.failures import report_failure
 from cluster.ticks import next_tick
+from marketdata.activity import LogActivity
 from marketdata.arrivals import Arrivals
 from marketdata.candle_retention import expire_candles
 from marketdata.candle_store import file_name
@@ -74,6 +75,7 @@ class LiveBooks:
         self.arrivals = Arrivals(system.current().time_ns) if settings.notes_arrivals else None
         self.followers: list[Follower] = []
         self.nodes = Nodes(cluster, settings.nodes, session)
+        self._activity = LogActivity(cluster)
         filler = GapFiller(self.nodes, self._spawn)
         self.receiver: FeedReceiver = FeedReceiver(
             settings.lines,
@@ -202,7 +204,7 @@ class LiveBooks:
         self._spawn(self.history.follow(depth))
         self.receiver.continue_at(first)
         self._spawn(self._follow_revisions())
-        self._spawn(self.indices.follow())
+        self._spawn(self.indices.follow(self._activity))
         self._spawn(self.indices.write_candles())
         if kept_days := self._settings.intraday_candle_days:
             self._spawn(expire_candles(self.history, self.nodes, kept_days))
@@ -222,6 +224,8 @@ class LiveBooks:
             if revision not in (None, taken) and await self._take_facts():
                 taken = revision
             await next_tick(POSITION_INTERVAL_S if revision is None else REVISION_INTERVAL_S)
+            if revision is not None and revision == taken:
+                await self._activity.rest()
 
     async def _take_facts(self) -> bool:
         """Correct all books, page by page; False if that must be tried again."""

@@ -55,6 +55,8 @@ class ConsumerRunner:
         """The source no longer has the next event."""
         self.reached_ns = 0
         """The time of the position; 0 if it is not known."""
+        self.has_worked = asyncio.Event()
+        """Set after each call of the consumer. The task that waits for it clears it."""
         self._consumer, self._source = consumer, source
         self._skip: Missed | None = None
         self._failing: FailingEvent | None = None
@@ -201,6 +203,7 @@ class ConsumerRunner:
             )
         finally:
             self._busy_since_s = None
+            self.has_worked.set()
 
     def _note_problem(self, error: BaseException) -> None:
         self.failures += 1

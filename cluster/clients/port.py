@@ -88,6 +88,8 @@ from cluster.ticks import next_tick
 from cluster.upgrades import TooNew
 
 _SILENCE_S: Final = 10.0
+_WAKE_AFTER_S: Final = 0.01
+"""The reports of the order that ends a quiet time go first."""
 _LEAVING_MAX: Final = 64
 _WRITE_BUFFER_BYTES: Final = 4 << 20
 _REFUSALS_MAX: Final = 100
@@ -287,18 +289,29 @@ class ClientPort:
     async def _watch(self) -> None:
         """Once per second: log refusals, send positions and abort silent connections."""
         while True:
+            event_seq = self.events.next_event_seq
             await next_tick(1)
+            if self.events.next_event_seq == event_seq:
+                self.events.call_after_next_append(self._wake_clients)
             if self._refusals:
                 text = "client port: %d connections were refused or displaced; last reason: %s"
                 logger.warning(text, self._refusals, self._last_refusal)
                 self._refusals = 0
+            self._send_positions()
             for connection in self.connections:
-                connection.stream.send_position()
                 if (
                     self.is_reading
                     and self.runtime.time() - connection.last_received_s > _SILENCE_S
                 ):
                     connection.abort()
+
+    def _wake_clients(self) -> None:
+        """Clients ask nothing while the log is quiet (marketdata/activity.py)."""
+        self.runtime.call_later(_WAKE_AFTER_S, self._send_positions)
+
+    def _send_positions(self) -> None:
+        for connection in self.connections:
+            connection.stream.send_position()
 
 
 class ClientConnection(TcpConnection):

@@ -190,7 +190,7 @@ class Readers:
         if reading.next_event_seq < self._events.next_event_seq:
             self._gather()
         else:
-            self._events.on_next_append = self._gather
+            self._events.call_after_next_append(self._gather)
         if not self._is_beating:
             self._is_beating = True
             self._plan_beat()
@@ -206,7 +206,7 @@ class Readers:
             if reading.next_event_seq < self._events.next_event_seq:
                 self._queue(reading)
         if self._waiting:
-            self._events.on_next_append = self._gather
+            self._events.call_after_next_append(self._gather)
 
     def _plan_beat(self) -> None:
         self._runtime.call_later(until_tick_s(self._runtime.time(), HEARTBEAT_S / 2), self._beat)

@@ -28,6 +28,7 @@ from cluster.server.disk_reserve import RESERVE
 from cluster.server.failures import report_failure
 from cluster.server.small_files import write_file
 from cluster.storage.segment import JournalError
+from cluster.waits import wait_at_most
 
 UNWRITTEN_ROWS_MAX: Final = 200_000
 """Rows that may wait for the disk. Beyond them `Writer.add` blocks."""
@@ -248,6 +249,7 @@ class Writer(Generic[Row]):
         self._rows: list[Row] = []
         self._added_count = self._committed_count = 0
         self._has_ended = False
+        self._has_work = asyncio.Event()
         self._is_awaited = asyncio.Event()
         self._has_committed = asyncio.Event()
         self._thread = system.executor(1, "database-write")
@@ -267,6 +269,7 @@ class Writer(Generic[Row]):
         self._rows += rows
         self._added_count += len(rows)
         self.position = position
+        self._has_work.set()
         if len(self._rows) > UNWRITTEN_ROWS_MAX:
             self._is_awaited.set()
             if not self._transaction.done():
@@ -300,10 +303,9 @@ class Writer(Generic[Row]):
         self._has_ended = True
 
     async def _write(self) -> None:
-        while True:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._interval_s):
-                    await self._is_awaited.wait()
+        while await self._has_work.wait():
+            await wait_at_most(self._is_awaited, self._interval_s)
+            self._has_work.clear()
             self._is_awaited.clear()
             rows, self._rows, position = self._rows, [], self.position
             if rows or position != self.committed:

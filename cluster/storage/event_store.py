@@ -64,6 +64,12 @@ class Record(NamedTuple):
     packed: bytes
 
 
+class _Calls(dict[Callable[[], None], None]):
+    def __call__(self) -> None:
+        for call in self:
+            call()
+
+
 class EventStore:
     """Batches of events, appended in order and read from any event number.
 
@@ -94,8 +100,7 @@ class EventStore:
         self._block_bytes = block_bytes
         self.next_event_seq = resume_at
         """Number that the next event will have."""
-        self.on_next_append: Callable[[], None] | None = None
-        """Called once, after the next batch with events."""
+        self.on_next_append: _Calls | None = None
         assert recent_records > 0, f"recent_records is {recent_records}"
         self._recent_limits = recent_records, recent_events, recent_bytes
         self._recent: deque[tuple[int, bytes]] = deque()
@@ -130,6 +135,12 @@ class EventStore:
     def first_event_seq(self) -> int:
         """Number of the oldest event that can be read."""
         return self._files.first_number
+
+    def call_after_next_append(self, call: Callable[[], None]) -> None:
+        """Call a function once, after the next batch with events, however often it is given."""
+        if self.on_next_append is None:
+            self.on_next_append = _Calls()
+        self.on_next_append[call] = None
 
     def append(self, batch: AppliedBatch) -> None:
         """Take the next batch; one without events is skipped. Raises EventStoreError if the disk is

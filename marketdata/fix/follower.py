@@ -20,6 +20,7 @@ from cluster.client import ClusterClient
 from cluster.gaps import Gap
 from cluster.server.failures import report_failure
 from cluster.ticks import next_tick
+from marketdata.activity import LogActivity
 from marketdata.depth import FeedError
 from marketdata.fix.market import Market
 from marketdata.fix.subscriptions import Subscriber, Subscriptions
@@ -62,6 +63,7 @@ class FeedFollower:
         """The owner of `cluster` starts and closes it. `where` is that of Subscriptions."""
         self._where = where
         self._cluster = cluster
+        self._activity = LogActivity(cluster)
         self._node_ids = node_ids
         self._lines = lines
         self._silent_after_s = silent_after_ms / 1_000
@@ -125,7 +127,9 @@ class FeedFollower:
 
     async def _new_run(self) -> _Run:
         nodes = Nodes(self._cluster, self._node_ids, self._lines.session)
-        run = self._run = _Run(self._cluster, nodes, self._lines, self._silent_after_s)
+        run = self._run = _Run(
+            self._cluster, self._activity, nodes, self._lines, self._silent_after_s
+        )
         await run.receiver.start()
         return run
 
@@ -146,7 +150,12 @@ class _Run:
     """The feed from one snapshot on. `broken` gets the reason why it cannot be continued."""
 
     def __init__(
-        self, cluster: ClusterClient, nodes: Nodes, lines: LineSettings, silent_after_s: float
+        self,
+        cluster: ClusterClient,
+        activity: LogActivity,
+        nodes: Nodes,
+        lines: LineSettings,
+        silent_after_s: float,
     ) -> None:
         self.hub: Subscriptions | None = None
         self.is_open = False
@@ -162,11 +171,13 @@ class _Run:
             on_lost=self._break,
         )
         self._cluster = cluster
+        self._activity = activity
         self._nodes = nodes
         self._names = InstrumentNames(partial(cluster.query, "node"), {})
         self._silent_after_s = silent_after_s
         self._tasks: set[asyncio.Task[None]] = set()
         self._has_stale_pages = asyncio.Event()
+        self._is_in_doubt = asyncio.Event()
         self._polled_s = system.monotonic()
         """When the leader last reported the feed's position."""
 
@@ -184,6 +195,7 @@ class _Run:
             self._read_names,
             self._read_levels,
             self._read_details,
+            self._follow_revisions,
             self._poll,
             self._watch,
         ):
@@ -244,6 +256,7 @@ class _Run:
     async def _read_names(self, hub: Subscriptions) -> None:
         while True:
             await asyncio.sleep(NAMES_S)
+            await self._activity.rest()
             hub.market.take_names(await self._names.read())
             if hub.market.restated:
                 hub.wake()
@@ -255,6 +268,8 @@ class _Run:
             if levels is not None and (levels.indices or hub.market.indices):
                 hub.market.take_levels(levels.indices, system.time_ns())
                 hub.wake()
+            elif levels is not None:
+                await self._activity.rest()
             levels = await next_levels(self._nodes)
 
     async def _read_page(self, market: Market, index: int) -> bool:
@@ -269,23 +284,34 @@ class _Run:
             await asyncio.sleep(_STEP_S)
         return market.take_page(index, page, asked_at)
 
-    async def _poll(self, hub: Subscriptions) -> None:
-        """Ask the leader for changes that the feed does not report, for its position while the
-        lines are silent, and whether it still has the messages that are missing."""
-        nodes, receiver, known = self._nodes, self.receiver, None
+    async def _follow_revisions(self, hub: Subscriptions) -> None:
+        """Ask the leader for changes that the feed does not report."""
+        known = None
         while True:
-            if (revision := await nodes.revision()) not in (None, known):
+            if (revision := await self._nodes.revision()) not in (None, known):
                 known = revision
                 hub.market.outdate_details()
                 self._has_stale_pages.set()
-            if self._silent_s() > self._silent_after_s / 2 and (position := await nodes.position()):
+            await next_tick(POLL_S)
+            if revision is not None:
+                await self._activity.rest()
+
+    async def _poll(self, _: Subscriptions) -> None:
+        """Ask the leader for its position while the lines are silent, and whether it still has the
+        messages that are missing."""
+        nodes, receiver = self._nodes, self.receiver
+        while await self._is_in_doubt.wait():
+            self._is_in_doubt.clear()
+            if self._seems_silent() and (position := await nodes.position()):
                 self._polled_s = system.monotonic()
                 receiver.announce(position)
             if receiver.missing and (first_kept := await nodes.first_kept()):
                 wanted = nodes.gaps.number_after(receiver.next_sequence_number - 1)
                 if wanted < first_kept:
                     self._break(f"message {wanted} is missing, and the nodes no longer have it")
-            await next_tick(POLL_S)
+
+    def _seems_silent(self) -> bool:
+        return self._silent_s() > self._silent_after_s / 2
 
     def lines_heard(self) -> int:
         """The number of lines that do not count as silent."""
@@ -302,6 +328,8 @@ class _Run:
         receiver, number, moved_s = self.receiver, 0, 0.0
         while True:
             now_s = system.monotonic()
+            if receiver.missing or self._seems_silent():
+                self._is_in_doubt.set()
             if not receiver.missing or receiver.next_sequence_number != number:
                 number, moved_s = receiver.next_sequence_number, now_s
             if now_s - moved_s > GAP_S:

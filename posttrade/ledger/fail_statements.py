@@ -216,6 +216,8 @@ class StatingFollower:
             await next_tick(_POLL_S)
             found = self._ledger.open_items
             if found is None or found is done:
+                await self._follower.has_worked.wait()
+                self._follower.has_worked.clear()
                 continue
             rows = await asyncio.to_thread(rows_of, found.fails, found.absent)
             try:

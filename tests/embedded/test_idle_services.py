@@ -40,10 +40,13 @@ def watched():
 
         return call
 
-    def count():
+    def count(seconds=SECONDS, *, since_last=False):
+        if not since_last:
+            calls.clear()
+        exchange.advance(seconds=seconds)
+        found = calls.copy()
         calls.clear()
-        exchange.advance(seconds=SECONDS)
-        return calls.copy()
+        return found
 
     with pytest.MonkeyPatch.context() as patch:
         for (owner, name), label in LABELS.items():
@@ -59,7 +62,7 @@ def idle(watched):
 
 
 def test_timers_share_the_turns_of_the_loop(idle):
-    assert 0 < idle["turn"] <= 110 * SECONDS
+    assert 0 < idle["turn"] <= 75 * SECONDS
 
 
 def test_pings_are_not_decoded(idle):
@@ -70,6 +73,15 @@ def test_pings_are_not_decoded(idle):
 def test_nodes_compute_no_status_that_is_unwanted_or_unchanged(idle):
     assert idle["decoded status"] > 0
     assert idle["condition"] == idle["summary"] == 0
+
+
+def test_market_data_asks_rarely_until_the_log_moves(watched, idle):
+    assert max(idle["decoded revision"], idle["decoded indices"]) <= 2
+    exchange, count = watched
+    for verb in ("halt", "resume"):
+        count(seconds=4.3)
+        exchange.run(f"market {verb} AAPL")
+        assert count(seconds=0.05, since_last=True)["decoded revision"] >= 2
 
 
 def test_nodes_with_room_send_no_reports_about_their_disks(idle):

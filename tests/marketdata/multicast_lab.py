@@ -122,6 +122,7 @@ class Lab:
         batch = self.flow.batch(commands) if commands else self.flow.opening()
         for publisher in self.nodes.sinks.values():
             publisher.on_batch(batch)
+        self.cluster.send_position()
 
     async def publish_many(self, batches: int, commands: int = 10) -> None:
         for _ in range(batches):

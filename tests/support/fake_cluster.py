@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import native
-from cluster.client import ConnectionState, EventBatch, QueueFull
+from cluster.client import ClusterClient, ConnectionState, EventBatch, QueueFull
 from cluster.codec import (
     FrameKind,
     Refusal,
@@ -318,6 +318,8 @@ class FakeClusterClient:
     def reader(self, *, kinds=None, owners=None, categories=None, patience_s=None) -> FakeReader:
         return FakeReader(self._cluster, kinds, owners)
 
+    also_deliver_to = ClusterClient.also_deliver_to
+
     def set_ready(self) -> None:
         self.state = ConnectionState.READY
         if self._on_state is not None:
@@ -415,6 +417,9 @@ class FakeClusterClient:
             self._cluster.apply(*commands, joins_last=joins_last)
             self._applied += len(commands)
             self._cluster.entries[-1].answers[self] = self._applied
+
+    def send_position(self) -> None:
+        self._on_batch(EventBatch(0, self.last_event_seq, self._answered, []))
 
     def deliver(self) -> None:
         """Report the entries that are new."""
