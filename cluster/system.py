@@ -43,7 +43,7 @@ class Helper(Protocol):
 class System:
     """The operating system, for a service that has a process to itself."""
 
-    owns_process = True
+    owns_process = has_lasting_files = True
     is_killed = False
     """Only an embedded service runs on after its kill."""
 
@@ -251,3 +251,12 @@ def sync(descriptor: int, call: Callable[[int], object] | None = None) -> None:
 def sync_data(descriptor: int) -> None:
     """The same for the content of a file alone."""
     sync(descriptor, getattr(os, "fdatasync", os.fsync))
+
+
+def sync_path(path: Path) -> None:
+    """`sync` for a file or a folder that is not open."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        sync(descriptor)
+    finally:
+        os.close(descriptor)

@@ -53,11 +53,7 @@ def write_file(
     finally:
         temporary.unlink(missing_ok=True)
     if is_synced:
-        folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            system.sync(folder)
-        finally:
-            os.close(folder)
+        system.sync_path(path.parent)
 
 
 def is_missing_or_empty(path: Path) -> bool:

@@ -118,6 +118,12 @@ def _mark_of(path: Path) -> Path:
     return path.with_name(f"{path.name}.damaged")
 
 
+def usual_syncing() -> str:
+    """The pragma with which a power failure may undo the last transactions, each with its position.
+    The temporary files of an embedded exchange need not survive one."""
+    return f"synchronous = {'NORMAL' if system.current().has_lasting_files else 'OFF'}"
+
+
 def open_database(path: Path, migrations: Sequence[Migration] = ()) -> sqlite3.Connection:
     """Open or create a file, and bring it to the version `len(migrations)`. Migration N leads from
     version N to N + 1, in one transaction. Without migrations the version is not checked.
@@ -138,9 +144,8 @@ def open_database(path: Path, migrations: Sequence[Migration] = ()) -> sqlite3.C
                 f"{path} has version {version}, and this program reads up to {len(migrations)}: "
                 "start the release that has written it"
             )
+        connection.execute(f"PRAGMA {usual_syncing()}")
         connection.execute("PRAGMA journal_mode = WAL")
-        # A power failure may undo the last transactions, each with its position.
-        connection.execute("PRAGMA synchronous = NORMAL")
         connection.execute("PRAGMA temp_store = MEMORY")
         for number, migration in enumerate(migrations[version:], version + 1):
             with connection:

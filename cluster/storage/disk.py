@@ -300,11 +300,7 @@ class RealDisk:
         os.unlink(path)
 
     def sync_directory(self, path: Path) -> None:
-        descriptor = os.open(path, os.O_RDONLY)
-        try:
-            system.sync(descriptor)
-        finally:
-            os.close(descriptor)
+        system.sync_path(path)
 
     def lock(self, path: Path) -> Callable[[], None]:
         """flock on the directory itself, which leaves no file behind. A forked child shares the

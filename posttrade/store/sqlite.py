@@ -15,7 +15,7 @@ from typing import Final
 
 import native
 from cluster.folders import make_folder
-from cluster.storage.database import statement_remedy
+from cluster.storage.database import statement_remedy, usual_syncing
 from posttrade.consumer import Unavailable
 from posttrade.store.database import Database, Location, Parameters, Row
 from posttrade.store.packed_rows import PackedRows, in_pieces
@@ -38,7 +38,6 @@ _OPENING: Final = threading.Lock()
 _OF_A_NEW_FILE: Final = ("page_size = 8192", f"auto_vacuum = {_INCREMENTAL}")
 _WRITER_SETTINGS: Final = (
     "journal_mode = WAL",
-    "synchronous = NORMAL",  # a power failure loses rows together with their position
     "cache_size = -65536",  # KiB
     "wal_autocheckpoint = 8192",  # pages
     f"journal_size_limit = {128 << 20}",
@@ -79,7 +78,8 @@ class Sqlite(Database):
             try:
                 with _OPENING if writes else nullcontext():
                     is_new = writes and not location.path.stat().st_size
-                    for setting in _OF_A_NEW_FILE * is_new + _WRITER_SETTINGS * writes:
+                    settings = usual_syncing(), *_OF_A_NEW_FILE * is_new, *_WRITER_SETTINGS
+                    for setting in settings * writes:
                         self._db.execute(f"PRAGMA {setting}")
             except sqlite3.Error:
                 self._db.close()

@@ -28,7 +28,6 @@ from replicated_exchange.embedded.commands import Command, Outcome
 from replicated_exchange.embedded.configuration import Members, write_configuration, write_positions
 from replicated_exchange.embedded.driver import Driver
 from replicated_exchange.embedded.forked_child import let_go
-from replicated_exchange.embedded.host import Host
 from replicated_exchange.embedded.loop import EmbeddedLoop
 from replicated_exchange.embedded.services import PATIENCE_S, EmbeddedError, Services
 from replicated_exchange.live.trader import Trader
@@ -462,10 +461,9 @@ os.register_at_fork(after_in_child=_leave_all_to_parent)
 async def _prepare(
     write: Callable[[], Config], start: str | datetime | None, *, syncs: bool
 ) -> Services:
-    def sync_files(host: Host) -> None:
-        host.on_sync = lambda descriptor, call: call(descriptor)
-
-    services = Services(write(), sync_files if syncs else None)
+    services = Services(write())
+    if syncs:
+        services.loop.sync_files()
     if start is not None and (clock := services.loop.clock) is not None:
         clock.suspend(_ns_of(start, services.config.trading_day.time_zone) - clock.time_ns())
     return services

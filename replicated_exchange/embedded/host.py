@@ -35,7 +35,7 @@ class Host(system.System):
     """The System of a service, of a command, or of the clients. Each callback of the loop belongs
     to the host that its context names."""
 
-    owns_process = False
+    owns_process = has_lasting_files = False
 
     def __init__(
         self,
@@ -68,6 +68,11 @@ class Host(system.System):
 
     def __repr__(self) -> str:
         return f"<Host {self.name}>"
+
+    def sync_files(self) -> None:
+        """Wait for the disk as a process does, because the files outlast the exchange."""
+        self.has_lasting_files = True
+        self.on_sync = lambda descriptor, call: call(descriptor)
 
     def context(self) -> Context:
         """A new context whose code belongs to this host."""

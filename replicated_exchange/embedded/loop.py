@@ -82,6 +82,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         self._outside_count = 0
         self._children: list[asyncio.SubprocessTransport] = []
         self._held: dict[Host, list[asyncio.Handle]] = {}
+        self._syncs = False
         self.clients = self.new_host("clients")
         """The host of the user's own code. Its threads are real."""
 
@@ -90,7 +91,15 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         self._host_names[name] += 1
         seed = f"{self._seed}/{name}/{self._host_names[name]}"
         chance = Random(seed) if repeats and self._seed is not None else None
-        return Host(name, self, self.clock, chance)
+        host = Host(name, self, self.clock, chance)
+        if self._syncs:
+            host.sync_files()
+        return host
+
+    def sync_files(self) -> None:
+        """Let the clients and all later hosts wait for the disk."""
+        self._syncs = True
+        self.clients.sync_files()
 
     def call(self, work: Callable[[], T]) -> T:
         """Run the loop in this thread until a function returns, which may use `block`."""

@@ -21,6 +21,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster import system
 from harness.deadlines import scaled
 from protocols import fix
 from replicated_exchange import CommandFailed, EmbeddedError, Exchange
@@ -285,6 +286,16 @@ def test_a_service_that_fails_is_reported_with_its_log(tmp_path):
         exchange.close()
     log = (tmp_path / "kept/data/log/gateway-fix.log").read_text()
     assert re.search(r"^2027-03-01T15:00:\S+ ERROR .*in use", log, re.MULTILINE)
+
+
+@pytest.mark.parametrize("is_kept", [True, False])
+def test_services_and_commands_sync_only_a_folder_that_is_kept(tmp_path, monkeypatch, is_kept):
+    synced = set()
+    for name in ("fsync", "fdatasync"):
+        monkeypatch.setattr(os, name, lambda _: synced.add(getattr(system.current(), "name", "")))
+    with Exchange(start=MONDAY, folder=tmp_path / "kept" if is_kept else None) as exchange:
+        exchange.run("backup", tmp_path / "backup")
+    assert [name in synced for name in ("node-1", "backup")] == [is_kept, is_kept]
 
 
 def test_the_fixture_is_fresh_reports_events_and_costs_other_runs_no_import(tmp_path):
