@@ -26,7 +26,7 @@ from replicated_exchange.embedded.clock import VirtualClock, real_monotonic
 from replicated_exchange.embedded.fibers import FiberPool, block, in_fiber
 from replicated_exchange.embedded.host import Host, host_of
 from replicated_exchange.embedded.poller import Poller
-from replicated_exchange.embedded.sockets import WholeReads, without_pacing
+from replicated_exchange.embedded.sockets import WholeReads, finish_connecting, without_pacing
 
 _LOOPBACK: Final = "127.0.0.1"
 _CLIENT_PORTS: Final = range(61_000, 65_536)
@@ -309,11 +309,16 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
     async def sock_connect(self, sock: Any, address: Any) -> None:
         if (host := host_of()) is not None and host.is_killed:
             raise ConnectionRefusedError(f"{host.name} has ended")
-        if self._seed is not None and sock.family == socket.AF_INET and address[0] == _LOOPBACK:
+        if self._seed is not None and _is_local(sock, address):
             self._choose_port(sock, address[1])
         if self.clock is not None:
             without_pacing(sock)
         await super().sock_connect(sock, address)
+
+    def _sock_connect(self, future: asyncio.Future[None], sock: Any, address: Any) -> None:
+        self._base._sock_connect(future, sock, address)
+        if self.clock is not None and not future.done() and _is_local(sock, address):
+            finish_connecting(sock)
 
     def _start_serving(self, factory: Any, sock: Any, *arguments: Any, **options: Any) -> None:
         if self.clock is not None:
@@ -383,6 +388,10 @@ class _Holding(deque[asyncio.Handle]):
             return cast(asyncio.Handle, handle)
         self._held[host].append(handle)
         return asyncio.Handle(int, (), handle._loop)
+
+
+def _is_local(sock: socket.socket, address: Any) -> bool:
+    return sock.family == socket.AF_INET and address[0].startswith("127.")
 
 
 def _ends(transport: asyncio.Transport) -> tuple[Any, Any]:

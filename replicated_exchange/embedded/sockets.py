@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import select
 import socket
 import termios
 from typing import Any, Final
 
 _NOTHING: Final = bytes(4)
+_SECOND_ATTEMPT_MS: Final = 200
 _FIRST_READ_BYTES: Final = 448
 """Most messages fit into a small object of Python. asyncio asks for 256 KiB, which malloc may map
 and unmap at each read."""
@@ -20,6 +22,15 @@ def without_pacing(link: socket.socket) -> None:
     if hasattr(socket, "TCP_CONGESTION"):
         with contextlib.suppress(OSError):  # it is no TCP socket
             link.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"reno")
+
+
+def finish_connecting(link: socket.socket) -> None:
+    """Block until the kernel has accepted or refused a connection within this machine. It does so
+    at once, unless an earlier connection between the same ports is in TIME_WAIT. Then a timer makes
+    the second attempt."""
+    poller = select.poll()
+    poller.register(link, select.POLLOUT)
+    poller.poll(_SECOND_ATTEMPT_MS)
 
 
 class WholeReads(socket.socket):

@@ -8,6 +8,7 @@ import socket
 import pytest
 
 from cluster import system
+from replicated_exchange.embedded.ports import free_port
 
 pytestmark = pytest.mark.embedded
 
@@ -43,3 +44,23 @@ async def test_a_burst_of_writes_arrives_in_one_read_and_in_no_time():
         assert system.monotonic() - begun_s < 0.01
         writer.close()
         far_writer.close()
+
+
+def bound_to(address):
+    link = socket.socket()
+    link.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # a free port may be in TIME_WAIT
+    link.bind(address)
+    return link
+
+
+async def test_a_refusal_takes_no_time_although_the_same_ports_were_connected_before():
+    address, own = ("127.0.0.1", free_port()), ("127.0.0.1", free_port())
+    with socket.create_server(address) as server, bound_to(own) as earlier:
+        earlier.connect(address)
+        server.accept()[0].close()  # the end that closes first stays in TIME_WAIT
+    begun_s = system.monotonic()
+    with bound_to(own) as later:
+        later.setblocking(False)
+        with pytest.raises(ConnectionRefusedError):
+            await asyncio.get_running_loop().sock_connect(later, address)
+    assert system.monotonic() - begun_s < 0.0002
