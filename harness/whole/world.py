@@ -132,8 +132,10 @@ class World:
         self.truth = Truth()
         self.events: list[tuple[int, int, Any]] = []
         """Number, time and values of all that the truth has taken."""
-        self.price_reports: list[Any] = []
-        """The ReportVenue commands that have been submitted."""
+        self.price_reports: list[tuple[int, Any]] = []
+        """The ReportVenue commands that have been submitted, with their numbers."""
+        self.before_command: dict[int, int] = {}
+        """For each command of `nodes` that is its first in a log entry, the event before that."""
         self.after_catch_up: list[Callable[[], None]] = []
         """Called when the truth is level with the leader, which it is after each command."""
         self.keys: dict[str, Key] = {}
@@ -218,6 +220,7 @@ class World:
 
     def take(self, batch: EventBatch) -> None:
         """Give events to the truth."""
+        self.before_command[batch.answered + 1] = batch.last_event_seq
         for seq, event in batch.events:
             self.truth.take(seq, batch.time_ns, event)
             self.events.append((seq, batch.time_ns, event))

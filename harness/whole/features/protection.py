@@ -43,11 +43,10 @@ def set_routing(world: World, *, protects: bool) -> None:
 
 def report_prices(world: World, report: tuple[Any, ...]) -> None:
     """Submit a ReportVenue. It has no event, so a refused fill in the same frame marks its place
-    among the events."""
+    among the events. The leader may end a log entry between the two."""
     mark = str(len(world.price_reports))
-    world.price_reports.append(report)
     fill = CommandKind.FILL_CHILD, OF_THE_ROUTER, report[2], _NO_CHILD, mark, 1, 1
-    world.nodes.submit_all((fill, report))
+    world.price_reports.append((world.nodes.submit_all((fill, report)), report))
 
 
 @operation
@@ -98,10 +97,18 @@ def in_log_order(
     """Give each ReportVenue to `report` and each event to `take`, with their times. A corporate
     action appears as further reports that empty its instrument."""
     actions = PricesAfterActions(report)
-    for _, time_ns, values in world.events:
+    late, before = None, 0
+    for seq, time_ns, values in world.events:
+        if late is not None and seq > before:
+            actions.report(late, time_ns)
+            late = None
         event = decode(values)
         if isinstance(event, VenueReportRefused) and event.child_id == _NO_CHILD:
-            actions.report(world.price_reports[int(event.exec_id)], time_ns)
+            number, command = world.price_reports[int(event.exec_id)]
+            if before := world.before_command.get(number, 0):
+                late = command
+            else:
+                actions.report(command, time_ns)
         else:
             actions.take(event)
             take(event, time_ns)
