@@ -201,6 +201,11 @@ KINDS: Final = (
         *_SESSIONS,
     ),
     Kind(
+        "marks by which a FIX gateway notices a power failure",
+        tuple(f"{folder}/{name}" for name in ("unsynced", "machine-failed") for folder in _FIX),
+        *_TRANSIENT,
+    ),
+    Kind(
         "FIX sequence numbers and sent messages",
         tuple(f"{folder}/*.store" for folder in _FIX),
         Format.FIX_STORE,

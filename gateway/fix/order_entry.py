@@ -159,6 +159,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
 
     clients_field = "sessions"
     needs_all_past_events = False
+    has_lost_power = False
+    """Whether a failure of the machine has made old copies of the stores (power_failures.py)."""
     _reporter: Reporter = staticmethod(application_message)
     _session_class: type[ClientSession] = ClientSession
     _core_reads = _core_writes = True
@@ -566,7 +568,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             if session.receipt.is_owed and session.is_unused and int(logon.get(34) or 0) > 1:
                 problem = FOLDER_IS_LOST
             if not is_acceptable(logon, session.store.numbering.next_logon, session.fix.next_in):
-                problem = must_reset(session.store.numbering)
+                problem = must_reset(session.store.numbering, self.has_lost_power)
         if problem is not None:
             self._act(session, session.fix.logout(problem, now_ns), now_ns)
             return
@@ -590,7 +592,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         session.redelivery, session.opening_since_ns = one, now_ns
         one.add((LOGON, encode_body(fix.logon_answer(logon, 2))), now_ns, is_admin=True)
         if session.store.numbering.next_logon:
-            one.add(restore_news(session.store.numbering), now_ns)
+            one.add(restore_news(session.store.numbering, self.has_lost_power), now_ns)
         wanted = one.copy_piece(now_ns)
         if one.left:
             ask, done = partial(self._ask_for_events, session), partial(self._on_copied, session)
@@ -702,7 +704,11 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         session.receipt.logged_on(version, 0 if is_reset else session.store.last_event_seq, now_ns)
         if (numbering := session.store.numbering).next_logon:
             if not is_redelivered:
-                self._send(session, *restore_news(numbering), format_utc_timestamp(now_ns))
+                self._send(
+                    session,
+                    *restore_news(numbering, self.has_lost_power),
+                    format_utc_timestamp(now_ns),
+                )
             if is_reset and not is_redelivered:
                 session.note_news_read()
             else:
@@ -729,7 +735,9 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             return
         numbering, now_ns = session.store.numbering, self.clock_ns()
         if numbering.next_logon == NextLogon.GETS_NEWS:
-            self._send(session, *restore_news(numbering), format_utc_timestamp(now_ns))
+            self._send(
+                session, *restore_news(numbering, self.has_lost_power), format_utc_timestamp(now_ns)
+            )
             session.note_news_read()
         else:
             self._log_out(session, MUST_RESET, now_ns)

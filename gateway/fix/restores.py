@@ -34,6 +34,10 @@ _MOVED: Final = (
     "The exchange has moved to this site. Log on with ResetSeqNumFlag(141)=Y; the reports that "
     "you have missed follow"
 )
+_POWER_WAS_LOST: Final = (
+    "The gateway's machine has failed. Log on with ResetSeqNumFlag(141)=Y; the reports that you "
+    "have missed follow"
+)
 FOLDER_IS_LOST: Final = (
     "The gateway has lost the messages of this session. Log on with ResetSeqNumFlag(141)=Y; the "
     "reports that you have missed follow"
@@ -61,10 +65,12 @@ def _next_logon_of_copy(was_cut: bool) -> NextLogon:
     return NextLogon.RESETS if was_cut else NextLogon.CONTINUES
 
 
-def mark_as_copy(path: Path) -> None:
+def mark_as_copy(path: Path, *, unless_unused: bool = False) -> None:
     """Mark a store that is restored without the nodes, where no event may report the loss of its
     later messages. Raises OSError."""
     with closing(SessionStore(path, sync=True)) as store:
+        if unless_unused and not (store.received_through or store.resets):
+            return
         wanted = max(store.numbering.next_logon, _next_logon_of_copy(is_cut(store)))
         is_only_copy = store.numbering.is_only_copy or not store.numbering.next_logon
         store.append_numbering(
@@ -92,8 +98,10 @@ def forget_deleted_position(folder: Path, oldest_event_seq: int) -> None:
             progress.write(0)
 
 
-def must_reset(numbering: Numbering) -> str:
+def must_reset(numbering: Numbering, has_lost_power: bool = False) -> str:
     """Text(58) for a Logon that is not acceptable."""
+    if numbering.is_only_copy and has_lost_power:
+        return _POWER_WAS_LOST
     return _MOVED if numbering.has_moved else MUST_RESET
 
 
@@ -126,8 +134,13 @@ def is_too_low(logout: FixMessage) -> bool:
     return "too low" in (logout.get(58) or "").lower()
 
 
-def restore_news(numbering: Numbering) -> Message:
+def restore_news(numbering: Numbering, has_lost_power: bool = False) -> Message:
     """News(B) for a client after a restore or a rescue."""
+    if numbering.is_only_copy and has_lost_power:
+        return news(
+            "The gateway's machine has failed",
+            "No order or trade is lost. Discard the reports whose ExecID(17) you know",
+        )
     if numbering.is_only_copy:
         return news(
             "The messages of this session were restored from a backup",

@@ -20,9 +20,11 @@ from gateway.fix.connection import Connection
 from gateway.fix.drop_copy import DropCopy
 from gateway.fix.faults.order_entry import FaultyConnection, FaultyOrderEntry
 from gateway.fix.order_entry import OrderEntry
+from gateway.fix.power_failures import close_folder, open_folder
 from gateway.fix.receipts import decoded, encoded
 from gateway.fix.session_layer.session import SessionState
 from gateway.fix.session_layer.settings import FixGatewaySettings
+from gateway.fix.session_layer.store import store_path
 from gateway.metrics import Gauge
 from gateway.process import ClusterFactory
 from gateway.session_process import SessionGateway
@@ -71,6 +73,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         """The stamp of the latest note that was read of each site."""
 
     def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> OrderEntry:
+        has_lost_power = self._open_folder()
         self._fix = order_entry = self._order_entry_class(
             self.settings,
             clock_ns=system.current().time_ns,
@@ -78,12 +81,18 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
             run_aside=self._threads.run_aside,
             observe_latency_s=self._metrics.observe_latency_s,
         )
+        order_entry.has_lost_power = has_lost_power
         order_entry.is_rebuilding = order_entry.from_event_seq == FROM_OLDEST_EVENT
         if self._notes is not None:
             every_s = _RECEIPT_WITH_SITES_S if self._notes.site else _RECEIPT_S
             order_entry.receipt_ns = every_s * NS_PER_SECOND
         self._metrics.register(order_entry.counters, self._gauges())
         return order_entry
+
+    def _open_folder(self) -> bool:
+        folder = self.settings.data_dir
+        stores = [store_path(folder, name) for name in self.settings.sessions]
+        return open_folder(folder, stores, syncs=self.settings.store_sync)
 
     def _gauges(self) -> dict[str, Gauge]:
         order_entry = self._fix
@@ -178,6 +187,8 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
                 self._write_receipts()
                 if self._notes is not None:
                     await self._notes.flush(_KEEP_S)
+                with suppress(OSError):  # the mark stays
+                    close_folder(self.settings.data_dir)
         finally:
             if last is not None:
                 last.cancel()

@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import stat
 import struct
+from collections import Counter
 from pathlib import Path
 from random import Random
 from typing import Final
@@ -33,6 +34,8 @@ class Disks:
 
     def __init__(self, config: Config, links: Path) -> None:
         self._config, self._links = config, links
+        self.power_failures: Counter[str] = Counter()
+        """By service."""
         self._synced: dict[int, bytes] = {}
         self._written_frames: dict[bytes, int] = {}
         """By the salt of a log."""
@@ -40,6 +43,7 @@ class Disks:
 
     def watch(self, host: Host) -> None:
         """Note each sync of a service."""
+        host.boots = self.power_failures[host.name.rpartition("/")[2]]
         host.on_sync = lambda descriptor, _: self._on_sync(host.name, os.fstat(descriptor))
 
     def _files(self, name: str) -> list[Path]:
@@ -74,6 +78,7 @@ class Disks:
         """Kill a service; with `power`, its machine fails. Returns how many files lose writes."""
         on_disk: dict[Path, bytes] = {}
         shortened = []
+        self.power_failures[name] += power is not None
 
         def damage(image: Image) -> None:
             for path, file in image.items():

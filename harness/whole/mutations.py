@@ -7,6 +7,7 @@ from typing import Final
 
 from cluster.storage.database import Writer
 from gateway.fix import drop_copy
+from gateway.fix.server import FixGateway
 from gateway.fix.session_layer.store import ProgressFile, SessionStore
 from gateway.ouch import outbound
 from gateway.web import journal_tables
@@ -37,6 +38,13 @@ MISTAKES: Final = (
         SessionStore,
         "flush",
         edited("system.sync_data(self._file)"),
+    ),
+    Mutation(
+        "FIX: notice a power failure",
+        "a gateway trusts files that have lost their ends",
+        FixGateway,
+        "_open_folder",
+        edited("syncs=self.settings.store_sync", "syncs=True"),
     ),
     Mutation(
         "drop copy: fills at venues",
@@ -168,6 +176,7 @@ MISTAKES: Final = (
 FOUND_AT: Final[dict[str, int]] = {
     "FIX: store before the position moves": 3,
     "FIX: sync the store": 4,
+    "FIX: notice a power failure": 14,
     "drop copy: fills at venues": 3,
     "OUCH: broken trades": 5,
     "web: resume after the last event": 3,

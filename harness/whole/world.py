@@ -314,6 +314,11 @@ class World:
         if any(name.startswith("node-") for name in names):
             await self.exchange.wait_until_whole()
 
+    @property
+    def loses_fix_messages(self) -> bool:
+        """Whether a power failure of a FIX gateway may make its clients reset their numbers."""
+        return not (self.config.fix.store_sync or self.draw.has_spares)
+
     def write_back(self) -> None:
         """Let all writes so far reach the disks."""
         for name in self.exchange.running:

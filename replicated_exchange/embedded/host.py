@@ -57,6 +57,8 @@ class Host(system.System):
         self.is_killed = False
         """Nothing that it does reaches others any more."""
         self.is_paused = False
+        self.boots = 0
+        """How often its machine has started again."""
         self.signal_handlers: dict[int, Callable[[], object]] = {}
         self.exception_handler: Callable[[Any, dict[str, Any]], object] | None = None
         self.write_log: Callable[[logging.LogRecord], None] | None = None
@@ -91,7 +93,7 @@ class Host(system.System):
     # --- System ---
 
     def boot_id(self) -> str:
-        return super().boot_id() if self._clock is None else self._clock.boot_id
+        return super().boot_id() if self._clock is None else f"{self._clock.boot_id}/{self.boots}"
 
     def run(self, work: Coroutine[Any, Any, T], is_busy: bool = False) -> T:
         if self._is_on_loop():

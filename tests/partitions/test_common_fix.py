@@ -362,6 +362,24 @@ async def test_a_partition_that_was_away_learns_of_a_reset_and_of_a_disconnect(t
         await again.client.stop()
 
 
+async def test_a_power_failure_of_the_gateway_hides_no_report_of_any_partition(tmp_path):
+    async with trading(tmp_path) as (exchange, member):
+        store = exchange.config.data_dir / GATEWAY / "CLIENT1.store"
+        await member.rest(("EARLY", "NVDA"))
+        on_disk = store.read_bytes()
+        await member.rest(("A", "AAPL"), ("N", "NVDA"))
+        await member.client.stop()
+        await asyncio.sleep(2)  # the positions are written
+        await exchange.kill(GATEWAY)
+        store.write_bytes(on_disk)
+        exchange.spawn(GATEWAY).host.boots = 1
+        await exchange.until_ready(GATEWAY)
+        client = await ResettingClient("CLIENT1").log_on(exchange.config.fix_address("CLIENT1"))
+        again = await client.everything()
+        assert sorted(again) == [(name, "0", "0", "Y") for name in ("A", "EARLY", "N")]
+        await client.drop()
+
+
 async def restore(exchange, number, backup):
     own, only = exchange.partitions[number], ("--partition", number, "--yes")
     for name, service in sorted(own.running.items(), key=lambda e: e[0].startswith("node")):

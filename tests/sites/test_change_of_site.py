@@ -239,3 +239,26 @@ async def test_the_waiting_site_has_the_destinations_after_a_disaster(tmp_path, 
         await ann.trade(west, 102)
         await ann.gets("/a", 100, 102)
         assert "exchange.restored" in [body["type"] for _, body in ann.taken]
+
+
+async def test_a_fill_outlasts_a_power_failure_of_the_gateway_and_a_change(tmp_path, embedded_loop):
+    net = EmbeddedNetwork(embedded_loop)
+    async with embedded_sites(tmp_path, net, WITH_DROP_COPY, READER) as places:
+        east, west = places["east"], places["west"]
+        buyer = await buyer_at(east, answers=False)
+        await buyer.order("buy", "1", 50)
+        store = east.config.data_dir / "gateway-fix/CLIENT1.store"
+        on_disk = store.read_bytes()
+        await buyer.drop()
+        await sell(east, "first", 20)
+        await asyncio.sleep(2)  # the position is written
+        await east.kill("gateway-fix")
+        store.write_bytes(on_disk)
+        east.spawn("gateway-fix").host.boots = 1
+        await until_ready(east, "gateway-fix")
+        buyer = await buyer_at(east)
+        assert await buyer.everything() == [("buy", "0", "0", "Y"), *filled(20)]
+        await hand_over(west)
+        await sell(west, "second", 1)
+        await asyncio.sleep(0.5)
+        assert await (await buyer_at(west)).everything() == filled(21)

@@ -80,7 +80,7 @@ class FixSettings:
     refuses one with N. `exchange sim provoke` can make its sessions meet faults."""
     store_sync: bool = False
     """true: session stores are synced to disk (fdatasync) and survive a power failure. false: they
-    survive a killed process, but the last messages may be lost in a power failure."""
+    survive a killed process, but after a power failure the clients must reset their numbers."""
     kept_days: Annotated[int, Meta(ge=0, le=36_500, examples=[30])] = 0
     """Days for which a sent message can be resent; a request for an older one gets a gap fill.
     Reports that a client has not received yet stay longer. 0: until the numbers are reset."""

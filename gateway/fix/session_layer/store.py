@@ -599,11 +599,7 @@ class NextFile:
                 system.sync(file.fileno())
         self._path.replace(self._store_path)
         if sync:
-            folder = os.open(self._path.parent, os.O_RDONLY | os.O_DIRECTORY)
-            try:
-                system.sync(folder)
-            finally:
-                os.close(folder)
+            system.sync_path(self._path.parent)
 
     def discard(self) -> None:
         with suppress(OSError):  # a full disk may be the reason
@@ -618,6 +614,22 @@ def check_store(path: Path) -> int:
     store.close()
     store._closed.check()
     return store.last_event_seq
+
+
+def cut_to_intact_part(path: Path) -> int:
+    """Cut a store or a closed file at the first defect that a power failure has left. Returns the
+    number of its last message, or 0. Raises StoreError for a file of a later release."""
+    data, size, last_seq = path.read_bytes(), 0, 0
+    if len(data) >= FIRST_RECORD_AT and data.startswith(_MAGIC):
+        if _HEADER.unpack_from(data)[1] > FORMAT_VERSION:
+            raise StoreError(f"{path} has a later format; run the program that wrote it")
+        size = FIRST_RECORD_AT
+        while payload := payload_at(data, size):
+            size += RECORD.size + len(payload)
+            last_seq = SENT.unpack_from(payload)[1] if payload[0] == KIND_SENT else last_seq
+    if size < len(data):
+        os.truncate(path, size)
+    return last_seq
 
 
 def _is_unwritten(path: Path) -> bool:

@@ -48,6 +48,9 @@ class RecordingGateway(FixGateway):
         self._outage = OutageMonitor()
         self._options: dict[str, Any] = {}
 
+    def _open_folder(self) -> bool:
+        return False  # the log has all that a power failure takes
+
     def _new_cluster(self, **options: Any) -> ClusterClient:
         self._options = options
         return self._client

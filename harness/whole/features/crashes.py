@@ -23,11 +23,6 @@ def _power_or_not(chance: Random) -> Random | None:
     return chance if chance.random() < 0.5 else None
 
 
-def _may_lose_power(world: World, name: str) -> bool:
-    """Without fix.store_sync or a spare, the manual lets a power failure lose FIX messages."""
-    return world.config.fix.store_sync or world.draw.has_spares or name not in _FIX_GATEWAYS
-
-
 @fault
 async def kill_the_leader(world: World, chance: Random) -> None:
     await _kill(world, await world.leader(), power=_power_or_not(chance))
@@ -52,9 +47,10 @@ async def replace_a_web_gateway(world: World, chance: Random) -> None:
 
 @fault
 async def kill_the_fix_gateways(world: World, chance: Random) -> None:
-    await _kill(
-        world, *_FIX_GATEWAYS, power=chance if _may_lose_power(world, "gateway-fix") else None
-    )
+    if world.loses_fix_messages:  # a kill alone must not break the numbers
+        await _kill(world, *_FIX_GATEWAYS)
+        await asyncio.sleep(BETWEEN_S)
+    await _kill(world, *_FIX_GATEWAYS, power=chance)
 
 
 @fault
@@ -70,7 +66,7 @@ async def kill_market_data_and_post_trade(world: World, chance: Random) -> None:
 @fault
 async def cut_the_power_of_all(world: World, chance: Random) -> None:
     names = (name for name in world.exchange.running if name != NEVER_KILLED)
-    await _kill(world, *(name for name in names if _may_lose_power(world, name)), power=chance)
+    await _kill(world, *names, power=chance)
 
 
 @fault

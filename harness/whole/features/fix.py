@@ -9,6 +9,7 @@ from typing import Any
 from exchange.config.process_table import DROP_COPY, FIX, ProcessKind
 from harness.whole.client import Client, Rows
 from harness.whole.draw import Draw
+from harness.whole.fix_member import FixMember
 from harness.whole.registry import clients, settings
 from harness.whole.trader import Ticket, Trader
 from harness.whole.truth import OF_AN_ORDER, Truth, average, is_duplicate, money
@@ -83,7 +84,11 @@ def client_of(
     """A client that adds to `messages`. It has the address of the spare too, if there is one."""
     first, *spare = (each.addresses[kind.ports[0]] for each in world.config.processes(kind))
     options |= {"spare": spare[0], "heartbeat_s": 2} if spare else {}
-    return FixClient(first, name, lambda one, _: messages.append(one), **options)
+
+    def failures() -> int:
+        return world.disks.power_failures[kind.name] * world.loses_fix_messages
+
+    return FixMember(first, name, messages, failures, **options)
 
 
 class FixTrader(Trader):
