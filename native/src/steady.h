@@ -191,6 +191,12 @@ static inline int64_t whole(PyObject *number)
     return overflow ? overflow * WHOLE_MAX : Py_MAX(Py_MIN(value, WHOLE_MAX), NO_WHOLE);
 }
 
+/* Whether `whole` has not limited this value. Python takes larger terms from a peer. */
+static inline bool is_exact(int64_t value)
+{
+    return NO_WHOLE < value && value < WHOLE_MAX;
+}
+
 static inline double real(PyObject *number)
 {
     return PyFloat_Check(number) ? PyFloat_AS_DOUBLE(number) : (double)whole(number);

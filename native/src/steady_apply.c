@@ -41,6 +41,7 @@ bool read_entry(Steady *way, int64_t index, Entry *entry)
     PyObject *logged = entry_at(way, index);
     Text command = logged ? text_of_bytes(PyTuple_GET_ITEM(logged, 0)) : NO_TEXT;
     if (has_raised() || way->apply_packed == Py_None || command.size == 0 || command.at[0] != 0 ||
+        !is_exact(whole(PyTuple_GET_ITEM(logged, 2))) ||
         whole(MY(Replica, next_event_seq)) != whole(MY(EventStore, next_event_seq)))
         return false;
     hold(way, Py_NewRef(logged));

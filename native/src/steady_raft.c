@@ -37,9 +37,11 @@ static bool has_unannounced_commit(const Steady *way)
 }
 
 /* The links to those of `peers` that are connected, in their order. NULL unless each of them lacks
- * no entry, and has read all that was sent. */
+ * no entry and has read all that was sent, and the terms of the message fit. */
 static PyObject *level_links(Steady *way, PyObject *peers)
 {
+    if (!is_exact(current_term(way)) || !is_exact(term_at(way, last_index(way))))
+        return NULL;
     PyObject *links = hold(way, allocated(PyList_New(0)));
     for (Py_ssize_t i = 0; i < PyList_GET_SIZE(peers); i++) {
         PyObject *peer = PyList_GET_ITEM(peers, i), *link;
@@ -189,7 +191,7 @@ void advance(Steady *way)
     int64_t index = Py_MIN(own_index, held_by_peers(way)); /* A5 */
     if (index <= commit_index(way) || term_at(way, index) != current_term(way))
         return;
-    if (whole(MY(RaftCore, stop_index))) { /* E2 */
+    if (whole(MY(RaftCore, stop_index)) /* E2 */ || !is_exact(current_term(way))) {
         SEND(way->Consensus, _advance);
         return;
     }
@@ -299,7 +301,7 @@ bool take_next_entry(Steady *way, PyObject *peer, const AppendEntries *message)
         return false;
     PyObject *link = clear_link(way, peer);
     int64_t epoch = link ? whole(OF(link, PeerLink, epoch)) : NO_WHOLE;
-    if (epoch == NO_WHOLE || epoch == WHOLE_MAX)
+    if (!is_exact(epoch))
         return false;
     heard_leader(way, peer, message);
     if (message->has_entry) {

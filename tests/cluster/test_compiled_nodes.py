@@ -42,6 +42,11 @@ def test_damaged_frames_get_the_answers_of_python():
     assert counts["offered"] > 1_000
 
 
+@pytest.mark.slow
+def test_a_term_beyond_the_numbers_of_the_core_is_left_to_python():
+    assert compare(17, 300)["steady"] > 0  # a damaged frame has the term 2**62
+
+
 @pytest.mark.skipif(bool(why_not()), reason=why_not())
 @pytest.mark.xdist_group("mutants")
 def test_the_doubled_frames_of_that_comparison_reveal_a_missing_check_of_their_numbers():
