@@ -385,11 +385,9 @@ class Monitor:
             activity: Activity | None = order.activity
             is_own = order.is_own
             order.executed += quantity
-            if event[12]:
-                order.show_at_most(event[12])
-            else:
+            order.show_at_most(event[12])
+            if not event[12]:
                 memory.drop_order(order)
-                order.shown = 0
         elif memory.incoming[0] == order_id:
             _, activity, is_own = memory.incoming
         else:

@@ -34,8 +34,9 @@ def test_random_conduct_gives_the_same_alerts_and_memory(seed):
     assert twins.left < 0.3 * twins.events
 
 
-def test_damaged_events_fail_both_or_neither():
-    assert play_damaged(1, 600) > 0
+@pytest.mark.parametrize(("seed", "steps"), [(1, 600), (13, 300)])  # 13 fills a negative size
+def test_damaged_events_fail_both_or_neither(seed, steps):
+    assert play_damaged(seed, steps) > 0
 
 
 def test_a_crowd_loses_the_same_entries():
