@@ -94,6 +94,9 @@ class Sequencer:
         self._single_fills = OrderedDict[int, _Order]()
         """By match number: trades of which one side has been reported."""
         self._forgotten_fills = 0
+        self._after_halt: dict[str, dict[int, Request]] = {}
+        """The latest reduction of each order, by halted instrument. Over FIX it is a replace, which
+        a halt rejects."""
 
     @property
     def trades_with_others(self) -> int:
@@ -125,7 +128,7 @@ class Sequencer:
         return order is None or order.change is None
 
     def send(self) -> Message | None:
-        """Take the next request, which must be a member's. None: its order is gone."""
+        """Take the next request, which must be a member's. None: it waits, or its order is gone."""
         request = self.waiting.popleft()
         name, action = self.last_name + 1, request.action
         if action is Action.ENTER or action is Action.TAKE:
@@ -139,6 +142,9 @@ class Sequencer:
             if order is None or (action is Action.REDUCE and request.quantity >= order.quantity):
                 self._skip(request, Skipped.ORDER_GONE)
                 return None
+            if action is Action.REDUCE and request.symbol in self._after_halt:
+                self._after_halt[request.symbol][request.order] = request
+                return None
             message = order.change = Message(name, order.name, request)
         self.last_name = name
         self.unanswered[name] = message
@@ -148,6 +154,10 @@ class Sequencer:
     def operated(self, has_changed: bool) -> None:
         """Take the next request, an operator's, which the caller has carried out or left out."""
         request = self.waiting.popleft()
+        if request.action is not Action.HALT:
+            self.waiting.extendleft(reversed(self._after_halt.pop(request.symbol, {}).values()))
+        elif has_changed and self._reduction_renames:
+            self._after_halt.setdefault(request.symbol, {})
         if has_changed:
             self._count(request)
         else:
@@ -163,6 +173,8 @@ class Sequencer:
 
     def stop(self) -> None:
         """Drop all requests that have not been sent."""
+        while self._after_halt:
+            self.waiting.extend(self._after_halt.popitem()[1].values())
         for request in (*self.waiting, *(each.request for each in self.deferred)):
             self._skip(request, Skipped.STOPPED)
         self.rows.clear()

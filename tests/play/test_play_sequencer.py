@@ -63,6 +63,25 @@ def test_the_answer_to_a_reduction_decides_the_name_of_the_order(renames, is_acc
     assert sent(sequencer) == [f"CANCEL 3 of {name}"]
 
 
+@pytest.mark.parametrize(
+    ("is_fix", "halts", "expected"),
+    [(1, 1, "HALT RESUME 70"), (1, 0, "HALT 90 70 RESUME"), (0, 1, "HALT 90 70 RESUME")],
+)
+def test_only_a_reduction_that_a_halt_would_reject_waits_for_its_end(is_fix, halts, expected):
+    rows = "ADD 1 100, HALT, REDUCE 1 10, REDUCE 1 20, RESUME"
+    sequencer, done = sequencer_of(rows, reduction_renames=is_fix), []
+    sent(sequencer)
+    sequencer.accepted(1)
+    while request := sequencer.peek():
+        if request.action.name != "REDUCE":
+            sequencer.operated(has_changed=halts)
+            done.append(request.action.name)
+        elif message := sequencer.send():
+            sequencer.changed(message.original)
+            done.append(str(request.quantity))
+    assert done == expected.split()
+
+
 @pytest.mark.parametrize("step", [1, -1], ids=["maker's reports first", "taker's reports first"])
 @pytest.mark.parametrize(
     ("makers_fills", "reproduced", "with_others"),
