@@ -16,6 +16,7 @@ from gateway.http.errors import Problem
 
 _REFERENCE: Final = "#/components/schemas/{name}"
 _PATH_PARAMETER: Final = re.compile(r"{(\w+)}")
+_MAY_BE_GONE: Final = ("cursor", "page_token", "token")
 _TAGS: Final = {
     **dict.fromkeys(("orders", "stream"), "Orders"),
     **dict.fromkeys(("portfolio", "account", "positions", "watchlists"), "Account"),
@@ -147,7 +148,9 @@ def _schema(kind: Any, schemas: dict[str, Any]) -> dict[str, Any]:
 def _errors_of(route: Route) -> list[int]:
     """The statuses with which a route can refuse a request."""
     of_body = () if route.method == "GET" else (408, 413, 415)
-    return sorted((401, 403, 404, 422, 429, 503, *of_body, *([409] if route.is_signed else ())))
+    fields = getattr(route.query or route.body, "__struct_fields__", ())
+    special = [409] * route.is_signed + [410] * any(name in fields for name in _MAY_BE_GONE)
+    return sorted((401, 403, 404, 422, 429, 503, *of_body, *special))
 
 
 def _without_null(schema: dict[str, Any]) -> dict[str, Any]:

@@ -35,6 +35,12 @@ async def test_the_reference_and_its_files_come_from_here(site: Site) -> None:
         assert (await lab.ask(None, "GET", path)).status == 404
 
 
+async def test_the_definitions_say_that_a_cursor_may_be_gone(site: Site) -> None:
+    orders = (await site.lab.ask(None, "GET", "/v1/openapi.json")).body["paths"]["/v1/orders"]
+    assert "410" in orders["get"]["responses"]
+    assert "410" not in orders["post"]["responses"]
+
+
 async def test_the_definitions_name_each_route_once(site: Site) -> None:
     for version in ("v1", "v2"):
         document = (await site.lab.ask(None, "GET", f"/{version}/openapi.json")).body
