@@ -128,8 +128,10 @@ class Gateways:
     async def open(self) -> Json:
         """Return the answer of /v1/me. Raises Unavailable at once if no gateway listens, and
         within the timeout if all are silent."""
+        # Where aiodns is installed, the default resolver leaves a thread behind after close().
+        resolver = aiohttp.ThreadedResolver()
         self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(ssl=self._tls or True),
+            connector=aiohttp.TCPConnector(ssl=self._tls or True, resolver=resolver),
             headers=self._headers,
             timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_S),
             cookie_jar=aiohttp.DummyCookieJar(),

@@ -281,6 +281,8 @@ def test_a_program_imports_nothing_early_and_leaves_no_thread_or_socket(live):
         import replicated_exchange
         assert set(sys.modules) - before == {"replicated_exchange"}
         connect = replicated_exchange.connect
+        import aiohttp.connector
+        aiohttp.connector.DefaultResolver = aiohttp.AsyncResolver  # as if aiodns were installed
         descriptors = os.listdir("/dev/fd")
         with connect(*sys.argv[1:]) as trader:
             trader.buy("TSLA", 1, 99).cancel()
