@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import gc
 import inspect
@@ -37,7 +38,12 @@ from oms.calendar import Calendar
 if TYPE_CHECKING:
     from support.client_certificates import ClientCertificates
 
-pytest_plugins = ["services.fixtures", "support.injected_bugs", "support.selection"]
+pytest_plugins = [
+    "services.fixtures",
+    "support.injected_bugs",
+    "support.port_guard",
+    "support.selection",
+]
 
 # No test and no child process may ask a cloud's metadata service, or use the developer's account.
 for _name in [name for name in os.environ if name.startswith("AWS_")]:
@@ -260,17 +266,14 @@ def small_journal_segments() -> None:
 
 @pytest.fixture
 def reserved_growth(monkeypatch: pytest.MonkeyPatch) -> None:
-    """`exchange partitions add` takes ports that are free now, which another test may have
-    reserved, or may take before the restart."""
-    from exchange.commands.add_partition import _is_free  # noqa: PLC0415
-    from replicated_exchange.embedded.ports import reserve  # noqa: PLC0415
+    """`exchange partitions add` takes ports that are free now, which another test may take before
+    the restart. So an exchange reserves those of two further partitions together with its own."""
+    from exchange.config.partitions import ports_of_partitions  # noqa: PLC0415
+    from replicated_exchange.embedded import ports  # noqa: PLC0415
 
-    def reserved(config) -> bool:
-        values = (value for _, value in config.partitions[config.partition].addresses)
-        addresses = (one for x in values for one in ([x] if hasattr(x, "port") else x))
-        return reserve(sorted({each.port for each in addresses})) and _is_free(config)
-
-    monkeypatch.setattr("exchange.commands.add_partition._is_free", reserved)
+    needed = sorted({*ports.usual_ports(), *ports_of_partitions(3)})
+    monkeypatch.setattr(ports, "usual_ports", lambda: needed)
+    monkeypatch.setattr("exchange.config.growth._TRIES", 1)  # later tries have other ports
 
 
 @pytest.fixture(autouse=True)

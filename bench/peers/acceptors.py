@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from bench.peers.jvm import JIT_WARM_UP_S, java_line, library_version
-from bench.peers.ports import free_ports
 from bench.peers.replicator import DRAIN_TIMEOUT_S, WARM_UP_S, Servers, eventually
 from cluster.settings import Address
 from exchange.processes import cpu_seconds
@@ -22,6 +21,7 @@ from harness.bench.load import SYMBOLS_MAX, Market, set_up
 from harness.bench.session import LoadError, LoadSession
 from harness.bench.usage import cpu_by_process
 from replicated_exchange.clients.fix_client import BEGIN_STRING, TARGET_COMP_ID
+from replicated_exchange.embedded.ports import free_port
 
 _QUICKFIXJ_SETTINGS: Final = {
     "ConnectionType": "acceptor",
@@ -64,7 +64,7 @@ async def measure_exchange(load: FixLoad) -> Facts:
 async def measure_quickfixj(load: FixLoad, folder: Path, warm_up_s: float = JIT_WARM_UP_S) -> Facts:
     """The figures of an acceptor that only acknowledges. Raises NotInstalled."""
     line, market = java_line("AcknowledgingAcceptor"), load.market
-    address = Address("127.0.0.1", *free_ports(1))
+    address = Address("127.0.0.1", free_port())
     settings = _QUICKFIXJ_SETTINGS | {"SocketAcceptPort": address.port, "FileStorePath": folder}
     lines = ["[DEFAULT]", *(f"{key}={value}" for key, value in settings.items())]
     lines += [f"[SESSION]\nTargetCompID={name}" for name in market.client_names]

@@ -5,15 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import socket
 import tempfile
 from array import array
 from pathlib import Path
 from typing import Final, Literal
 
 from bench.peers.jvm import JIT_WARM_UP_S, java_line, library_version
-from bench.peers.ports import free_ports
 from bench.peers.replicator import COMMAND_BYTES, READY_TIMEOUT_S, Servers
+from replicated_exchange.embedded.ports import free_port
 
 _OPTIONS: Final = (
     "--add-opens=java.base/jdk.internal.misc=ALL-UNNAMED",
@@ -52,8 +51,7 @@ class Aeron:
         parent = _SHARED_MEMORY if _SHARED_MEMORY.is_dir() else folder
         memory = self._stack.enter_context(tempfile.TemporaryDirectory("-aeron", dir=parent))
         self._stack.callback(self._servers.stop)
-        ports = iter(free_ports(3 * _PORTS_OF_A_NODE, socket.SOCK_DGRAM))
-        nodes = [[f"127.0.0.1:{next(ports)}" for _ in range(_PORTS_OF_A_NODE)] for _ in range(3)]
+        nodes = [[f"127.0.0.1:{free_port()}" for _ in range(_PORTS_OF_A_NODE)] for _ in range(3)]
         members = "|".join(",".join([str(i), *endpoints]) for i, endpoints in enumerate(nodes))
         for i, endpoints in enumerate(nodes):
             arguments = str(i), members, endpoints[-1], folder / f"aeron-{i}", f"{memory}/{i}"

@@ -12,7 +12,6 @@ from collections import deque
 from pathlib import Path
 from typing import Any, Final, cast
 
-from bench.peers.ports import free_ports
 from bench.peers.replicator import (
     COMMAND_BYTES,
     ClosedLoop,
@@ -21,6 +20,7 @@ from bench.peers.replicator import (
     find_program,
     told_by,
 )
+from replicated_exchange.embedded.ports import free_port
 
 _KEYS: Final = 1_000
 _END: Final = b"\r\n\r\n"
@@ -99,7 +99,7 @@ class Etcd:
         """As Replicator.start."""
         program = find_program("etcd", "etcd-server")
         self.version = told_by(program, "--version").removeprefix("etcd Version: ")
-        ports = free_ports(6)
+        ports = [free_port() for _ in range(6)]
         clients, peers = ports[:3], ports[3:]
         cluster = ",".join(f"n{i}=http://127.0.0.1:{port}" for i, port in enumerate(peers))
         for i, (client, peer) in enumerate(zip(clients, peers, strict=True)):

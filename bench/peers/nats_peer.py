@@ -10,7 +10,6 @@ from array import array
 from pathlib import Path
 from typing import Any, Final, cast
 
-from bench.peers.ports import free_ports
 from bench.peers.replicator import (
     COMMAND_BYTES,
     ClosedLoop,
@@ -19,6 +18,7 @@ from bench.peers.replicator import (
     find_program,
     told_by,
 )
+from replicated_exchange.embedded.ports import free_port
 
 _STREAM: Final = "PEERS"
 _SUBJECT: Final = "peers.put"
@@ -98,7 +98,7 @@ class Nats:
         """As Replicator.start."""
         program = find_program("nats-server", "nats-server")
         self.version = told_by(program, "--version").removeprefix("nats-server: v")
-        ports = free_ports(6)
+        ports = [free_port() for _ in range(6)]
         clients, routes = ports[:3], ports[3:]
         listed = ", ".join(f"nats://127.0.0.1:{port}" for port in routes)
         for i, (client, route) in enumerate(zip(clients, routes, strict=True)):

@@ -12,8 +12,8 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Final
 
-from bench.peers.ports import free_ports
 from bench.peers.replicator import READY_TIMEOUT_S
+from replicated_exchange.embedded.ports import free_port
 
 _LINE_LIMIT: Final = 1 << 28
 """A run's times come on one line."""
@@ -34,7 +34,7 @@ class Pysyncobj:
 
     async def start(self, folder: Path) -> None:
         """As Replicator.start."""
-        addresses = [f"127.0.0.1:{port}" for port in free_ports(3)]
+        addresses = [f"127.0.0.1:{free_port()}" for _ in range(3)]
         for number, address in enumerate(addresses):
             partners = [other for other in addresses if other != address]
             self._processes[address] = await asyncio.create_subprocess_exec(

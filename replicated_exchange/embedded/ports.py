@@ -29,17 +29,21 @@ LOWEST_SHIFT, HIGHEST_SHIFT = 6_000, 23_500
 WEB_PORTS: Final = (8080, 8082, 8090, 8091, 8092)
 """The usual ports of two web gateways and the operations page, which have no defaults."""
 FIX_MARKET_DATA_PORTS: Final = (9003, 9204)
+WITNESS_PORTS: Final = (7300, 7301)
 ROUTER_PORT: Final = 9206
 POST_TRADE_PORT: Final = 8095
 POST_TRADE_WEB_PORT: Final = 8096
 LAST_NODE: Final = 8
 """Nodes that are added while the exchange runs continue the ports of the first three."""
-LOCK_PATH: Final = Path(tempfile.gettempdir()) / "exchange-ports"
+LOCK_PATH: Final = Path(tempfile.gettempdir()) / f"exchange-ports-{os.getuid()}"
 """Chosen on import, because a test may name another temporary folder."""
 RESERVED_MAX: Final = 1_000
 """A process keeps only its latest reservations, so that a long run does not use up all ports."""
-_STEP: Final = 7_919
-"""A prime, so that its multiples visit every shift. Few fit the ports of several partitions."""
+_STEP: Final = 25_423
+"""A prime above the number of shifts, so that its multiples visit each of them. Few shifts fit the
+ports of several partitions."""
+_FIRST_OF_KERNEL: Final = 32_768
+_SHIFTS_MIN: Final = 1_000
 
 _ONE_THREAD: Final = threading.Lock()
 _reserved: list[int] = []
@@ -63,7 +67,7 @@ def free_port() -> int:
 
 def usual_ports() -> list[int]:
     """The ports of an exchange with base_port 0."""
-    ports = {*WEB_PORTS, *FIX_MARKET_DATA_PORTS}
+    ports = {*WEB_PORTS, *FIX_MARKET_DATA_PORTS, *WITNESS_PORTS}
     ports |= {ITCH.port, POST_TRADE_PORT, ROUTER_PORT}
     ports.add(POST_TRADE_WEB_PORT)
     for item in dataclasses.fields(Addresses):
@@ -97,7 +101,9 @@ def reserve(ports: Sequence[int]) -> bool:
 
 
 def _reserve_shifted(ports: Sequence[int]) -> int:
-    count = HIGHEST_SHIFT - LOWEST_SHIFT
+    count = min(HIGHEST_SHIFT, _FIRST_OF_KERNEL - max(ports)) - LOWEST_SHIFT
+    if count < _SHIFTS_MIN:  # the settings name a port that is too high for the first rule
+        count = HIGHEST_SHIFT - LOWEST_SHIFT
     first = random.SystemRandom().randrange(count)
     for place in range(count):
         shift = LOWEST_SHIFT + (first + place * _STEP) % count

@@ -22,6 +22,7 @@ from cluster import forks
 from cluster.forks import ChildFailed
 from cluster.runtime import LiveRuntime
 from harness.deadlines import scaled
+from replicated_exchange.embedded.ports import free_port
 
 pytestmark = pytest.mark.filterwarnings("error")
 
@@ -85,9 +86,10 @@ def test_a_child_sees_the_memory_of_its_start_and_leaves_nothing_behind(tmp_path
 
 def test_a_child_that_lingers_holds_no_port_lock_or_connection(tmp_path):
     async def run():
-        with socket.create_server(("127.0.0.1", 0)) as port, (tmp_path / "lock").open("w") as lock:
+        address = ("127.0.0.1", free_port())
+        with socket.create_server(address), (tmp_path / "lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
-            address, (near, far) = port.getsockname(), socket.socketpair()
+            near, far = socket.socketpair()
             child = await waiting_child(tmp_path / "go")
         with near, far, socket.create_server(address), (tmp_path / "lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -10,7 +10,10 @@ from support.embedded import EmbeddedExchange, embedded_exchange, new_embedded_e
 
 from cluster import admin
 from exchange.config.file import load
+from exchange.config.growth import with_new_partition
+from exchange.config.keys import ConfigError
 from exchange.config.settings import client_tls, node_addresses
+from exchange.new_folder import write_exchange_folder
 from oms.commands import CommandKind as Kind
 from protocols.ouch50_messages import EnterOrder
 from replicated_exchange.clients.ouch_client import OuchClient
@@ -100,3 +103,16 @@ async def test_an_exchange_that_cannot_grow_keeps_its_file(tmp_path):
         )
         assert "has a competition" in await exchange.refusal(*ADD)
     assert exchange.config.source.read_text() == text
+
+
+def test_a_new_partition_avoids_ports_that_are_in_use(tmp_path):
+    config = load(write_exchange_folder(tmp_path, 0))
+
+    def first_port(is_free):
+        _, new = with_new_partition(config, config.source.read_text(), "N-Z", (), is_free)
+        return new.addresses.node_raft[0].port
+
+    usual = first_port(lambda _: True)
+    assert first_port(lambda new: new.addresses.node_raft[0].port != usual) == usual + 800
+    with pytest.raises(ConfigError, match="other programs use them"):
+        first_port(lambda _: False)

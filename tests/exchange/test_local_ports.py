@@ -45,6 +45,19 @@ def test_a_process_gets_no_port_twice_and_none_of_outgoing_connections() -> None
     assert max(usual) + ports.HIGHEST_SHIFT < 32768
 
 
+@pytest.mark.parametrize("own", [9_999, 18_080, 25_000])
+def test_a_high_port_of_the_settings_stays_below_those_of_outgoing_connections(own, monkeypatch):
+    tried = []
+    monkeypatch.setattr(ports, "reserve", lambda shifted: tried.append(max(shifted)))
+    with pytest.raises(ports.NoFreePorts):
+        ports.free_base_port([own])
+    assert sorted(tried) == list(range(own + ports.LOWEST_SHIFT, 32_768))
+
+
+def test_a_port_that_is_too_high_for_that_still_gets_a_base_port() -> None:
+    assert is_locked(40_000 + ports.free_base_port([40_000]))
+
+
 def test_the_ports_of_web_gateways_and_the_operations_page_are_reserved_too() -> None:
     for text in (*WITH_WEB.values(), *TWO_GATEWAYS.values(), *ADDRESS.values()):
         for address in tomllib.loads(f"addresses = {text}")["addresses"]:
@@ -75,6 +88,20 @@ def test_a_port_in_use_is_not_given() -> None:
         port = server.getsockname()[1]
         assert not ports.reserve([port])
         assert not is_locked(port)
+
+
+def test_a_test_fails_if_it_binds_a_port_of_the_kernel_again() -> None:
+    with socket.create_server(("127.0.0.1", 0), reuse_port=True) as first:
+        address = first.getsockname()
+        with pytest.raises(pytest.fail.Exception, match="take the port from free_port"):
+            socket.create_server(address, reuse_port=True)
+
+
+def test_a_test_may_bind_a_reserved_port_again() -> None:
+    address = ("127.0.0.1", ports.free_port())
+    for _ in range(2):
+        with socket.create_server(address) as server:
+            assert server.getsockname() == address
 
 
 @pytest.mark.slow

@@ -6,6 +6,7 @@ from fix_socket import ANY_PORT
 
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.embedded.ports import free_port
 
 TRADERS = ("CLIENT1", "CLIENT2")
 SECRET = "OUCH1"
@@ -28,13 +29,13 @@ class Reader:
         return [int(copy.get(17)) for copy in self.copies if copy.msg_type == "8"]
 
 
-def drop_copy_settings(data_dir, bind=ANY_PORT):
+def drop_copy_settings(data_dir):
     readers = (
         FixSessionSettings(comp_id="RISK", copies_of=(*TRADERS, SECRET)),
         FixSessionSettings(comp_id="CLEAR2", copies_of=("CLIENT2",)),
     )
     return FixGatewaySettings(
-        bind=bind,
+        bind=ANY_PORT._replace(port=free_port()),
         http_bind=ANY_PORT,
         nodes={},
         data_dir=data_dir,

@@ -112,12 +112,9 @@ async def test_the_whole_day_can_be_read_again_also_after_the_gateway_was_killed
         reader = Reader(copying.address, "RISK")
         await reader.client.start()
         await burst(traders, 2, 80)
-        bind = copying.address
         kill(copying)
         await burst(traders, 3, 80)
-        again = DropCopyGateway(
-            drop_copy_settings(copying.settings.data_dir, bind), cluster=cluster.client
-        )
+        again = DropCopyGateway(copying.settings, cluster=cluster.client)
         await again.start()
         for trader in traders:
             await until(lambda trader=trader: trader.answered >= set(trader.asked), "all answered")
@@ -127,7 +124,7 @@ async def test_the_whole_day_can_be_read_again_also_after_the_gateway_was_killed
         assert reader.exec_ids == expected, "nothing is missing, nothing comes twice"
 
         await reader.client.stop()
-        newcomer = Reader(bind, "RISK")  # has lost its files: its numbers begin at 1
+        newcomer = Reader(again.address, "RISK")  # has lost its files: its numbers begin at 1
         newcomer.client.next_out = reader.client.next_out
         await newcomer.client.start()
         await until(lambda: newcomer.exec_ids[-1:] == expected[-1:], "the whole day once more")

@@ -28,18 +28,20 @@ from support.seeds import seeds
 from cluster import system
 from cluster.client import ConnectionState
 from cluster.codec import FROM_OLDEST_EVENT
+from cluster.settings import Address
 from gateway.fix.server import FixGateway
 from gateway.fix.session_layer.store import SessionStore, StoreError
 from protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.embedded.ports import free_port
 
 
 @pytest.mark.parametrize("seed", seeds(range(3)))
 async def test_nothing_is_lost_or_doubled_when_the_gateway_is_killed_in_a_burst(tmp_path, seed):
     cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
-    gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
+    bind = Address("127.0.0.1", free_port())
+    gateway = FixGateway(settings_for(tmp_path, bind), cluster=cluster.client)
     await gateway.start()
-    bind = gateway.address
     traders = [Trader(bind, comp_id) for comp_id in COMP_IDS]
     for trader in traders:
         await trader.client.start()

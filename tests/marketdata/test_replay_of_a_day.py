@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import gzip
 import math
-import socket
 from contextlib import closing
 
 import pytest
@@ -20,6 +19,7 @@ from marketdata.replay import Replay, conflict, excerpt, read_day
 from marketdata.settings import LINE_A, LINE_B, REREQUEST, LineSettings, ServerSettings
 from oms.events import TradingState
 from protocols import itch50
+from replicated_exchange.embedded.ports import free_port
 
 NOON_NS = 12 * 3_600 * SECOND_NS
 LINES = LineSettings("REPLAY1", Address("239.10.11.1", 5011), Address("239.10.11.2", 5012))
@@ -47,9 +47,7 @@ def books(messages):
 @pytest.mark.parametrize("joins_late", [False, True])
 @pytest.mark.embedded
 async def test_a_receiver_builds_the_books_of_a_replay_from_noon(day, tmp_path, joins_late):
-    with socket.socket(type=socket.SOCK_DGRAM) as probe:
-        probe.bind(("127.0.0.1", 0))
-        port = probe.getsockname()[1]
+    port = free_port()
     lines = LineSettings("REPLAY1", Address("239.10.11.1", port), Address("239.10.11.2", port))
     received, until_ns = [], NOON_NS + 60 * SECOND_NS
     settings = ServerSettings(heartbeat_ms=10)

@@ -34,10 +34,11 @@ from harness.trading.traders import Trader
 from marketdata import unicast
 from marketdata.receiver import open_line
 from marketdata.unicast import NO_ADDRESS, UnicastSender
+from replicated_exchange.embedded.ports import free_port
 
 
 def listening(host: str = LOOPBACK, port: int = 0) -> socket.socket:
-    return open_line(Address(host, port), LOOPBACK, 1 << 20)
+    return open_line(Address(host, port or free_port()), LOOPBACK, 1 << 20)
 
 
 def address_of(line: socket.socket) -> Address:

@@ -25,7 +25,7 @@ ODD_ANSWERS = {
 
 
 @asynccontextmanager
-async def odd_node(answer, port=0):
+async def odd_node(answer):
     """Yield the address of a server that sends `answer` on each connection."""
     writers = []
 
@@ -40,7 +40,7 @@ async def odd_node(answer, port=0):
             pass
         writer.close()
 
-    server = await asyncio.start_server(serve, "127.0.0.1", port)
+    server = await asyncio.start_server(serve, "127.0.0.1", 0)
     try:
         yield Address("127.0.0.1", server.sockets[0].getsockname()[1])
     finally:

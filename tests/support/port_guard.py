@@ -1,0 +1,35 @@
+"""A plugin that fails a test which binds port 0, and later the number that it has got.
+
+Once the first socket is closed, the kernel can give its port to any socket of the machine. Such a
+test would pass nearly always, so the guard makes it fail in each run.
+"""
+
+import socket
+
+import pytest
+
+_assigned = set()
+_bind = socket.socket.bind
+
+
+def _checked_bind(link, address):
+    _bind(link, address)  # first, because a test may expect the error of a port in use
+    if link.family not in (socket.AF_INET, socket.AF_INET6):
+        return
+    if address[1] == 0:
+        _assigned.add(link.getsockname()[1])
+    elif address[1] in _assigned:
+        link.close()
+        pytest.fail(
+            f"this test binds port {address[1]} again, which the kernel may give to another socket "
+            "first: take the port from free_port() of replicated_exchange/embedded/ports.py"
+        )
+
+
+def pytest_configure():
+    socket.socket.bind = _checked_bind
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup():
+    _assigned.clear()
