@@ -174,7 +174,12 @@ class ExchangeGuard:
             self._check(args if isinstance(args, list | tuple) else [args])
             start(process, args, *more, **options)
 
+        def checked_exec(*line: Any, **options: Any) -> Any:
+            self._check(line)
+            return asyncio.subprocess.create_subprocess_exec(*line, **options)
+
         subprocess.Popen.__init__ = checked_start
+        asyncio.create_subprocess_exec = checked_exec  # uvloop does not use Popen
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:

@@ -1,5 +1,6 @@
 """The suite notices a test that starts an exchange without its marker, or leaves a process."""
 
+import asyncio
 import os
 import signal
 import subprocess
@@ -29,6 +30,12 @@ def test_which_command_lines_start_an_exchange(line: str, starts: bool) -> None:
 def test_a_test_without_the_marker_cannot_start_an_exchange() -> None:
     with pytest.raises(pytest.fail.Exception, match=r"add @pytest\.mark\.processes"):
         subprocess.run([sys.executable, "-m", "exchange", "up", "--help"], check=False)
+
+
+async def test_the_same_holds_on_uvloop_where_other_programs_still_start() -> None:
+    with pytest.raises(pytest.fail.Exception, match=r"add @pytest\.mark\.processes"):
+        await asyncio.create_subprocess_exec(sys.executable, "-m", "exchange", "up", "--help")
+    assert await (await asyncio.create_subprocess_exec("true")).wait() == 0
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")

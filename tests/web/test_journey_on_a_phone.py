@@ -6,7 +6,7 @@ from support.passkeys import add_passkey, log_in_with_passkey, virtual_authentic
 from support.push_service import PushService, turn_on_push
 from support.signup_lab import sign_up_on_page, signup_lab
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 ANN = "ann@example.test"
 GET = "(path) => fetch(path).then((answer) => answer.json())"
