@@ -1,14 +1,17 @@
 """A burst of costly orders delays no cancel, no logon and no other session for long."""
 
+from collections import Counter
+
 import pytest
 from support.driver import CONTINUE, of_kind
 from waiting_lab import BUY, MANY, PRICE, SELL, TICK, BusyBooks, bought
 
 from matching.types import TimeInForce
+from oms.accounts.entitlements import ActionKind
 from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind as Kind
 from oms.commands import Withdrawn
-from oms.events import EventKind
+from oms.events import EventKind, TradingState
 from oms.state import waiting
 
 OFFERS = 2 * MANY
@@ -160,3 +163,49 @@ def test_the_connection_that_has_passed_has_its_own_cancel_on_disconnect():
     market.run(close, logon("B", cancels=True), market.order("B", BUY, 1, TICK), close)
     assert not market.state.sessions["B"].open_orders
     assert len(of_kind(market.log, "SESSION_CLOSED", "B")) == 2
+
+
+def phase(state, symbol=""):
+    return Kind.SET_TRADING_STATE, symbol, int(state), ""
+
+
+SPLIT = Kind.APPLY_CORPORATE_ACTION, "X", int(ActionKind.SPLIT), "", 2, 1, 0, True
+INTERRUPTIONS = {
+    "end of day": [(Kind.END_DAY,)],
+    "halt": [phase(TradingState.HALTED, "X")],
+    "auction": [phase(TradingState.AUCTION_CALL), phase(TradingState.TRADING)],
+    "close": [phase(TradingState.CLOSING_AUCTION), (Kind.END_DAY,)],
+    "split": [phase(TradingState.CLOSED), SPLIT],
+    "kill switch": [(Kind.SET_STATUS, Scope.ACCOUNT, "A", "", Status.HALTED)],
+    "lost gateway": [(Kind.GATEWAY_LOST, "G")],
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", INTERRUPTIONS)
+def test_each_order_of_an_interrupted_burst_gets_one_answer_and_trading_goes_on(name):
+    market = in_a_burst(cancels=True)
+    market.apply(CANCEL_ALL, CONTINUE)
+    again = (Kind.CLOSE_SESSION, "B", "G"), logon("B", reset=True), market.order("B", BUY, 1, TICK)
+    assert of_kind(market.apply(*again), "LOGON_PASSED")
+    assert market.state.waiting.reserved
+    for command in INTERRUPTIONS[name]:
+        market.apply(command)
+        market.restart()
+    market.finish(restores=True)
+
+    state, log = market.state, market.log
+    assert not state.waiting.reserved
+    assert not state.waiting.count
+    assert not state.sessions["A"].open_orders
+    assert not of_kind(log, "COMMAND_REFUSED")
+    answers = of_kind(log, "ORDER_ACCEPTED", "B") + of_kind(log, "ORDER_REJECTED", "B")
+    assert list(Counter(each.cl_ord_id for each in answers).values()) == [1] * 32
+    assert len(of_kind(log, "ORDERS_CANCELED", "A")) == 1
+
+    market.open()
+    market.finish()
+    market.run(phase(TradingState.TRADING, "X"))
+    price = PRICE // 2 if name == "split" else PRICE
+    pair = market.order("C", SELL, 1, price), market.order("D", BUY, 1, price)
+    assert bought(market.run(*pair), "D") == 1

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec import inspect
 from random_commands import LOAD, OPEN_MARKET
 from sample_commands import SAMPLES, spoiled
 
@@ -12,6 +13,8 @@ from oms.commands import CommandKind
 from oms.operators.records import Record
 from oms.operators.table import DECLARED
 from oms.queries.approvals import proposal_facts
+
+TYPES = {each.tag: each for each in inspect.multi_type_info(ExchangeService.commands)}
 
 
 def give(service, operator, command):
@@ -24,7 +27,7 @@ def give(service, operator, command):
 def test_no_value_stops_an_exchange_with_two_operators(kind):
     fields = SAMPLES[kind][1:]
     usable = [each for each in spoiled(fields) if has_types_of(fields, each)]
-    for number, wrong in enumerate([fields, *usable]):
+    for number, wrong in enumerate([fields, *usable, *with_optional_fields(kind)]):
         service = ExchangeService()
         first = [LOAD, *[SAMPLES[45]] * (kind != 45), *[OPEN_MARKET] * (number % 2), SAMPLES[57]]
         service.apply(first, 1, 1)
@@ -38,6 +41,32 @@ def test_no_value_stops_an_exchange_with_two_operators(kind):
         assert bool(record.problem) == (record.outcome == "refused")
         restored = ExchangeService.restore(service.snapshot_parts())
         assert restored.state_hash() == service.state_hash()
+
+
+def with_optional_fields(kind):
+    """The samples end before them."""
+    fields = SAMPLES[kind][1:]
+    for field in TYPES[kind].fields[len(fields) :] if kind in TYPES else ():
+        value = plain_value(field.type)
+        yield from ((*fields, each) for each in spoiled(value) if has_types_of(value, each))
+        fields = (*fields, value)
+
+
+def plain_value(declared):
+    match declared:
+        case inspect.TupleType():
+            return tuple(map(plain_value, declared.item_types))
+        case inspect.VarTupleType():
+            return (plain_value(declared.item_type),)
+        case inspect.UnionType():
+            return plain_value(declared.types[0])
+    plain = {
+        inspect.IntType: 0,
+        inspect.StrType: "",
+        inspect.BoolType: False,
+        inspect.BytesType: b"",
+    }
+    return plain[type(declared)]
 
 
 def has_types_of(sample, value):
