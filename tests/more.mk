@@ -47,7 +47,9 @@ test-python: $(VENV)/.test  ## the tests of what has a compiled twin, without th
 test-compiled: compiled  ## the same tests against an installed wheel
 	@$(MAKE) --no-print-directory COMPILED=1 .twinned
 
+# Some tests use the loads of bench/, which the wheel does not have.
 .twinned:
+	@mkdir -p build/uninstalled && ln -sfn ../../bench build/uninstalled/bench
 	$(PYTEST) $(WORKERS) -m "$(LOCAL)$(AND_MARKS)" $(TWINNED) $(ARGS)
 
 $(SANITIZED_CORE): $(wildcard native/*.py native/src/*) tests/more.mk | $(BIN)/python .compiler
@@ -89,13 +91,12 @@ test-false-prices: $(VENV)/.test  ## the same search with the real ledger: 2,000
 test-edges: $(VENV)/.test  ## 1,000 random days with fields at their edges restore (3 minutes)
 	PYTHONPATH=.:tests $(BIN)/python tests/oms/edge_days.py $(or $(ARGS),1 1000)
 
-fuzz: .sanitized  ## the core of gateways and nodes against Python, with the same checks (20 minutes)
-	$(SANITIZED) -m fix_twins $(or $(ARGS),1 24 300)
-	$(SANITIZED) -m ouch_twins $(or $(ARGS),1 24 300)
-	$(SANITIZED) -m client_twins $(or $(ARGS),1 24 300)
-	$(SANITIZED) -m random_conduct $(or $(ARGS),1 24 300)
-	$(SANITIZED) -m record_twins $(or $(ARGS),1 24 300)
-	$(SANITIZED) -m node_twins $(or $(ARGS),1 24 300)
+FUZZERS := fix_twins ouch_twins client_twins random_conduct record_twins node_twins
+fuzz: .sanitized  ## the core of gateways and nodes against Python, with the sanitizers (20 minutes)
+	@$(MAKE) --no-print-directory --output-sync $(ON_ALL_CORES) $(FUZZERS:%=.fuzz-%)
+
+.fuzz-%:
+	$(SANITIZED) -m $* $(or $(ARGS),1 24 300)
 
 test-browser: part-browser  ## both pages in Chromium
 
@@ -172,7 +173,7 @@ bench-customers: $(VENV)/.runtime  ## a million customers: memory, start, and th
 bench-peers: $(VENV)/.peers  ## Aeron, QuickFIX/J, etcd, NATS ... for the same work
 	$(BIN)/python -m bench.peers --seconds $(BENCH_SECONDS) $(ARGS)
 
-simulate-takeovers: $(VENV)/.runtime  ## the same with spares, and a site that promotes itself
+simulate-takeovers: $(VENV)/.runtime  ## all services under simulated faults, with spares and a site that promotes itself
 	$(BIN)/exchange dev simulate --whole --spares --sites --seed $(SEED) --seeds 100 $(ARGS)
 
 simulate-partitions: $(VENV)/.runtime  ## two or three partitions that are cut off, lost and restored: 100 seeds (SEED=1)

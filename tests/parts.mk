@@ -1,7 +1,7 @@
 # How the parts of tests/parts.toml run. `make part-slow+embedded` runs two of them in one pytest.
 
 # What is installed is tested, not what lies in this folder.
-PYTEST := $(BIN)/python $(if $(COMPILED),-P) -m pytest $(if $(COMPILED),-o pythonpath=)
+PYTEST := $(BIN)/python $(if $(COMPILED),-P) -m pytest $(if $(COMPILED),-o pythonpath=build/uninstalled)
 # tests/conftest.py says what may run beside what. A new worker would repeat the test that ended the last one.
 WORKERS := -n auto --maxprocesses 4 --dist loadgroup --max-worker-restart 0
 # Tests of exchanges wait for much of their time, so they have one more worker than cores.

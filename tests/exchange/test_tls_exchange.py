@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import csv
 import json
+import re
 import shutil
 import socket
 import ssl
@@ -166,5 +167,7 @@ def test_an_exchange_with_tls_from_init_to_the_death_of_its_leader(tmp_path: Pat
     assert check_stopped(exchange, ledgers) == {"journals": []}
     logs = [path.read_text() for path in (folder / "data" / "log").glob("*.log")]
     assert len(logs) == len(exchange.config.processes())
-    assert not any("Traceback" in log or "ERROR" in log for log in logs)
+    errors = re.findall(".*(?:Traceback|ERROR).*", "".join(logs))
+    # Whether a reader reports an election depends on the speed of the machine.
+    assert [line for line in errors if "no node has a leader" not in line] == []
     assert sum("port: connection from " in log for log in logs) == 3

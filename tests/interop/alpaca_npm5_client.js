@@ -69,7 +69,7 @@ async function main() {
     watchlist: watchlist.assets.map((each) => each.symbol),
     is_open: (await trading.clock.legacyClock()).isOpen,
     refusal: await trading.orders
-      .oto({ ...wanted, stopLoss: { stopPrice: 90 } })
+      .oto({ ...wanted, stopLoss: { stopPrice: 90.001 } })
       .catch((error) => error.status),
     closed_part: (await positions.deleteOpenPosition({ symbolOrAssetId: symbol, percentage: 20 }))
       .filledQty,

@@ -75,7 +75,10 @@ def varied(chance: Random, event: tuple) -> tuple:
         return event
     named = EVENT_TYPES[event[0]].tuple_class(*event)._replace(memo=chance.choice(MEMOS))
     if chance.random() < 0.05:
-        named = named._replace(cl_ord_id=chance.choice(NAMES))
+        # No gateway takes an order's name away, so the store reads an empty one as no change.
+        is_request = event[0] == EventKind.ORDER_CANCELED and named.orig_cl_ord_id
+        if (name := chance.choice(NAMES)) or is_request or event[0] == EventKind.ORDER_ACCEPTED:
+            named = named._replace(cl_ord_id=name)
     return tuple(named)
 
 

@@ -256,11 +256,12 @@ def test_a_compressed_file_has_the_same_records_and_its_checksum_is_printed(days
     assert read_rts24(gzip.decompress(path.read_bytes()))[0] == rts24(days)[0]
 
 
-def test_short_codes_are_resolved_as_of_the_entry_and_can_be_erased(days, tmp_path):
+def test_short_codes_are_resolved_as_of_the_entry_and_can_be_erased(days, tmp_path, monkeypatch):
     def client(day):
         found, _ = rts24(days, day=day)
         return life(days, found, "GTC", "ClntId/LEI", "ClntId/Prsn/Id", "ExctgPrsn/Clnt")[0][1:]
 
+    monkeypatch.setattr("cluster.system.time_ns", lambda: ns(f"{DAY} 08:00"))
     person, file = "SE197001011233", tmp_path / "codes.csv"
     file.write_text(f"Code;Kind;Identity\r\n4711;national_id;{person}\r\n77;algorithm;VWAP\r\n")
     assert run(days, "short-codes", "import", "FIRM1", file, "--from", DAY)["codes"] == 2
@@ -323,7 +324,7 @@ def test_the_fields_of_an_order_count_before_the_defaults_of_its_session(config)
         order = "CLIENT1", 0, "", name, "AAPL", BUY, 2, 0, 1, 95_0000, None
         log.apply((CommandKind.ENTER_ORDER, *order, f"F{memo}".replace("|", "\x01").encode()))
     log.store()
-    run(config, "short-codes", "add", "FIRM1", "77", "algorithm", "VWAP")
+    run(config, "short-codes", "add", "FIRM1", "77", "algorithm", "VWAP", "--from", DAY)
     found, notes = rts24(config, day="2030-01-03")
     flags = "TradgCpcty", "DrctElctrncAccs", "LqdtyPrvsnActvty"
     parties = "ClntId/LEI", "ClntId/XcptnId", "InvstmtDcsnPrsn/Algo", "ExctgPrsn/Algo"

@@ -207,7 +207,10 @@ def test_no_question_about_one_account_reads_the_rows_of_others(unstored, monkey
     log.answer("statement_page", account="ACC1", from_ns=0, to_ns=NEVER_NS, before_seq=200, limit=2)
     database, steps = sqlite3.connect(log.location.path), set()
     for sql, *values in asked:
-        steps |= {row[3] for row in database.execute(f"EXPLAIN QUERY PLAN {sql}", *values)}
+        steps |= {
+            row[3].replace(" TABLE ", " ")
+            for row in database.execute(f"EXPLAIN QUERY PLAN {sql}", *values)
+        }
     database.close()
     large = ("orders", "order_events", "executions", "trades", "cancel_rejects", "t", "b", "s", "e")
     steps = {step for step in steps if step.partition(" ")[2].partition(" ")[0] in large}

@@ -412,11 +412,13 @@ def test_a_store_of_version_1_gets_the_later_tables(new_store):
     with closing(connect(location, writes=True)) as database:
         later = ("closes", "notes", "identifiers", "order_attributes", "phases", "indications")
         for change in (
-            *("DROP VIEW routes_view", "DROP VIEW executions_view"),
+            *("DROP VIEW routes_view", "DROP VIEW movements", "DROP VIEW executions_view"),
             *(f"DROP TABLE {name}" for name in (*later, "routes", "allocations", "gaps", "zones")),
             "DROP TABLE closing_prices",
             "DROP TABLE request_parties",
-            *("ALTER TABLE executions DROP COLUMN venue", "UPDATE store SET version = 1"),
+            "DROP TABLE executions",  # it is empty, and the lowest SQLite cannot drop a column
+            *(e for e in schema.MIGRATIONS[0](database.dialect) if " executions " in e),
+            "UPDATE store SET version = 1",
         ):
             database.execute(change)
     write(location, batches[-1:])
