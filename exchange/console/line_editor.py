@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import signal
+import sys
+import termios
+import tty
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from prompt_toolkit import PromptSession
-from prompt_toolkit.application import in_terminal
+from prompt_toolkit.application import get_app
 from prompt_toolkit.completion import CompleteEvent, Completer, Completion
 from prompt_toolkit.document import Document
 from prompt_toolkit.key_binding import KeyBindings, KeyPressEvent
@@ -30,7 +34,7 @@ class LineEditor(Completer):
         look_s: float,
     ) -> None:
         self._words_after, self._take_news, self._look_s = words_after, take_news, look_s
-        self._news, self._signal = "", 0
+        self._signal = 0
         # Otherwise each order would wait for the terminal to report the cursor's position.
         os.environ["PROMPT_TOOLKIT_NO_CPR"] = "1"
         keys = KeyBindings()
@@ -55,7 +59,6 @@ class LineEditor(Completer):
                 signal.signal(number, handler)
             if self._signal:
                 signal.raise_signal(self._signal)
-            self._print_news()  # the line may have ended between the two steps of _show_news
 
     def _note(self, number: int, _: object) -> None:
         self._signal = number
@@ -64,25 +67,38 @@ class LineEditor(Completer):
         self._session.app.create_background_task(self._show_news())
 
     async def _show_news(self) -> None:
-        while not self._signal:
-            self._news = self._take_news()
-            if self._news:
-                async with in_terminal():
-                    self._print_news()
+        """The terminal stays raw. Within the library's `in_terminal`, its driver would swallow a
+        Backspace or a Ctrl-C, and Enter would then send an order that the user had corrected."""
+        app = self._session.app
+        while not app.is_done:
+            if self._signal:
+                app.exit(result="")
+            # Another application runs while a long list of completions is paged.
+            elif get_app() is app and (news := self._take_news()):
+                app.renderer.erase()
+                print(news, end="", flush=True)
+                app.invalidate()
             await asyncio.sleep(self._look_s)
-        if not self._session.app.is_done:
-            self._session.app.exit(result="")
-
-    def _print_news(self) -> None:
-        if self._news:
-            print(self._news, end="", flush=True)
-            self._news = ""
 
     def get_completions(self, document: Document, _: CompleteEvent) -> Iterator[Completion]:
         *before, typed = document.text_before_cursor.lower().split(" ")
         for word in self._words_after([each for each in before if each]):
             if word.lower().startswith(typed):
                 yield Completion(f"{word} ", -len(typed))
+
+
+@contextlib.contextmanager
+def keeping_ctrl_d() -> Iterator[None]:
+    """Let a Ctrl-D that is typed during a command reach the next line. The terminal's driver would
+    turn it into a mark, which is lost when the editor takes over."""
+    usual, changed = termios.tcgetattr(sys.stdin), termios.tcgetattr(sys.stdin)
+    changed[tty.CC][termios.VEOF] = os.fpathconf(sys.stdin.fileno(), "PC_VDISABLE")
+    termios.tcsetattr(sys.stdin, termios.TCSANOW, changed)
+    try:
+        yield
+    finally:
+        with contextlib.suppress(termios.error):  # the terminal may have closed
+            termios.tcsetattr(sys.stdin, termios.TCSANOW, usual)
 
 
 def _drop_line(event: KeyPressEvent) -> None:

@@ -57,13 +57,8 @@ class Prompt:
             lambda note: self._news.put(lambda: [f"* {note}"]),
         )
         updates.start()
-        read = self._read_plain
-        if sys.stdout.isatty() and os.environ.get("TERM", "").lower() not in ("dumb", "unknown"):
-            from exchange.console.line_editor import LineEditor  # noqa: PLC0415  slow to load
-
-            read = LineEditor(self._text, self._words_after, self._take_news, _LOOK_S).read
-        updates.has_tried.wait(_SUBSCRIBE_S)
-        with contextlib.suppress(EOFError):
+        with self._line_reader() as read, contextlib.suppress(EOFError):
+            updates.has_tried.wait(_SUBSCRIBE_S)
             while True:
                 for line in map(str.strip, read().splitlines()):  # a paste may have several
                     if line.lower() in _ENDS:
@@ -71,6 +66,16 @@ class Prompt:
                     print(self._take_news(), end="")
                     if line:
                         self._run(line)
+
+    @contextlib.contextmanager
+    def _line_reader(self) -> Iterator[Callable[[], str]]:
+        if not sys.stdout.isatty() or os.environ.get("TERM", "").lower() in ("dumb", "unknown"):
+            yield self._read_plain
+            return
+        from exchange.console.line_editor import LineEditor, keeping_ctrl_d  # noqa: PLC0415  slow
+
+        with keeping_ctrl_d():
+            yield LineEditor(self._text, self._words_after, self._take_news, _LOOK_S).read
 
     def _text(self) -> str:
         unknown = len(self._session.desk.unknown)

@@ -31,6 +31,7 @@ class Terminal:
         *words: object,
         size: tuple[int, int] = (80, 24),
         variables: Mapping[str, str] | None = None,
+        program: tuple[str, str] = ("-m", "exchange"),
     ) -> None:
         self.screen = pyte.Screen(*size)
         self._stream = pyte.ByteStream(self.screen)
@@ -42,7 +43,7 @@ class Terminal:
         environment |= {"INPUTRC": os.devnull, **(variables or {})}
         self.process = subprocess.Popen(
             # setsid makes it the controlling terminal, so that Ctrl-C and a resize send signals.
-            ["setsid", "--ctty", sys.executable, "-m", "exchange", *map(str, words)],
+            ["setsid", "--ctty", sys.executable, *program, *map(str, words)],
             stdin=slave,
             stdout=slave,
             stderr=slave,
@@ -68,6 +69,10 @@ class Terminal:
     def has_mode(self, flag: int) -> bool:
         """Whether a local mode of termios is set."""
         return bool(termios.tcgetattr(self._master)[3] & flag)
+
+    def key_for(self, function: int) -> bytes:
+        """A control character of termios."""
+        return termios.tcgetattr(self._master)[6][function]
 
     def resize(self, columns: int, lines: int) -> None:
         self.screen.resize(lines, columns)
