@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 import signal
+import string
 import sys
 import termios
 import tty
@@ -16,7 +17,11 @@ from prompt_toolkit import PromptSession
 from prompt_toolkit.application import get_app
 from prompt_toolkit.completion import CompleteEvent, Completer, Completion
 from prompt_toolkit.document import Document
+from prompt_toolkit.input.typeahead import clear_typeahead
 from prompt_toolkit.key_binding import KeyBindings, KeyPressEvent
+from prompt_toolkit.output import ColorDepth
+from prompt_toolkit.output.vt100 import Vt100_Output
+from prompt_toolkit.search import stop_search
 from prompt_toolkit.shortcuts import CompleteStyle
 
 _ENDING_SIGNALS: Final = (signal.SIGTERM, signal.SIGHUP)
@@ -39,6 +44,10 @@ class LineEditor(Completer):
         os.environ["PROMPT_TOOLKIT_NO_CPR"] = "1"
         keys = KeyBindings()
         keys.add("c-c")(_drop_line)
+        for digit in string.digits:  # after a stray Esc, it would be a count of repetitions
+            keys.add("escape", digit)(_insert)
+        self._usual_modes = termios.tcgetattr(sys.stdin)
+        self._output = _Output.from_pty(sys.stdout, os.environ.get("TERM"), ColorDepth.from_env())
         self._session: PromptSession[str] = PromptSession(
             prompt,
             completer=self,
@@ -46,11 +55,24 @@ class LineEditor(Completer):
             complete_while_typing=False,
             enable_suspend=True,
             key_bindings=keys,
+            output=self._output,
         )
+
+    def close(self) -> None:
+        """Restore the terminal, unless it has closed."""
+        with contextlib.suppress(termios.error, OSError):
+            termios.tcsetattr(sys.stdin, termios.TCSANOW, self._usual_modes)
+            Vt100_Output.disable_bracketed_paste(self._output)
+            self._output.flush()
+
+    def drop_keys(self) -> None:
+        """Forget the keys that were read together with the last Enter."""
+        clear_typeahead(self._session.input)
 
     def read(self) -> str:
         """The next line; "" after Ctrl-C. Raises EOFError. SIGTERM and SIGHUP reach their handlers
         after the terminal is restored, because an exception in the event loop can prevent that."""
+        _leave_keys_to_the_editor()
         handlers = {each: signal.signal(each, self._note) for each in _ENDING_SIGNALS}
         try:
             return self._session.prompt(pre_run=self._start, handle_sigint=False)
@@ -87,20 +109,26 @@ class LineEditor(Completer):
                 yield Completion(f"{word} ", -len(typed))
 
 
-@contextlib.contextmanager
-def keeping_ctrl_d() -> Iterator[None]:
-    """Let a Ctrl-D that is typed during a command reach the next line. The terminal's driver would
-    turn it into a mark, which is lost when the editor takes over."""
-    usual, changed = termios.tcgetattr(sys.stdin), termios.tcgetattr(sys.stdin)
-    changed[tty.CC][termios.VEOF] = os.fpathconf(sys.stdin.fileno(), "PC_VDISABLE")
-    termios.tcsetattr(sys.stdin, termios.TCSANOW, changed)
-    try:
-        yield
-    finally:
-        with contextlib.suppress(termios.error):  # the terminal may have closed
-            termios.tcsetattr(sys.stdin, termios.TCSANOW, usual)
+class _Output(Vt100_Output):
+    def disable_bracketed_paste(self) -> None:
+        """The library would do so after each line. A paste would then run without Enter."""
+
+
+def _leave_keys_to_the_editor() -> None:
+    """During a command, the terminal's driver only echoes keys and sends signals. Its own editing
+    differs: Ctrl-W leaves `1,` of `1,000`, and Ctrl-D is lost. A shell undoes this after Ctrl-Z."""
+    with contextlib.suppress(termios.error):  # the terminal may have closed
+        modes = termios.tcgetattr(sys.stdin)
+        modes[tty.LFLAG] &= ~(termios.ICANON | termios.IEXTEN)
+        termios.tcsetattr(sys.stdin, termios.TCSANOW, modes)
 
 
 def _drop_line(event: KeyPressEvent) -> None:
+    if event.app.layout.is_searching:  # the next line would start in a search that cannot end
+        stop_search()
     event.current_buffer.text += " ^C"
     event.app.exit(result="")
+
+
+def _insert(event: KeyPressEvent) -> None:
+    event.current_buffer.insert_text(event.data)

@@ -44,7 +44,7 @@ class Prompt:
     def __init__(self, session: Session, gateways: Gateways, user: str, symbols: list[str]) -> None:
         self._session, self._gateways, self._user, self._symbols = session, gateways, user, symbols
         self._news: queue.Queue[Callable[[], list[str]]] = queue.Queue(_NEWS_MAX)
-        self._may_interrupt = False
+        self._may_interrupt = self._was_interrupted = False
         signal.signal(signal.SIGINT, self._on_interrupt)
 
     def run(self) -> None:
@@ -60,22 +60,35 @@ class Prompt:
         with self._line_reader() as read, contextlib.suppress(EOFError):
             updates.has_tried.wait(_SUBSCRIBE_S)
             while True:
-                for line in map(str.strip, read().splitlines()):  # a paste may have several
-                    if line.lower() in _ENDS:
-                        return
-                    print(self._take_news(), end="")
-                    if line:
-                        self._run(line)
+                self._run_lines(read())
+
+    def _run_lines(self, text: str) -> None:
+        """A paste may have several lines. Like a script, it stops at the first that fails."""
+        lines = [line.strip() for line in text.splitlines() if line.strip()]
+        self._was_interrupted = False
+        for number, line in enumerate(lines, 1):
+            if line.lower() in _ENDS:
+                raise EOFError
+            print(self._take_news(), end="")
+            if (not self._run(line) or self._was_interrupted) and number < len(lines):
+                tell(f"stopped at line {number} of {len(lines)}; the later lines were not run")
+                return
 
     @contextlib.contextmanager
     def _line_reader(self) -> Iterator[Callable[[], str]]:
         if not sys.stdout.isatty() or os.environ.get("TERM", "").lower() in ("dumb", "unknown"):
             yield self._read_plain
             return
-        from exchange.console.line_editor import LineEditor, keeping_ctrl_d  # noqa: PLC0415  slow
+        from exchange.console.line_editor import LineEditor  # noqa: PLC0415  slow to load
 
-        with keeping_ctrl_d():
-            yield LineEditor(self._text, self._words_after, self._take_news, _LOOK_S).read
+        def read() -> str:
+            if self._was_interrupted:  # the terminal's driver has dropped the later keys
+                editor.drop_keys()
+            return editor.read()
+
+        editor = LineEditor(self._text, self._words_after, self._take_news, _LOOK_S)
+        with contextlib.closing(editor):
+            yield read
 
     def _text(self) -> str:
         unknown = len(self._session.desk.unknown)
@@ -103,15 +116,16 @@ class Prompt:
             raise EOFError
         return line.decode(errors="replace")
 
-    def _run(self, line: str) -> None:
+    def _run(self, line: str) -> bool:
         known = set(self._session.desk.unknown)
         try:
             with self._interruptible():
-                self._session.run(line)
+                return self._session.run(line)
         except KeyboardInterrupt:
             print()
             for name in self._session.desk.unknown.keys() - known:
                 tell(f"OUTCOME UNKNOWN of `{line}` ({name}): interrupted. `check` looks for it")
+            return False
 
     @contextlib.contextmanager
     def _interruptible(self) -> Iterator[None]:
@@ -123,6 +137,7 @@ class Prompt:
 
     def _on_interrupt(self, *_: object) -> None:
         """Raise once, so that a second Ctrl-C cannot cut short the report of the first."""
+        self._was_interrupted = True
         if self._may_interrupt:
             self._may_interrupt = False
             raise KeyboardInterrupt

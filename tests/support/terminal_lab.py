@@ -21,6 +21,7 @@ from harness.deadlines import scaled
 
 DOWN = "\x1b[B"
 _DEADLINE_S = 30.0
+_BRACKETED_PASTE = 2004 << 5  # as pyte keeps a private mode
 
 
 class Terminal:
@@ -70,9 +71,12 @@ class Terminal:
         """Whether a local mode of termios is set."""
         return bool(termios.tcgetattr(self._master)[3] & flag)
 
-    def key_for(self, function: int) -> bytes:
-        """A control character of termios."""
-        return termios.tcgetattr(self._master)[6][function]
+    @property
+    def marks_pastes(self) -> bool:
+        return _BRACKETED_PASTE in self.screen.mode
+
+    def paste(self, text: str) -> None:
+        self.type(f"\x1b[200~{text}\x1b[201~" if self.marks_pastes else text)
 
     def resize(self, columns: int, lines: int) -> None:
         self.screen.resize(lines, columns)
