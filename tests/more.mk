@@ -54,7 +54,7 @@ test-compiled: compiled  ## the same tests against an installed wheel
 
 $(SANITIZED_CORE): $(wildcard native/*.py native/src/*) tests/more.mk | $(BIN)/python .compiler
 	@$(MAKE) --silent $(ON_ALL_CORES) $(SANITIZED_OBJECTS) INCLUDE=$$($(BIN)/python -c '$(HEADERS)')
-	rm -rf $(@D) && mkdir -p $(@D) && cp native/*.py $(@D)
+	rm -rf $(@D) && mkdir -p $(@D) && cp -R native/*.py native/src $(@D)
 	@$(SANITIZING_CC) -shared $(SANITIZED_OBJECTS) -o $@
 
 build/sanitized/objects/%.o: native/src/%.c tests/more.mk
