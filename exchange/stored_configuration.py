@@ -25,7 +25,7 @@ from exchange.service.replicated import ExchangeService
 from marketdata.message_store import stored_session
 from oms.commands import CONFIGURATION_COMMANDS
 from oms.state.replicated_configuration import ReplicatedConfiguration, replicated_configuration
-from oms.state.snapshot import restore_without_orders
+from oms.state.snapshots.snapshot import restore_without_orders
 from oms.state_machine import ExchangeStateMachine
 
 

@@ -20,7 +20,7 @@ from marketdata.quotes import MAX_SYMBOLS, candle_as_json, positive, second_para
 from marketdata.trades import Trade
 from oms.local_time import time_text
 from oms.price import format_price
-from oms.state.adjustments import Adjustment, AdjustmentKind
+from oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
 from protocols.itch50 import dated
 
 DEFAULT_BARS: Final = 1_000

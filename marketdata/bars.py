@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from marketdata.candle_store import CandleStore
 from marketdata.candles import DAY_S, INTERVALS, MINUTE_S, Candle, CandleStarts, candle_of, join_all
 from marketdata.trades import Trade, packed
-from oms.state.adjustments import Adjustment, AdjustmentKind
+from oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
 
 SIZES: Final = "1m to 1440m, 1h to 24h, 1d, 1w, or 1mo, 2mo, 3mo, 4mo, 6mo, 12mo"
 CANDLES_PER_PAGE = 30_000

@@ -21,7 +21,7 @@ from marketdata.snapshot_pieces import BooksFromPieces, Piece
 from oms.calendar import TradeDateFacts, ZoneChange
 from oms.queries.indices import Composition, Levels
 from oms.queries.public_facts import ListingFacts
-from oms.state.adjustments import Adjustment
+from oms.state.corporate_action_adjustments import Adjustment
 from protocols.itch50 import ItchError
 
 QUERY_TIMEOUT_S: Final = 1.0

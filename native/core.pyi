@@ -258,7 +258,7 @@ class Store:
     def resting_parts(
         self, pool: int, per_part: int, pack_order: Callable[[Any], bytes], /
     ) -> list[bytes]:
-        """The orders as oms.state.order_parts has them. `pack_order` packs those that are
+        """The orders as oms.state.snapshots.order_parts has them. `pack_order` packs those that are
         objects."""
 
     def closed_parts(

@@ -10,7 +10,7 @@ from matching.types import LIMIT, MARKET, TimeInForce, is_within, opposite_side
 from native.events import PackedEvents
 from oms.commands import Command, CommandKind
 from oms.events import CancelRejected, Event, EventKind, OrderRejected, RejectReason
-from oms.state import sessions, waiting, work
+from oms.state import sessions, waiting_commands, work
 from oms.state.compact_books import CompactBook, CompactPool
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, SpecialOrder
@@ -36,7 +36,7 @@ def core_bounds(state: ExchangeState) -> tuple[int, ...]:
     """The limits and rules that the core follows (`read_bounds` in native/src/batch.c)."""
     rules = state.rules
     few = work.FEW_ORDERS, few_pegs(state), work.FEW_EVENTS
-    most_waiting = waiting.WAITING_MAX if rules.drains_lines else 0
+    most_waiting = waiting_commands.WAITING_MAX if rules.drains_lines else 0
     switches = rules.sweeps_plain_orders, rules.moves_many_pegs, rules.marks_follow_the_market
     return sessions.CLOSED_ORDERS_KEPT, *few, most_waiting, *switches
 

@@ -26,16 +26,16 @@ from oms.members import MEMBER_COMMANDS
 from oms.operators.declaration import Handler
 from oms.partitions.waits import carry_out
 from oms.refusals import refusal_event
-from oms.state import waiting, work
+from oms.state import waiting_commands, work
 from oms.state.exchange_state import ExchangeState
 from oms.state.fair_access import line_of
 from oms.state.sessions import Session
-from oms.state.waiting import Waiter
+from oms.state.waiting_commands import Waiter
 from oms.state.work import JobKind
-from oms.trading import commitments
+from oms.trading import fair_access_commitments
 from oms.trading.cancels import continue_cancels, finish_cancels
 from oms.trading.kill_switch import watch_limits
-from oms.trading.moving_cash import end_requests
+from oms.trading.partition_cash import end_requests
 from oms.trading.work import continue_jobs, finish_instrument, room_left, spend, take_turn
 
 _EVENT_UNITS: Final = 3
@@ -199,7 +199,7 @@ class Dispatcher:
             state.waiting.owed = _NEWCOMER_UNITS
         elif not is_busy:
             events += self._serve(1)
-        while state.waiting.count > waiting.WAITING_MAX:
+        while state.waiting.count > waiting_commands.WAITING_MAX:
             events += self._make_room()
         return events
 
@@ -246,12 +246,16 @@ class Dispatcher:
             or command[2] == ONLY_CANCELS
         ):
             symbol = declared.symbol(state, session, command)
-            order_id = commitments.awaited_by_mass_cancel(state, session, symbol, time_ns)
+            order_id = fair_access_commitments.awaited_by_mass_cancel(
+                state, session, symbol, time_ns
+            )
         elif command[0] == CommandKind.ALLOCATE_SHARES:
             symbol = declared.symbol(state, session, command)
-            order_id = commitments.awaited_by_allocation(state, symbol, time_ns)
+            order_id = fair_access_commitments.awaited_by_allocation(state, symbol, time_ns)
         elif declared.changes and (order := declared.changes(state, session, command)):
-            order_id = order.leaves_qty and commitments.awaited_by_change(state, order, time_ns)
+            order_id = order.leaves_qty and fair_access_commitments.awaited_by_change(
+                state, order, time_ns
+            )
         return line_of(order_id) if order_id else ""
 
     def _is_busy(self, symbol: str) -> bool:

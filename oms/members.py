@@ -21,7 +21,6 @@ from oms.handlers import (
     accounts,
     allocations,
     arrears,
-    children,
     early_cancels,
     faults,
     fees,
@@ -34,10 +33,11 @@ from oms.handlers import (
     numbered_replaces,
     orders,
     passkeys,
+    quarantine,
     queries,
-    rejections,
     replaces,
     routing,
+    routing_children,
     sessions,
     signup,
     users,
@@ -52,8 +52,8 @@ from oms.partitions.messages import take_messages
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.sessions import Session
-from oms.trading.fails import state_fails
-from oms.trading.receivables import state_receivables
+from oms.trading.settlement_fails import state_fails
+from oms.trading.settlement_receivables import state_receivables
 
 T = TypeVar("T")
 _OfCommand: TypeAlias = Callable[[ExchangeState, Session, Command], T]
@@ -198,7 +198,7 @@ _COMMANDS: Final = (
         cancels_many=early_cancels.mass_cancel,
     ),
     MemberCommand(Kind.SET_ORDER_ENTRY, numbered_orders.set_order_entry),
-    MemberCommand(Kind.REJECT_COMMAND, rejections.reject_command),
+    MemberCommand(Kind.REJECT_COMMAND, quarantine.reject_command),
     MemberCommand(Kind.OPEN_SESSION, sessions.open_session),
     MemberCommand(
         Kind.CLOSE_SESSION, sessions.close_session, cancels_many=early_cancels.close_session
@@ -245,9 +245,9 @@ _COMMANDS: Final = (
     MemberCommand(Kind.SESSION_RECORD, sessions.pass_record, may_wait=False),
     MemberCommand(Kind.TAKE_MESSAGES, take_messages, may_wait=False),
     MemberCommand(Kind.REPORT_VENUE, routing.report_venue, may_wait=False),
-    MemberCommand(Kind.FILL_CHILD, children.take_report, may_wait=False),
-    MemberCommand(Kind.END_CHILD, children.take_report, may_wait=False),
-    MemberCommand(Kind.CORRECT_CHILD_FILL, children.take_report, may_wait=False),
+    MemberCommand(Kind.FILL_CHILD, routing_children.take_report, may_wait=False),
+    MemberCommand(Kind.END_CHILD, routing_children.take_report, may_wait=False),
+    MemberCommand(Kind.CORRECT_CHILD_FILL, routing_children.take_report, may_wait=False),
 )
 MEMBER_COMMANDS: Final = {int(each.kind): each for each in _COMMANDS}
 """By kind."""

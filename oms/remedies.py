@@ -9,15 +9,15 @@ from typing import Final
 from matching.types import Side
 from oms.commands import Command, CommandKind, Withdrawn
 from oms.events import CancelReason, Event, EventKind, RejectReason
-from oms.handlers.rejections import FOR_OPERATORS, REFUSAL
+from oms.handlers.quarantine import FOR_OPERATORS, REFUSAL
 from oms.operators.turns import refuse_task
 from oms.price import format_price
 from oms.state.cancels import Cancel, CancelQueue
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
-from oms.state.progress import Progress
 from oms.state.quarantine import WHOLE_GROUP, Group, digest_of, fields_of, group_of, printable
 from oms.state.work import JobKind
+from oms.state.work_progress import Progress
 from oms.trading import reports
 from oms.trading.auction_restart import can_restart, cancel_in_auction
 from oms.trading.cancels import cancel_open_order

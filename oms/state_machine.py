@@ -33,10 +33,10 @@ from oms.partitions.messages import set_partitions
 from oms.remedies import quarantine_commands, withdraw_work
 from oms.state.clearing import UNNUMBERED
 from oms.state.exchange_state import ExchangeState
-from oms.state.invariants import check_invariants
 from oms.state.parts import Part
 from oms.state.sessions import Session
-from oms.state.snapshot import hash_state, restore_parts, snapshot_parts
+from oms.state.snapshots.invariants import check_invariants
+from oms.state.snapshots.snapshot import hash_state, restore_parts, snapshot_parts
 from oms.state.trading_state import Listing
 from oms.trading.kill_switch import watch_limits
 from oms.trading.records import state_opening
@@ -234,7 +234,7 @@ class ExchangeStateMachine:
         return max(sizes, default=0)
 
     def snapshot_parts(self) -> Iterator[Part]:
-        """Yield the whole state in parts made of plain values (oms/state/snapshot.py).
+        """Yield the whole state in parts made of plain values (oms/state/snapshots/snapshot.py).
 
         No command may be applied until the last part is consumed. Equal states yield equal parts.
         """

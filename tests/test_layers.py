@@ -56,10 +56,10 @@ HOMES = {
         "oms.submissions",
         "oms.partitions.summaries",
         "oms.partitions.topics",
-        "oms.state.summaries",
+        "oms.state.partition_summaries",
         "oms.state.name_parts",
-        "oms.state.order_parts",
-        "oms.state.snapshot",
+        "oms.state.snapshots.order_parts",
+        "oms.state.snapshots.snapshot",
         "oms.state.trades",
         "cluster.settings",
         "gateway.fix.session_layer.settings",
@@ -116,7 +116,7 @@ DATE_OF_ITS_OWN = re.compile(
 WITH_DATES_OF_THEIR_OWN = (
     *("oms.calendar.", "oms.local_time.", "exchange.commands.dates."),
     # The state machine has the date of UTC while an exchange has no zone:
-    *("oms.trading.dates.", "oms.trading.revaluation."),
+    *("oms.trading.dates.", "oms.trading.margin_revaluation."),
     # Schedules, which follow the wall clock of their file:
     *("exchange.service.trading_day.", "gateway.fix.session_layer.schedule."),
     "exchange.config.trading_day.",

@@ -45,7 +45,7 @@ from marketdata.publisher import SINK_NAME
 from oms.credentials import EVENT_KINDS, Swap, event_without_secrets, stand_in
 from oms.operators.confirmations import CONFIRMING
 from oms.state.exchange_state import ExchangeState
-from oms.state.snapshot import without_secrets
+from oms.state.snapshots.snapshot import without_secrets
 from posttrade.archive import manifest as archived
 from posttrade.archive.history import Span
 from posttrade.archive.reading import Archive

@@ -17,7 +17,12 @@ from exchange.commands.options import COUNT, Failed, Function, acting_verb, conf
 from exchange.commands.parameters import plain_price, selection_argument
 from exchange.config.file import Config
 from exchange.output import Table, counted, first_lines, report, wants_json
-from oms.accounts.entitlements import CASH_DECIMALS, CASH_PER_UNIT, ActionKind, ActionTerms
+from oms.accounts.corporate_action_entitlements import (
+    CASH_DECIMALS,
+    CASH_PER_UNIT,
+    ActionKind,
+    ActionTerms,
+)
 from oms.commands import ApplyCorporateAction, CommandKind, CorrectDividend, ExerciseRights
 from oms.events import (
     AccountBooked,
@@ -30,7 +35,7 @@ from oms.events import (
 from oms.events.table import decode
 from oms.price import HIGHEST_PRICE, decimal_text, format_exactly, format_price
 from oms.settlement_dates import date_text
-from oms.trading.action_checks import HIGHEST_RATIO_TERM
+from oms.trading.corporate_action_checks import HIGHEST_RATIO_TERM
 
 _NUMBER: Final = re.compile(r"[0-9]{1,13}(\.[0-9]{1,30})?")
 _SHARE_DECIMALS: Final = 9

@@ -25,7 +25,7 @@ from oms.commands import CommandKind, MoveAccount, RemoveSessions, as_tuples
 from oms.events import AccountMoved, Event, EventKind, SessionRemoved
 from oms.state.replicated_configuration import ReplicatedConfiguration
 from oms.state.users import web_session
-from oms.trading.consequences import move_lines
+from oms.trading.limit_change_effects import move_lines
 
 _REMOVED_TOGETHER: Final = 20
 """Sessions in one command: orders of others must not wait for thousands."""

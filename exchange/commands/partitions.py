@@ -22,7 +22,7 @@ from exchange.commands.options import (
 from exchange.commands.partition_scope import current_scope
 from exchange.config.file import Config
 from exchange.output import Table, counted, joined, listed, report
-from oms.accounts.limit_shares import HIGHEST_WEIGHT, Share
+from oms.accounts.partition_limit_shares import HIGHEST_WEIGHT, Share
 from oms.commands import HOME, CommandKind, KeepCash, ReleasePartition, SetLimitShares
 from oms.handlers.accounts import no_such
 from oms.price import BASIS_POINTS, format_exactly

@@ -34,7 +34,7 @@ from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.output import Table, counted, listed, report, say, wants_json, warn
 from exchange.records.custodian_file import read_account_names, read_asset_names, read_statement
-from oms.accounts.entitlements import ActionKind, ActionTerms
+from oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
 from oms.commands import CommandKind, NoteClearing
 from oms.events import Event, EventKind
 from oms.price import asset_text

@@ -32,7 +32,7 @@ from oms.events import EventKind, LimitsSet, StatusSet
 from oms.handlers.accounts import NOT_COUNTED, no_such
 from oms.operators.limits import limits_change
 from oms.price import format_amount
-from oms.trading.consequences import breach_in
+from oms.trading.limit_change_effects import breach_in
 
 _MILLISECOND_NS: Final = 1_000_000
 _SETTERS: Final = {each.name.lower().replace("_", "-"): each for each in Setter}

@@ -18,7 +18,7 @@ from exchange.config.protection import KEY_OF_RULE, protection_command
 from exchange.config.routing import routing_command
 from exchange.config.simulated_traders import SESSIONS
 from oms.price import format_exactly, format_price
-from oms.state.protection_rules import InstrumentProtection
+from oms.state.price_protection_rules import InstrumentProtection
 from oms.state.replicated_configuration import ReplicatedConfiguration
 from oms.state.signups import SignupMode, SignupRules
 from oms.state.users import web_session

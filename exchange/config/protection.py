@@ -12,7 +12,7 @@ from exchange.config.keys import ConfigError
 from exchange.config.members import InstrumentSection
 from oms.commands.kinds import CommandKind
 from oms.commands.market import SetProtection
-from oms.state.protection_rules import (
+from oms.state.price_protection_rules import (
     NO_PROTECTION,
     SECOND_NS,
     InstrumentProtection,

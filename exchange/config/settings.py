@@ -61,7 +61,7 @@ from oms.commands.signup import SetSignupRules
 from oms.events.codes import TradingState
 from oms.events.partitions import OF_THE_RELAY
 from oms.events.routing import OF_THE_ROUTER
-from oms.state.protection_rules import NO_PROTECTION
+from oms.state.price_protection_rules import NO_PROTECTION
 
 AUTHORITY: Final = "ca.pem"
 """File name of the development authority's certificate."""

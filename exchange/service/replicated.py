@@ -48,14 +48,14 @@ from oms.queries.signup import signup_metrics
 from oms.queries.table import OPERATOR_QUERIES, QUERIES
 from oms.state.exchange_state import ExchangeState
 from oms.state.quarantine import group_of
-from oms.state.snapshot import UnknownVersion, hashed_parts, without_secrets
+from oms.state.snapshots.snapshot import UnknownVersion, hashed_parts, without_secrets
 from oms.state.work import JobKind
 from oms.state_machine import ExchangeStateMachine
 from oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
 from oms.trading.dates import due_run
 from oms.trading.marks import far_marks
 from oms.trading.records import opening_commands, opening_is_due
-from oms.trading.renumbering import count_from, renumber
+from oms.trading.restore_renumbering import count_from, renumber
 from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION, SHARED_RULES_VERSION
 
 _MANY_ORDERS: Final = 2_000

@@ -13,7 +13,7 @@ from harness.abuse.abusers import SIZES, SPEEDS
 from harness.abuse.days import Entry, Simulation
 from harness.abuse.dealt import dealt, recorded_day
 from harness.abuse.score import Score, scores
-from oms.state.snapshot import without_collector
+from oms.state.snapshots.snapshot import without_collector
 from posttrade.surveillance.alerts import Alert
 from posttrade.surveillance.memory import Memory
 from posttrade.surveillance.monitor import Monitor

@@ -19,7 +19,7 @@ from harness.simulation.reference_book import check_trades
 from harness.simulation.world import Violation, World
 from oms.events import EventKind
 from oms.events.table import decode
-from oms.state.invariants import check_invariants
+from oms.state.snapshots.invariants import check_invariants
 
 _RECORDS_BYTES = 1_000
 """Journal bytes of one message besides its entries, plus some votes."""

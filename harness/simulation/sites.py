@@ -39,7 +39,7 @@ from harness.simulation.site_world import (
     SiteNode,
 )
 from harness.simulation.world import Life, Violation, World
-from oms.state.invariants import check_invariants
+from oms.state.snapshots.invariants import check_invariants
 
 SITES: Final = {1: "east", 2: "east", 3: "east", 4: "west", 5: "west", 6: "west"}
 _FIRST_SEED: Final = 2_009

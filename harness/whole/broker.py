@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from harness.whole.holdings import MONEY, Holding, after_action, difference, without_zeros, worth
 from matching.types import BUY
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.accounts.limits import AccountType
 from oms.accounts.statement import UNEXPLAINED, Statement
 from oms.events import BookingReason, Occasion, TradeBusted

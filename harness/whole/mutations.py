@@ -17,9 +17,9 @@ from harness.whole.run import Outcome, run_seed
 from marketdata.gap_filler import GapFiller
 from oms.accounts.ledger import Position
 from oms.events import EventKind
-from oms.handlers import children
+from oms.handlers import routing_children
 from oms.state.routing import Routing
-from oms.trading import delays, protection, stop_losses
+from oms.trading import fair_access_delays, routing_protection, stop_losses
 from oms.trading.special import lists
 from posttrade.clearing import trades
 from posttrade.store import mapping
@@ -111,7 +111,7 @@ MISTAKES: Final = (
     Mutation(
         "protection: the resting order",
         "a hidden order trades although a venue has passed its price",
-        protection,
+        routing_protection,
         "passed_order",
         always(None),
         noticed_by="trades_through_protected_prices",
@@ -151,7 +151,7 @@ MISTAKES: Final = (
     Mutation(
         "fair access: stops and pegs wait",
         "a triggered stop or a moved peg takes a quote at once",
-        delays,
+        fair_access_delays,
         "waits_at_its_turn",
         edited("if access is None or", "if order.order_type not in (1, 2) or access is None or"),
         noticed_by="takes without a wait",
@@ -159,7 +159,7 @@ MISTAKES: Final = (
     Mutation(
         "fair access: own orders wait behind",
         "a firm withdraws a waiting order with a later one",
-        delays,
+        fair_access_delays,
         "waits_at_its_turn",
         edited("if any(access.reaching(firm, order.side != BUY, limit)):", "if False:"),
         noticed_by="in the way of an older one",
@@ -167,7 +167,7 @@ MISTAKES: Final = (
     Mutation(
         "routing: CumQty of a fill",
         "a fill that a venue repeats under a new ExecID is booked again",
-        children,
+        routing_children,
         "_sharing",
         lambda _: lambda *_: None,
         noticed_by="venues",

@@ -61,11 +61,11 @@ typedef struct {
     wide most_value;
 } Checked;
 
-/* False: oms.trading.protection.protected_limit may be tighter than this limit, or `passed_orders`
- * may have an order. */
+/* False: oms.trading.routing_protection.protected_limit may be tighter than this limit, or
+ * `passed_orders` may have an order. */
 bool is_within_away_prices(const Market *market, bool is_buy, uint32_t limit);
 
-/* Whether oms.trading.protection.passed_order may find an order of this side. */
+/* Whether oms.trading.routing_protection.passed_order may find an order of this side. */
 bool may_be_passed(const Market *market, bool is_buy);
 
 /* Whether a limit or a market order passes oms.trading.risk.CHECKS, apart from its time in force,

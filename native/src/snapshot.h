@@ -1,5 +1,6 @@
 /* The names and orders of a snapshot, written from records and loaded into records.
- * oms/state/order_parts.py and oms/state/name_parts.py describe the bytes and are the reference.
+ * oms/state/snapshots/order_parts.py and oms/state/name_parts.py describe the bytes and are the
+ * reference.
  *
  * A function that returns NULL or false has set an exception. After a failed load, the store is
  * only fit to be freed. */

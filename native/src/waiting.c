@@ -1,5 +1,5 @@
-/* The frequent commands in the lines of oms.state.waiting.Waiting. oms.dispatch.Dispatcher is the
- * reference. A waiting command stays msgpack, and Python's containers are the only state. */
+/* The frequent commands in the lines of oms.state.waiting_commands.Waiting. oms.dispatch.Dispatcher
+ * is the reference. A waiting command stays msgpack, and Python's containers are the only state. */
 #include "run.h"
 
 static struct {

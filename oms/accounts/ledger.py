@@ -10,9 +10,9 @@ orders hold shares and value at the price at which they were accepted.
     account.haircut       the part of the equity that stems from marks better than the credit values
 
 A mark is the price at which positions count: Listing.mark_price as of the latest revaluation
-(oms/trading/revaluation.py). One order therefore does not change the sums of all accounts. While a
-revaluation is under way, `position.mark` is older than `security.mark` in the accounts that it has
-not reached.
+(oms/trading/margin_revaluation.py). One order therefore does not change the sums of all accounts.
+While a revaluation is under way, `position.mark` is older than `security.mark` in the accounts that
+it has not reached.
 
 The credit values of an instrument are `security.long_value` and `security.short_value`. Each is the
 closing price, unless that has moved in the holder's favour by more than a step a day.
@@ -27,12 +27,11 @@ from itertools import islice
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
-from oms.accounts.calls import Calls
 from oms.accounts.cost import cost_after, note_change, share
 from oms.accounts.exits import Exits
 from oms.accounts.fee_rates import Tariff
 from oms.accounts.fees import Fees
-from oms.accounts.limit_shares import Share
+from oms.accounts.limit_sums import EVERY_ACCOUNT, DaySums
 from oms.accounts.limits import (
     HIGHEST_VALUE,
     AccountType,
@@ -42,8 +41,9 @@ from oms.accounts.limits import (
     lowest,
 )
 from oms.accounts.margin import DEFAULT_RATE_BPS, ONE_RATE, MarginRules, OwnMargin, Rates
+from oms.accounts.margin_calls import Calls
+from oms.accounts.partition_limit_shares import Share
 from oms.accounts.quote_guard import QuoteGuard
-from oms.accounts.sums import EVERY_ACCOUNT, DaySums
 from oms.price import BASIS_POINTS, HIGHEST_PRICE
 
 _CASH: Final = int(AccountType.CASH)

@@ -8,10 +8,11 @@ from typing import (
 
 
 class ApplyCorporateAction(NamedTuple):
-    """Operator command: apply an action (oms.accounts.entitlements.ActionKind) to a closed
-    instrument. For every `old_shares`, a holder receives `new_shares` of `into` (in a split, of
-    `symbol`), plus `cash` per share in 1/100,000,000. Short positions deliver the same. A rights
-    issue gives one `into` per share, and `old_shares` of those buy `new_shares` at `cash` each.
+    """Operator command: apply an action (oms.accounts.corporate_action_entitlements.ActionKind) to
+    a closed instrument. For every `old_shares`, a holder receives `new_shares` of `into` (in a
+    split, of `symbol`), plus `cash` per share in 1/100,000,000. Short positions deliver the same. A
+    rights issue gives one `into` per share, and `old_shares` of those buy `new_shares` at `cash`
+    each.
 
     An implausible or repeated action needs `force`. Answered by CorporateActionApplied, bookings
     and OrdersCanceled with the owner "" (StatusSet if the instrument ends), or by CommandRefused.

@@ -100,7 +100,7 @@ class ReopenMarket(NamedTuple):
 class SetProtection(NamedTuple):
     """Operator command: replace the price protection rules. `rules` is a ProtectionRules;
     `instruments` has an InstrumentProtection for each protected instrument
-    (oms.state.protection_rules)."""
+    (oms.state.price_protection_rules)."""
 
     kind: int
     rules: tuple[int, ...]

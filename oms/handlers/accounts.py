@@ -11,6 +11,7 @@ from itertools import islice
 from typing import Any, Final, TypeVar
 
 from oms.accounts.ledger import AccountState, Ledger, Position, Security
+from oms.accounts.limit_sums import DaySums
 from oms.accounts.limits import (
     HIGHEST_VALUE,
     LIMIT_COUNTS,
@@ -25,7 +26,6 @@ from oms.accounts.limits import (
 )
 from oms.accounts.quote_guard import QuoteGuard, QuoteRules, quote_problems
 from oms.accounts.statuses import Party
-from oms.accounts.sums import DaySums
 from oms.commands import Command
 from oms.events import BookingReason, Event, EventKind
 from oms.handlers.queries import POSITION_UNITS, charge, in_parts
@@ -39,9 +39,10 @@ from oms.trading.account_descriptions import describe_account, report_accounts, 
 from oms.trading.bookings import book, book_reversibly
 from oms.trading.holds import is_held_again
 from oms.trading.kill_switch import put_ordered_status
-from oms.trading.loss_watch import follow_loss_limit
+from oms.trading.limit_day_loss import follow_loss_limit
 from oms.trading.margin_calls import credit_facts
 from oms.trading.margin_checks import need_of
+from oms.trading.margin_restatement import restate_positions
 from oms.trading.payouts import (
     refusal_of_cash_out,
     refusal_of_deliveries,
@@ -49,7 +50,6 @@ from oms.trading.payouts import (
     refusal_of_type,
 )
 from oms.trading.records import define_accounts
-from oms.trading.restatement import restate_positions
 from oms.trading.risk import price_to_hold
 
 POSITIONS_LISTED = 500

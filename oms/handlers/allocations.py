@@ -25,10 +25,10 @@ from oms.state.sessions import Session
 from oms.trading.account_checks import available_to_buy, only_closes, refusal_of_more
 from oms.trading.allocations import Rows, at_average_price, book_allocation, changes
 from oms.trading.dates import current_date
-from oms.trading.fails import refusal_by_fail
 from oms.trading.margin_checks import refusal_of_margin
 from oms.trading.payments import digest_of, note_problem
 from oms.trading.payouts import are_payouts_blocked
+from oms.trading.settlement_fails import refusal_by_fail
 
 MOST_ROWS: Final = 100
 """Most orders, and most accounts, in one allocation."""

@@ -16,19 +16,19 @@ from oms.commands import Command, CommandKind, ExecutedSide
 from oms.events import BustRefusal, Event, EventKind, OrderExecuted, OrdStatus
 from oms.price import HIGHEST_PRICE
 from oms.state.exchange_state import ExchangeState
+from oms.state.operator_tasks import Findings
 from oms.state.reference_data import HIGHEST_QUANTITY
-from oms.state.tasks import Findings
 from oms.state.trades import Bust
 from oms.state.trading_state import HIGHEST_VALUE, Listing
 from oms.state.venue_fills import as_forgotten, with_more_executed
 from oms.trading import reports
 from oms.trading.account_descriptions import report_positions
-from oms.trading.action_checks import price_after
 from oms.trading.allocations import follow_busts
+from oms.trading.bust_day_prices import Counted, DayPrices, count_further
+from oms.trading.bust_past_prices import correct_past_prices
 from oms.trading.bust_reversal import refusal_of_reversal, reverse_trade
-from oms.trading.day_prices import Counted, DayPrices, count_further
+from oms.trading.corporate_action_checks import price_after
 from oms.trading.linked_orders import exits_of
-from oms.trading.past_prices import correct_past_prices
 from oms.trading.special_trading import SpecialTrading
 
 _EXECUTION_BUSTED: Final = int(EventKind.EXECUTION_BUSTED)

@@ -34,11 +34,10 @@ from oms.settlement_dates import (
 )
 from oms.state.clearing import Member, Switches
 from oms.state.exchange_state import ExchangeState
-from oms.trading import receivables
+from oms.trading import settlement_receivables
 from oms.trading.account_descriptions import report_positions
 from oms.trading.bookings import book, book_like_a_trade, book_reversibly
 from oms.trading.dates import current_date, next_run_date, refusal_of_dates, refusal_of_run
-from oms.trading.fails import note_buy_in
 from oms.trading.payments import (
     digest_of,
     lacks_room,
@@ -49,7 +48,8 @@ from oms.trading.payments import (
     remember_correction,
 )
 from oms.trading.payouts import refusal_by_block, refusal_of_deliveries
-from oms.trading.settled_cash import note_loan
+from oms.trading.settlement_cash import note_loan
+from oms.trading.settlement_fails import note_buy_in
 
 ROWS_TOGETHER: Final = 1_000
 """Most cycles, rates or accounts in one command."""
@@ -109,7 +109,7 @@ def settle(state: ExchangeState, command: Command) -> list[Event]:
     state.clearing.settle(date, state.days_before)
     state.recent_actions.settle(date)
     state.dividends.settle(date)
-    receivables.note_run(state, date)
+    settlement_receivables.note_run(state, date)
     return [(int(EventKind.SETTLEMENT_ORDERED), "", date)]
 
 
@@ -190,12 +190,12 @@ def set_rules(state: ExchangeState, command: Command) -> list[Event]:
         for name in state.arrears.debts:
             ledger_of(state).accounts[name].review()
         events.append(_follow_switches(state))
-    receivables.note_cycles(state)
+    settlement_receivables.note_cycles(state)
     return events
 
 
 def _follow_switches(state: ExchangeState) -> Event:
-    receivables.follow_settings(state)
+    settlement_receivables.follow_settings(state)
     return int(EventKind.CLEARING_SWITCHES_SET), "", *state.clearing.switches
 
 
@@ -264,7 +264,7 @@ def lend(state: ExchangeState, command: Command) -> list[Event]:
     loan, clearing = LendShares(*command), state.clearing
     clearing.remember(*_identity(state, command))
     note_loan(state, loan.lender, loan.symbol, loan.quantity)
-    receivables.note_loan(state, loan.lender, loan.borrower, loan.symbol, loan.quantity)
+    settlement_receivables.note_loan(state, loan.lender, loan.borrower, loan.symbol, loan.quantity)
     clearing.progress = clearing.progress._replace(fails_are_current=False)
     return [(int(EventKind.SHARES_LENT), "", *command[1:-1])]
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 from functools import partial
 from math import gcd
 
-from oms.accounts.entitlements import (
+from oms.accounts.corporate_action_entitlements import (
     CASH_PER_UNIT,
     ActionKind,
     ActionPrices,
@@ -17,16 +17,17 @@ from oms.accounts.entitlements import (
 from oms.accounts.limits import clamped
 from oms.commands import Command, CommandKind
 from oms.events import CancelReason, Event, EventKind
-from oms.handlers import older_actions
+from oms.handlers import corporate_action_old_rules
 from oms.handlers.accounts import RefusedError, find
-from oms.state.adjustments import Adjustment, AdjustmentKind
+from oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
+from oms.state.corporate_actions import AppliedAction, Rights
 from oms.state.exchange_state import ExchangeState
-from oms.state.recent_actions import AppliedAction, Rights
+from oms.state.operator_tasks import Findings
 from oms.state.reference_data import instrument_problems
-from oms.state.tasks import Findings
 from oms.state.trading_state import Listing
 from oms.trading import reports
-from oms.trading.action_checks import (
+from oms.trading.cancels import cancel_for_everybody
+from oms.trading.corporate_action_checks import (
     doubts_about,
     no_holders,
     price_after,
@@ -34,11 +35,10 @@ from oms.trading.action_checks import (
     problem_of_state,
     problem_of_terms,
 )
-from oms.trading.action_survey import Holders, count_holders
-from oms.trading.action_sweep import apply_to_accounts
-from oms.trading.cancels import cancel_for_everybody
+from oms.trading.corporate_action_prices import change_prices
+from oms.trading.corporate_action_survey import Holders, count_holders
+from oms.trading.corporate_action_sweep import apply_to_accounts
 from oms.trading.indices import follow_action
-from oms.trading.price_changes import change_prices
 
 
 def terms_in(command: Command) -> tuple[ActionTerms, bool]:
@@ -94,9 +94,9 @@ def apply_action(state: ExchangeState, command: Command) -> list[Event]:
     """The handler of all three commands."""
     if not state.rules.checks_corporate_actions:
         if command[0] == CommandKind.SPLIT_SHARES:
-            return older_actions.split_shares(state, command)
+            return corporate_action_old_rules.split_shares(state, command)
         if command[0] == CommandKind.CONVERT_SHARES:
-            return older_actions.convert_shares(state, command)
+            return corporate_action_old_rules.convert_shares(state, command)
     terms, holders = check_action(state, command)
     listing, prices = state.listings[terms.symbol], holders.prices
     moment = state.books_before, state.match_numbers.last, listing.day.trade_count

@@ -8,28 +8,34 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind, ActionPrices, ActionTerms, payout
+from oms.accounts.corporate_action_entitlements import (
+    CASH_PER_UNIT,
+    ActionKind,
+    ActionPrices,
+    ActionTerms,
+    payout,
+)
 from oms.accounts.limits import clamped, stored
 from oms.commands import Command, CorrectDividend
 from oms.events import Event, EventKind
 from oms.handlers.accounts import RefusedError, ledger_of, refuse_if
 from oms.price import format_price
 from oms.settlement_dates import date_text
-from oms.state.adjustments import AdjustmentKind
+from oms.state.corporate_action_adjustments import AdjustmentKind
+from oms.state.corporate_actions import AppliedAction
 from oms.state.dividends import Dividend
 from oms.state.ex_dividend import ExDividend
 from oms.state.exchange_state import ExchangeState
-from oms.state.recent_actions import AppliedAction
-from oms.state.tasks import Findings
+from oms.state.operator_tasks import Findings
 from oms.state.work import JobKind
-from oms.trading.action_checks import TOO_MUCH_FOR_A_HOLDER, price_after, problem_of_state
-from oms.trading.action_sweep import change_securities
+from oms.trading.corporate_action_checks import TOO_MUCH_FOR_A_HOLDER, price_after, problem_of_state
+from oms.trading.corporate_action_prices import change_prices
+from oms.trading.corporate_action_sweep import change_securities
 from oms.trading.dates import current_date, refusal_of_dates
 from oms.trading.dividend_orders import adjust_orders
 from oms.trading.dividends import difference_for, doubts_about_dates
 from oms.trading.indices import follow_action
 from oms.trading.payments import refusal_by_balance, refusal_by_bounds
-from oms.trading.price_changes import change_prices
 from oms.trading.work import begin_job
 
 _ACCOUNT_UNITS: Final = 2

@@ -28,14 +28,14 @@ from oms.handlers.accounts import RefusedError, checked_party, refusal_of_limits
 from oms.state.exchange_state import ExchangeState
 from oms.state.fair_access import LOCK_S
 from oms.state.firm_actions import REASON_LENGTH_MAX, FirmAction
-from oms.trading.commitments import lock_halt
-from oms.trading.consequences import breach_in
+from oms.trading.fair_access_commitments import lock_halt
 from oms.trading.kill_switch import (
     put_ordered_status,
     sessions_of,
     status_for_members,
     watch_limits,
 )
+from oms.trading.limit_change_effects import breach_in
 
 _ANSWERED: Final = int(EventKind.FIRM_REQUEST_ANSWERED)
 _FIRM: Final = int(Setter.FIRM)

@@ -11,7 +11,7 @@ from oms.commands import Command
 from oms.events import Event, EventKind
 from oms.handlers.accounts import RefusedError, find, ledger_of
 from oms.state.exchange_state import ExchangeState
-from oms.trading.restatement import restate_positions
+from oms.trading.margin_restatement import restate_positions
 
 
 def checked_rules(state: ExchangeState, command: Command) -> MarginRules:

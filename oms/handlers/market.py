@@ -12,7 +12,7 @@ from oms.events.codes import DELISTING_REASON
 from oms.handlers.accounts import RefusedError
 from oms.handlers.routing import end_waits
 from oms.state.exchange_state import ExchangeState
-from oms.state.protection_rules import NO_PROTECTION, protection_problems
+from oms.state.price_protection_rules import NO_PROTECTION, protection_problems
 from oms.state.reference_data import Account, Instrument, reference_data_problems
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import AUCTIONS, NO_ENTRY, TRADING, Listing
@@ -21,15 +21,11 @@ from oms.trading.auctions import INDICATION_INTERVAL_NS
 from oms.trading.cancels import cancel_for_everybody, expire_in_parts
 from oms.trading.indices import follow_delisting
 from oms.trading.kill_switch import unfreeze, unfreeze_is_due
-from oms.trading.liquidation import liquidate, liquidation_is_due
-from oms.trading.margin_rounds import round_is_due, round_stages
+from oms.trading.margin_liquidation import liquidate, liquidation_is_due
+from oms.trading.margin_restatement import restate_positions
+from oms.trading.margin_revaluation import revaluation_is_due, revalue
 from oms.trading.mark_quotes import quote_stages, quotes_are_due
-from oms.trading.market_changes import day_end, put
-from oms.trading.moving_cash import repeat_requests, requests_are_due
-from oms.trading.restatement import restate_positions
-from oms.trading.revaluation import revaluation_is_due, revalue
-from oms.trading.safeguards import WATCH, protection_stages, watch_is_due
-from oms.trading.stages import (
+from oms.trading.market_change_stages import (
     StageKind,
     StageRun,
     Stages,
@@ -39,8 +35,12 @@ from oms.trading.stages import (
     stage_of,
     submit,
 )
+from oms.trading.market_changes import day_end, put
+from oms.trading.partition_cash import repeat_requests, requests_are_due
+from oms.trading.partition_margin import round_is_due, round_stages
+from oms.trading.partition_summaries import SUMMARY, summary_is_due
+from oms.trading.price_protection import WATCH, protection_stages, watch_is_due
 from oms.trading.start_of_day import first_day
-from oms.trading.summaries import SUMMARY, summary_is_due
 from oms.version import CURRENT_RULES, Rules
 
 WAITING_STAGES_MAX: Final = 200

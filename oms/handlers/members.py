@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from oms.accounts.limit_sums import DAY_LOSS, EVERY_ACCOUNT, DaySums
 from oms.accounts.limits import NO_LIMITS, Scope, Setter, Status, limit_text
 from oms.accounts.statuses import Party
-from oms.accounts.sums import DAY_LOSS, EVERY_ACCOUNT, DaySums
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
 from oms.events.codes import ChangeEnding

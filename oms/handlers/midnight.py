@@ -21,9 +21,9 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.work import JobKind
 from oms.trading.dates import due_run, trading_date
 from oms.trading.end_of_day import close_books_at_midnight, close_instruments, is_closing_books
+from oms.trading.market_change_stages import StageKind, StageRun, Stages, stage, stage_of
 from oms.trading.market_changes import open_market_hours
-from oms.trading.safeguards import end_halts_of_the_day
-from oms.trading.stages import StageKind, StageRun, Stages, stage, stage_of
+from oms.trading.price_protection import end_halts_of_the_day
 from oms.trading.start_of_day import begin_books
 from oms.trading.work import begin_job, take_turn
 

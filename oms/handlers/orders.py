@@ -34,7 +34,7 @@ from oms.terms import as_terms
 from oms.trading import reports
 from oms.trading.account_checks import refusal_of_entry_by_account, refusal_of_session
 from oms.trading.cancels import cancel_open_order, refusal_of_one_more, start_cancel
-from oms.trading.charges import charged
+from oms.trading.fees import charged
 from oms.trading.marks import note_trade
 from oms.trading.odd_lots import checks_for
 from oms.trading.risk import (

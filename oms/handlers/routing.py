@@ -9,14 +9,14 @@ from matching.types import BUY, SELL, is_within
 from oms.commands import Command, ReportVenue
 from oms.events import Event
 from oms.events.routing import OF_THE_ROUTER
-from oms.handlers.fill_corrections import follow_resting_orders
+from oms.handlers.routing_fill_corrections import follow_resting_orders
 from oms.price import HIGHEST_PRICE
 from oms.state.exchange_state import ExchangeState
 from oms.state.routing import NO_QUOTE, Child, Levels, Quote, Venue
 from oms.state.work import JobKind
-from oms.trading.protection import follow_venues
 from oms.trading.routing import NO_ODD_LOTS
-from oms.trading.venue_moves import route_passed
+from oms.trading.routing_price_moves import route_passed
+from oms.trading.routing_protection import follow_venues
 from oms.trading.work import spend, start_job
 
 _MOST_SHARES: Final = 2**32 - 1

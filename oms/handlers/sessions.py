@@ -10,7 +10,7 @@ from oms.events import CancelReason, Event, EventKind, RejectReason
 from oms.events.sessions import RECORDS_PREFIX
 from oms.state.exchange_state import ExchangeState
 from oms.state.sessions import Session
-from oms.state.waiting import Waiter
+from oms.state.waiting_commands import Waiter
 from oms.submissions import FIELDS
 from oms.trading.cancels import answer_now, start_cancel
 

@@ -13,10 +13,10 @@ from oms.events.users import TO_WEB_GATEWAYS, UserRole
 from oms.handlers.accounts import set_limits
 from oms.handlers.reference_data import add_reference_data
 from oms.handlers.users import add_user
+from oms.state.customers_idle import add_customer
 from oms.state.exchange_state import ExchangeState
 from oms.state.signups import BLOCK_NOTE, DIGEST_BYTES, SignupMode, SignupRefusal
 from oms.state.users import web_session
-from oms.state.waking import add_customer
 from oms.trading.payments import refusal_by_total
 
 CUSTOMER_NAME: Final = re.compile("C[0-9A-Z]{9}")

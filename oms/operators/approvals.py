@@ -20,8 +20,8 @@ from oms.operators.declaration import Handler, OperatorCommand, Sender
 from oms.operators.outcomes import result_of
 from oms.operators.reach import check_reach, pass_on, share_members
 from oms.refusals import refusal_event
+from oms.state.approvals import PROPOSALS_MAX, Proposal
 from oms.state.exchange_state import ExchangeState
-from oms.state.proposals import PROPOSALS_MAX, Proposal
 from oms.submissions import LENGTHS
 
 Declared: TypeAlias = Mapping[int, OperatorCommand]

@@ -19,8 +19,8 @@ from oms.handlers.accounts import refuse_if
 from oms.local_time import time_text
 from oms.operators import surveillance
 from oms.operators.declaration import OperatorCommand, Sender
+from oms.state.approvals import OPERATOR_ROLE
 from oms.state.exchange_state import ExchangeState
-from oms.state.proposals import OPERATOR_ROLE
 
 OUTCOMES: Final = ("harmless", "false-alarm", "duplicate", "warned", "reported")
 NO_OUTCOME: Final = "none"

@@ -11,8 +11,8 @@ from oms.commands import Command
 from oms.handlers.accounts import RefusedError
 from oms.operators.declaration import EFFECT, UNPRINTABLE, OperatorCommand
 from oms.operators.settings import Setting, with_values
+from oms.state.approvals import Proposal
 from oms.state.exchange_state import ExchangeState
-from oms.state.proposals import Proposal
 
 
 class Change:

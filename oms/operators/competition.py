@@ -21,8 +21,8 @@ from oms.price import format_exactly
 from oms.state.competition import TEAMS_MAX, Team
 from oms.state.exchange_state import ExchangeState
 from oms.state.users import User, user_problem, web_session
+from oms.trading.competition import book_start, change_round, standings_now, stop_team
 from oms.trading.kill_switch import put_status
-from oms.trading.rounds import book_start, change_round, standings_now, stop_team
 
 TEAMS_TOGETHER: Final = 25
 """Teams in one command."""

@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from matching.types import Side
-from oms.accounts.entitlements import CASH_DECIMALS, ActionKind, ratio_text
+from oms.accounts.corporate_action_entitlements import CASH_DECIMALS, ActionKind, ratio_text
 from oms.audience import Audience
 from oms.commands import Command, CommandKind, ExecutedSide
 from oms.events import OrderExecuted
-from oms.handlers import busts, corporate_actions, rights
+from oms.handlers import busts, corporate_action_rights, corporate_actions
 from oms.handlers.accounts import RefusedError
 from oms.operators.clearing import corrects_shares_of
 from oms.operators.declaration import UNITS_OF_A_LOOK, OperatorCommand, Sender
@@ -18,8 +18,13 @@ from oms.operators.indices import counts_shares_of
 from oms.operators.payout_survey import after_survey, survey_payouts
 from oms.price import decimal_text, money_text
 from oms.state.exchange_state import ExchangeState
-from oms.trading.action_checks import doubts_about, no_holders, problem_of_form, problem_of_terms
-from oms.trading.action_survey import count_holders
+from oms.trading.corporate_action_checks import (
+    doubts_about,
+    no_holders,
+    problem_of_form,
+    problem_of_terms,
+)
+from oms.trading.corporate_action_survey import count_holders
 
 
 def _action_text(
@@ -156,9 +161,9 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.EXERCISE_RIGHTS,
-        handler=rights.exercise_rights,
+        handler=corporate_action_rights.exercise_rights,
         survey=survey_payouts,
-        check=after_survey(rights.check_exercise),
+        check=after_survey(corporate_action_rights.check_exercise),
         text=lambda account, symbol, count: f"instruments exercise {account} {symbol} {count}",
         alone=False,
         audience=Audience.ALL_ROLES,

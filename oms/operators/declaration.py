@@ -12,7 +12,7 @@ from oms.commands import Command, CommandKind
 from oms.events import Event
 from oms.operators.settings import Setting
 from oms.state.exchange_state import ExchangeState
-from oms.state.tasks import Findings
+from oms.state.operator_tasks import Findings
 
 Handler: TypeAlias = Callable[[ExchangeState, Command], list[Event]]
 Survey: TypeAlias = Callable[[ExchangeState, Command, Findings, int], tuple[Findings, int, bool]]

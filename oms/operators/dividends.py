@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from oms.accounts.entitlements import CASH_DECIMALS
+from oms.accounts.corporate_action_entitlements import CASH_DECIMALS
 from oms.audience import Audience
 from oms.commands import Command, CommandKind
 from oms.handlers import dividends as handlers

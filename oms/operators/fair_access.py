@@ -13,7 +13,7 @@ from oms.operators.declaration import ByValues, OperatorCommand
 from oms.operators.settings import Field, Setting, options_text, row_settings, table_text
 from oms.state.exchange_state import ExchangeState
 from oms.state.fair_access import LONGEST_WAIT_MS, AccessRule
-from oms.trading.delays import set_rule
+from oms.trading.fair_access_delays import set_rule
 
 # Each change shifts an advantage from some members to others, so none is safer.
 _FIELDS: Final = (Field("delay_ms"), Field("batch_ms"))

@@ -24,10 +24,10 @@ from oms.state.indices import (
     Scale,
     divisor_for,
 )
-from oms.state.summaries import Source
-from oms.state.tasks import Findings
+from oms.state.operator_tasks import Findings
+from oms.state.partition_summaries import Source
 from oms.trading.indices import index_set, level_of, set_members, value_of
-from oms.trading.member_prices import ANSWER_NS, ask_for_prices
+from oms.trading.partition_index_prices import ANSWER_NS, ask_for_prices
 
 LONGEST_TITLE: Final = 80
 _NAME: Final = re.compile(r"[A-Z0-9][A-Z0-9._-]{0,7}")

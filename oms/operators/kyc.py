@@ -24,7 +24,7 @@ from oms.operators.settings import (
 )
 from oms.state.exchange_state import ExchangeState
 from oms.state.kyc import ENDED_STATES, FINAL_STATES
-from oms.state.steps import Steps, Stepwise, found_in
+from oms.state.read_steps import Steps, Stepwise, found_in
 
 ACCOUNTS_PER_PAGE: Final = 500
 

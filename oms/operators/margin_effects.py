@@ -18,7 +18,7 @@ from oms.handlers.accounts import NOT_COUNTED, RefusedError, find
 from oms.operators.declaration import EFFECT, UNITS_OF_A_LOOK
 from oms.price import format_cents, format_due
 from oms.state.exchange_state import ExchangeState
-from oms.state.tasks import Findings
+from oms.state.operator_tasks import Findings
 
 _ACCOUNTS_NAMED: Final = 5
 _MARGIN: Final = int(AccountType.MARGIN)

@@ -15,7 +15,11 @@ from oms.handlers.accounts import RefusedError
 from oms.operators.declaration import OperatorCommand, Sender
 from oms.operators.outcomes import held_text
 from oms.state.exchange_state import ExchangeState
-from oms.state.protection_rules import InstrumentProtection, ProtectionRules, protection_problems
+from oms.state.price_protection_rules import (
+    InstrumentProtection,
+    ProtectionRules,
+    protection_problems,
+)
 
 STATE_VERBS: Final = {
     TradingState.TRADING: "open",

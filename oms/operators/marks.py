@@ -22,9 +22,9 @@ from oms.operators.settings import (
 )
 from oms.price import BASIS_POINTS, HIGHEST_PRICE, format_exactly, format_price
 from oms.state.exchange_state import ExchangeState
+from oms.trading.margin_restatement import restate_positions
 from oms.trading.mark_quotes import QUOTE_S_MAX
 from oms.trading.marks import FAR_BPS
-from oms.trading.restatement import restate_positions
 
 # A lower value makes marks cheaper to move, and a higher one delays margin calls.
 _FIELDS: Final = (Field("min_value", never_safer, format_exactly),)

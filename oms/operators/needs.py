@@ -13,7 +13,7 @@ from oms.commands import CommandKind as Kind
 from oms.events.codes import DELISTING_REASON
 from oms.handlers.corporate_actions import terms_in
 from oms.state.exchange_state import ExchangeState
-from oms.state.tasks import LedgerUse, Needs
+from oms.state.operator_tasks import LedgerUse, Needs
 
 _NONE, _SOME, _ALL = map(int, LedgerUse)
 _EVERY: Final = ("",)

@@ -27,7 +27,7 @@ from oms.events import (
 from oms.events.table import decode
 from oms.events.tasks import TaskStage
 from oms.linked_orders import Link
-from oms.trading.consequences import breach_in, move_lines
+from oms.trading.limit_change_effects import breach_in, move_lines
 
 _BUSTS_NAMED: Final = 10
 _TASK_PROGRESSED: Final = int(EventKind.TASK_PROGRESSED)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from oms.accounts.limit_shares import HIGHEST_WEIGHT
 from oms.accounts.limits import HIGHEST_VALUE
+from oms.accounts.partition_limit_shares import HIGHEST_WEIGHT
 from oms.audience import Audience
 from oms.commands import Command, CommandKind
 from oms.events import Event
@@ -17,7 +17,7 @@ from oms.operators.settings import Field, Setting, never_safer, settings_at
 from oms.price import format_exactly, money_text
 from oms.state.exchange_state import ExchangeState
 from oms.state.partitions import Topic
-from oms.trading.moving_cash import ask_for_kept_cash
+from oms.trading.partition_cash import ask_for_kept_cash
 
 KEEPS_MAX: Final = 1_000
 """The leader looks at each of them every few seconds."""

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
-from oms.accounts.entitlements import CASH_PER_UNIT
+from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT
 from oms.accounts.ledger import AccountState, Ledger
 from oms.accounts.limits import HIGHEST_VALUE, AccountType
 from oms.commands import Command, CommandKind
@@ -18,10 +18,10 @@ from oms.handlers.accounts import refuse_if
 from oms.handlers.bookings import halves_of
 from oms.price import format_amount, format_due, format_exactly
 from oms.state.exchange_state import ExchangeState
+from oms.state.operator_tasks import Findings
 from oms.state.partitions import Purpose, Standing
-from oms.state.tasks import Findings
 from oms.trading.credit import surplus
-from oms.trading.moving_cash import standing_of
+from oms.trading.partition_cash import standing_of
 from oms.trading.payments import refusal_by_reference
 
 _UNITS: Final = 20

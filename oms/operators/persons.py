@@ -12,8 +12,8 @@ from typing import Final
 from oms.commands import Command, CommandKind
 from oms.events.users import TO_OPERATIONS_PAGES
 from oms.handlers.accounts import RefusedError
+from oms.state.approvals import OPERATOR_ROLE, Proposal
 from oms.state.exchange_state import ExchangeState
-from oms.state.proposals import OPERATOR_ROLE, Proposal
 from oms.state.users import STAFF_ROLES
 
 _NEW_LOGINS: Final = (CommandKind.SET_PASSWORD, CommandKind.LINK_USER)

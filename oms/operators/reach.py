@@ -13,10 +13,10 @@ from oms.commands import HOME, Command, CommandKind, ExecutedSide
 from oms.events import Event, EventKind, TradingState
 from oms.handlers.accounts import RefusedError
 from oms.operators.confirmations import CONFIRMING
+from oms.state.customers_idle import if_awake
 from oms.state.exchange_state import ExchangeState
 from oms.state.partitions import GIVEN, MARKET, Topic, stop_name
-from oms.state.waking import if_awake
-from oms.trading.moving_cash import book_unbooked
+from oms.trading.partition_cash import book_unbooked
 
 RESUMED: Final = 0
 LEVELS: Final[dict[int, int]] = {int(each): 1 + each for each in TradingState} | {

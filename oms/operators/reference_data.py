@@ -29,8 +29,8 @@ from oms.operators.settings import (
 )
 from oms.price import format_exactly, money_text
 from oms.state.exchange_state import ExchangeState
+from oms.state.name_spellings import Spellings
 from oms.state.reference_data import Account, Instrument, account_problems, instrument_problems
-from oms.state.spellings import Spellings
 from oms.trading.payments import refusal_by_total
 
 _ORDER_LIMITS: Final = (

@@ -14,8 +14,8 @@ from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
 from oms.handlers.accounts import RefusedError
 from oms.operators.declaration import OperatorCommand
+from oms.state.approvals import OPERATOR_ROLE
 from oms.state.exchange_state import ExchangeState
-from oms.state.proposals import OPERATOR_ROLE
 
 _NOBODY: Final = "nobody"
 

@@ -18,15 +18,15 @@ from oms.events.routing import (
     OF_THE_ROUTER,
     VENUE_NAME,
 )
-from oms.handlers import children as handlers
+from oms.handlers import routing_children as handlers
 from oms.handlers.accounts import RefusedError
-from oms.handlers.fill_corrections import correct_fill, problem_of_correction
+from oms.handlers.routing_fill_corrections import correct_fill, problem_of_correction
 from oms.operators.declaration import OperatorCommand
 from oms.price import format_price
 from oms.state.exchange_state import ExchangeState
 from oms.state.routing import Child, Venue
 from oms.state.venue_fills import Fill
-from oms.trading.protection import follow_venues
+from oms.trading.routing_protection import follow_venues
 
 ANSWER_MS: Final = range(100, 600_001)
 ROWS_PER_PAGE: Final = 500

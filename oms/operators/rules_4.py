@@ -13,8 +13,8 @@ from oms.events.users import UserRole
 from oms.handlers.accounts import RefusedError
 from oms.operators.declaration import Handler, OperatorCommand
 from oms.operators.limits import is_as_strict
+from oms.state.approvals import Proposal
 from oms.state.exchange_state import ExchangeState
-from oms.state.proposals import Proposal
 
 MAY_ADD_RISK: Final = (
     CommandKind.ADD_REFERENCE_DATA,

@@ -25,8 +25,8 @@ from oms.operators.outcomes import result_of
 from oms.operators.table import DECLARED
 from oms.refusals import refusal_event, worded
 from oms.state.exchange_state import ExchangeState
+from oms.state.operator_tasks import TASKS_MAX, LedgerUse, Needs, Task
 from oms.state.partitions import Purpose
-from oms.state.tasks import TASKS_MAX, LedgerUse, Needs, Task
 from oms.state.work import OF_A_TASK, Cursor, JobKind
 from oms.trading.dividend_orders import is_adjusting
 from oms.trading.kill_switch import watch_limits

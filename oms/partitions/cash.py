@@ -1,4 +1,4 @@
-"""The messages about the cash of an account. oms/trading/moving_cash.py has the rules."""
+"""The messages about the cash of an account. oms/trading/partition_cash.py has the rules."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.partitions import Link, Purpose, Standing, Topic, Want
 from oms.trading.credit import surplus
 from oms.trading.margin_calls import follow_calls_elsewhere
-from oms.trading.moving_cash import (
+from oms.trading.partition_cash import (
     book_again,
     end_request,
     give,
@@ -23,7 +23,7 @@ from oms.trading.moving_cash import (
     standing_of,
     wake_payout,
 )
-from oms.trading.turnover import state_turnover
+from oms.trading.partition_turnover import state_turnover
 from oms.trading.work import require
 
 PAYOUT_ROUNDS: Final = 3

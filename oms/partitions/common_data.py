@@ -24,14 +24,14 @@ from oms.handlers import accounts, kyc, members
 from oms.operators.turns import follow
 from oms.partitions.topics import SOME_ACCOUNTS, Messages, Number
 from oms.state.clearing import Member, Switches
+from oms.state.customers_idle import add_customer
 from oms.state.exchange_state import ExchangeState
 from oms.state.partitions import Topic
 from oms.state.reference_data import Account
 from oms.state.users import User
-from oms.state.waking import add_customer
 from oms.trading.cancels import continue_cancels
 from oms.trading.fee_changes import changes_of, put_in_force
-from oms.trading.moving_cash import book_unbooked
+from oms.trading.partition_cash import book_unbooked
 from oms.trading.records import define_accounts
 from oms.trading.work import require, spend
 

@@ -1,21 +1,21 @@
-"""The messages about the members of indices. oms/trading/member_prices.py decides when they are
-sent, and here home follows the prices and the corporate actions of another partition."""
+"""The messages about the members of indices. oms/trading/partition_index_prices.py decides when
+they are sent, and here home follows the prices and the corporate actions of another partition."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Final
 
-from oms.accounts.entitlements import ActionKind, ActionTerms
+from oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
 from oms.events import ChangeEnding, Event, EventKind
 from oms.operators.indices import counts_shares_of
 from oms.partitions.topics import Messages
 from oms.state.exchange_state import ExchangeState
+from oms.state.partition_summaries import Change, Request, Source, Valuation
 from oms.state.partitions import Topic
-from oms.state.summaries import Change, Request, Source, Valuation
 from oms.trading.indices import correct_closes, follow_action, follow_delisting
-from oms.trading.member_prices import change_request, members_of_all, state_prices
-from oms.trading.moving_cash import wake_payout
+from oms.trading.partition_cash import wake_payout
+from oms.trading.partition_index_prices import change_request, members_of_all, state_prices
 from oms.trading.work import spend
 
 

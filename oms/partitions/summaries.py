@@ -8,23 +8,23 @@ from typing import Annotated, Any, Final, TypeAlias
 
 import msgspec
 
-from oms.accounts.limit_shares import HIGHEST_WEIGHT
 from oms.accounts.limits import Scope
+from oms.accounts.partition_limit_shares import HIGHEST_WEIGHT
 from oms.commands import HOME
 from oms.events import Event, EventKind
 from oms.partitions.topics import Messages, Number
 from oms.state.exchange_state import ExchangeState
+from oms.state.partition_summaries import BreakerSum, Day, Payments, Totals, Trip, Turnover
 from oms.state.partitions import Topic
-from oms.state.protection_rules import SECOND_NS
-from oms.state.summaries import BreakerSum, Day, Payments, Totals, Trip, Turnover
+from oms.state.price_protection_rules import SECOND_NS
 from oms.state.work import JobKind
-from oms.trading.common_day import END_DAY, common_day
-from oms.trading.limit_shares import share_with_new_partitions, use_weights
-from oms.trading.safeguards import BREAKER_HALTS, breaker_levels
-from oms.trading.stages import StageKind, stage, submit
-from oms.trading.summed_breakers import lacking_partitions, note_trip, trip_elsewhere
-from oms.trading.summed_limits import limited_parties, read_sums
-from oms.trading.turnover import turnover_of
+from oms.trading.market_change_stages import StageKind, stage, submit
+from oms.trading.partition_circuit_breakers import lacking_partitions, note_trip, trip_elsewhere
+from oms.trading.partition_limit_shares import share_with_new_partitions, use_weights
+from oms.trading.partition_limits import limited_parties, read_sums
+from oms.trading.partition_trading_day import END_DAY, common_day
+from oms.trading.partition_turnover import turnover_of
+from oms.trading.price_protection import BREAKER_HALTS, breaker_levels
 
 _FRESH_NS: Final = 5 * SECOND_NS
 _WARNS_AFTER_NS: Final = 10 * SECOND_NS

@@ -14,8 +14,8 @@ import msgspec
 
 from oms.events import Event
 from oms.state.exchange_state import ExchangeState
+from oms.state.operator_tasks import LedgerUse, Needs
 from oms.state.partitions import Topic
-from oms.state.tasks import LedgerUse, Needs
 
 T = TypeVar("T")
 

@@ -8,6 +8,7 @@ from itertools import chain, islice
 from typing import Any, Final
 
 from oms.accounts.ledger import AccountState, Ledger, Position
+from oms.accounts.limit_sums import DAY_LOSS, DaySums
 from oms.accounts.limits import (
     HIGHEST_VALUE,
     NO_LIMITS,
@@ -19,15 +20,14 @@ from oms.accounts.limits import (
     clamped,
 )
 from oms.accounts.statuses import Party
-from oms.accounts.sums import DAY_LOSS, DaySums
 from oms.audience import Audience, Confidential
 from oms.commands import CommandKind
 from oms.events.kyc import KycState
 from oms.price import BASIS_POINTS
 from oms.queries.margin import payout_facts, rate_facts
 from oms.state.exchange_state import ExchangeState
+from oms.state.read_steps import Steps, Stepwise, found_in, mapped
 from oms.state.reference_data import Account, Instrument
-from oms.state.steps import Steps, Stepwise, found_in, mapped
 from oms.trading.account_checks import available_to_buy
 from oms.trading.payouts import are_payouts_blocked
 

@@ -10,8 +10,8 @@ from oms.operators.changes import detail_lines
 from oms.operators.declaration import UNITS_OF_A_LOOK
 from oms.operators.reach import is_followed
 from oms.operators.table import DECLARED, audience_of, command_text
+from oms.state.approvals import LIFETIME_NS, Proposal
 from oms.state.exchange_state import ExchangeState
-from oms.state.proposals import LIFETIME_NS, Proposal
 
 _LINES_LISTED: Final = 500
 """Lines of details in the whole list. Matching waits while the leader formats them."""

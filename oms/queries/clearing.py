@@ -10,7 +10,7 @@ from oms.settlement_dates import DEFAULT_PENALTY_PPM
 from oms.state.exchange_state import ExchangeState
 from oms.state.receivables import REACHED
 from oms.trading.dates import current_date, may_run_ahead, next_run_date
-from oms.trading.fails import is_restricted
+from oms.trading.settlement_fails import is_restricted
 
 ROWS_LISTED: Final = 2_000
 LEDGER_PATIENCE_S: Final = 5

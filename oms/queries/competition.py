@@ -12,7 +12,7 @@ from oms.price import BASIS_POINTS
 from oms.state.competition import Standing
 from oms.state.exchange_state import ExchangeState
 from oms.state.work import JobKind
-from oms.trading.rounds import standings_now
+from oms.trading.competition import standings_now
 
 _CENT: Final = 100
 

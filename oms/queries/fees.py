@@ -11,7 +11,7 @@ from oms.accounts.ledger import AccountState
 from oms.accounts.limits import clamped
 from oms.queries.accounts import ACCOUNTS_PER_PAGE
 from oms.state.exchange_state import ExchangeState
-from oms.state.steps import Steps, Stepwise, mapped
+from oms.state.read_steps import Steps, Stepwise, mapped
 
 
 def fee_facts(state: ExchangeState, name: str) -> dict[str, Any]:

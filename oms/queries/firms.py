@@ -6,13 +6,13 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable
 from typing import Any, Final
 
+from oms.accounts.limit_sums import DaySums
 from oms.accounts.limits import NO_LIMITS, OF_FIRMS, Limits, Scope, Setter, Status, clamped
 from oms.accounts.statuses import Party
-from oms.accounts.sums import DaySums
 from oms.events.users import TO_WEB_GATEWAYS
 from oms.queries.accounts import account_row
+from oms.state.customers_idle import if_awake
 from oms.state.exchange_state import ExchangeState
-from oms.state.waking import if_awake
 from oms.trading.margin_calls import call_facts
 
 ACCOUNTS_PER_PAGE: Final = 100

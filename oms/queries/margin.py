@@ -6,10 +6,10 @@ from __future__ import annotations
 from itertools import islice
 from typing import Any, Final
 
-from oms.accounts.calls import CallReason, Calls
 from oms.accounts.ledger import AccountState, Ledger
 from oms.accounts.limits import AccountType, clamped
 from oms.accounts.margin import OF_THE_EXCHANGE, OwnMargin
+from oms.accounts.margin_calls import CallReason, Calls
 from oms.state.exchange_state import ExchangeState
 from oms.trading.margin_calls import call_facts, credit_facts
 from oms.trading.marks import far_marks

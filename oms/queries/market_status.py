@@ -7,13 +7,13 @@ from typing import Any
 
 from oms.events import AuctionIndicated, Event, TradingState
 from oms.state.exchange_state import ExchangeState
-from oms.state.steps import Steps, Stepwise, mapped
+from oms.state.read_steps import Steps, Stepwise, mapped
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import AUCTIONS, Listing
 from oms.state.work import JobKind
 from oms.trading.auction_orders import at_once
 from oms.trading.auctions import read_indication
-from oms.trading.stages import is_small
+from oms.trading.market_change_stages import is_small
 
 
 @Stepwise

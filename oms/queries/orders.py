@@ -1,6 +1,7 @@
 """Operator views of orders, sessions and busts, read from one node's state without a log entry.
 
-Those that grow with the exchange run in steps (oms.state.steps), between which orders are matched.
+Those that grow with the exchange run in steps (oms.state.read_steps), between which orders are
+matched.
 """
 
 from __future__ import annotations
@@ -11,12 +12,12 @@ from typing import Any, Final
 
 from oms.accounts.limits import Status
 from oms.handlers.accounts import no_such
+from oms.state.customers_idle import if_awake
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
+from oms.state.read_steps import Steps, Stepwise, mapped
 from oms.state.sessions import Session
-from oms.state.steps import Steps, Stepwise, mapped
 from oms.state.users import web_session
-from oms.state.waking import if_awake
 from oms.trading.reports import order_listed_to
 
 ORDERS_PER_PAGE: Final = 2_000

@@ -67,7 +67,7 @@ from oms.queries.users import (
     users_page,
 )
 from oms.state.replicated_configuration import configuration_of_rules_5, named_accounts, outline
-from oms.trading.action_checks import action_effect
+from oms.trading.corporate_action_checks import action_effect
 from oms.trading.entry_status import entry_status
 from oms.trading.marks import mark_facts
 from oms.trading.payments import payment_facts

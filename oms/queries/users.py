@@ -8,7 +8,7 @@ from typing import Any
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
 from oms.handlers.users import without_hashes
 from oms.state.exchange_state import ExchangeState
-from oms.state.steps import Steps, Stepwise, mapped
+from oms.state.read_steps import Steps, Stepwise, mapped
 from oms.state.users import User, web_session
 
 USERS_PER_PAGE = 5_000

@@ -53,7 +53,7 @@ class Auction:
 
 class Auctions:
     """`running` has the auctions by symbol. `suspended` has the iterators of unfinished stages; it
-    is not replicated (oms.trading.stages)."""
+    is not replicated (oms.trading.market_change_stages)."""
 
     __slots__ = ("indicated", "running", "suspended")
 

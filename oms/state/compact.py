@@ -158,7 +158,8 @@ class CompactOpenOrders(MutableMapping[int, Order]):
 
 
 class CompactOrders(ABC):
-    """Orders whose parts of a snapshot the store writes and loads (oms.state.order_parts)."""
+    """Orders whose parts of a snapshot the store writes and loads
+    (oms.state.snapshots.order_parts)."""
 
     __slots__ = ()
 

@@ -1,7 +1,7 @@
 """The accounts that sign-ups have opened. Most of them are idle, and are then only a few numbers.
 
-oms/state/waking.py moves a customer between the two forms. See docs/internals/state-machine.md,
-"Idle customers".
+oms/state/customers_idle.py moves a customer between the two forms. See
+docs/internals/state-machine.md, "Idle customers".
 """
 
 from __future__ import annotations

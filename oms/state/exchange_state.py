@@ -20,12 +20,12 @@ from matching.types import BUY, BookOrder
 from oms.accounts.fee_rates import Rate, Tariff
 from oms.accounts.fees import Fees
 from oms.accounts.ledger import AccountState, Ledger, Position, Security, SessionGuard
+from oms.accounts.limit_sums import DAY_LOSS, EVERY_ACCOUNT, GROSS_VALUE, NET_VALUE, DaySums, Meter
 from oms.accounts.limits import Limits
 from oms.accounts.margin import Rates
 from oms.accounts.statuses import Statuses
-from oms.accounts.sums import DAY_LOSS, EVERY_ACCOUNT, GROSS_VALUE, NET_VALUE, DaySums, Meter
 from oms.events import CancelReason
-from oms.state.adjustments import Adjustments
+from oms.state.approvals import Proposals
 from oms.state.arrears import Arrears
 from oms.state.auctions import Auctions
 from oms.state.audit_trees import AuditTrees
@@ -37,49 +37,49 @@ from oms.state.closes import Closes
 from oms.state.compact import CompactSession
 from oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
 from oms.state.competition import Competition
+from oms.state.corporate_action_adjustments import Adjustments
+from oms.state.corporate_actions import RecentActions
 from oms.state.customers import Customers
 from oms.state.dates import Dates
-from oms.state.debts import Debts
+from oms.state.disks import ShortDisks
 from oms.state.dividends import Dividends
 from oms.state.expiries import Expiries
 from oms.state.fair_access import FairAccess, LockedHalts
 from oms.state.firm_actions import FirmActions
+from oms.state.halted_orders import Leaving
 from oms.state.identifiers import Identifiers
 from oms.state.indices import Indices
 from oms.state.kyc import Kyc
 from oms.state.kyc_findings import KycFindings
-from oms.state.leaving import Leaving
 from oms.state.linked_orders import OrderLists
 from oms.state.mark_rules import MarkRules
+from oms.state.name_spellings import Spellings
 from oms.state.names import NAMES_FREED, Names
+from oms.state.operator_tasks import Findings, Tasks
 from oms.state.order_set import OrderSet
 from oms.state.order_state import Order, SpecialOrder
+from oms.state.partition_summaries import Summaries
 from oms.state.partitions import Partitions, Topic
 from oms.state.payments import Payments
 from oms.state.price_protection import PriceProtection, Row
-from oms.state.proposals import Proposals
-from oms.state.protection_rules import NO_PROTECTION, ProtectionRules
+from oms.state.price_protection_rules import NO_PROTECTION, ProtectionRules
 from oms.state.quarantine import Quarantine
 from oms.state.receivables import Receivables
-from oms.state.recent_actions import RecentActions
 from oms.state.reference_data import Account, Instrument
 from oms.state.restores import Restores
 from oms.state.routing import Routing
 from oms.state.sessions import Session
-from oms.state.short_disks import ShortDisks
 from oms.state.signups import Signups
-from oms.state.spellings import Spellings
-from oms.state.stop_edges import StopEdges
-from oms.state.summaries import Summaries
-from oms.state.tasks import Findings, Tasks
+from oms.state.stop_losses import StopEdges
 from oms.state.trades import Trades
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import Containers, DayStatistics, Listing
 from oms.state.users import Users, web_session
 from oms.state.venue_fills import VenueFills
-from oms.state.waiting import Waiter, Waiting
+from oms.state.waiting_commands import Waiter, Waiting
 from oms.state.watchlists import Watchlists
 from oms.state.work import JobKind, Work
+from oms.state.work_quotas import Debts
 from oms.terms import Terms
 from oms.version import CURRENT_RULES, Rules
 
@@ -106,7 +106,7 @@ class ExchangeState:
     accounts: BigDict[str, Account] = field(default_factory=BigDict)  # these three in loading order
     listings: dict[str, Listing] = field(default_factory=dict)
     sessions: dict[str, Session] = field(default_factory=dict)
-    """Only a lookup by name finds those of idle customers (oms.state.waking)."""
+    """Only a lookup by name finds those of idle customers (oms.state.customers_idle)."""
     customers: Customers = field(default_factory=Customers)
     last_time_ns: int = 0
     last_order_reference_number: int = 0

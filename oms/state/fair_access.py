@@ -31,7 +31,7 @@ class AccessRule(NamedTuple):
 
 
 def line_of(order_id: int) -> str:
-    """The line (oms.state.waiting) of the commands that wait for an order. No symbol has a
+    """The line (oms.state.waiting_commands) of the commands that wait for an order. No symbol has a
     blank."""
     return f"order {order_id}"
 

@@ -6,7 +6,7 @@ for its last byte, and the number is that byte. Clients count their orders, so m
 siblings and take one byte.
 
 `targets` has one byte for each name: NAMES_NO_ORDER, the final OrdStatus of a forgotten order, or
-AN_ORDER. In the last case the row of an order has the name (oms.state.order_parts).
+AN_ORDER. In the last case the row of an order has the name (oms.state.snapshots.order_parts).
 """
 
 from __future__ import annotations

@@ -141,7 +141,7 @@ class Peer:
 
 
 def line_of(account: str) -> str:
-    """The line (oms.state.waiting) of the orders that wait for an account's cash."""
+    """The line (oms.state.waiting_commands) of the orders that wait for an account's cash."""
     return _CASH_LINE + account
 
 
@@ -195,7 +195,7 @@ class Partitions:
         self.version = self.announced = 0  # of the last message, and of the last MessagesDue
         self.asked_ns = 0  # the number of the latest request for cash
         self.duty_ns = self.cursor = 0  # when and where the periodic requests continue
-        self.round_ns = self.round_cursor = 0  # the same for oms/trading/margin_rounds.py
+        self.round_ns = self.round_cursor = 0  # the same for oms/trading/partition_margin.py
         self.peers: dict[int, Peer] = {}
         self.comparing: dict[int, None] = {}
         """The partitions whose totals it must read before it takes orders or pays out. Its own

@@ -13,7 +13,7 @@ from dataclasses import InitVar, dataclass, field
 from typing import Any, Final
 
 from oms.price import BASIS_POINTS, HIGHEST_PRICE
-from oms.state.protection_rules import SECOND_NS
+from oms.state.price_protection_rules import SECOND_NS
 
 WINDOW_ROWS: Final = 30
 

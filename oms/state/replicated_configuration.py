@@ -9,9 +9,9 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from oms.commands.kinds import as_tuples
-from oms.state.protection_rules import InstrumentProtection, ProtectionRules
+from oms.state.price_protection_rules import InstrumentProtection, ProtectionRules
+from oms.state.read_steps import Steps, Stepwise, mapped
 from oms.state.reference_data import Account, Instrument, SessionDefinition
-from oms.state.steps import Steps, Stepwise, mapped
 
 if TYPE_CHECKING:  # only a node needs the state, which takes long to load
     from oms.state.exchange_state import ExchangeState

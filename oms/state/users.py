@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 from oms.commands.kinds import as_tuples
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
 from oms.state.big_dict import BigDict
-from oms.state.spellings import Spellings
+from oms.state.name_spellings import Spellings
 from oms.version import Rules
 
 KEYS_PER_USER_MAX: Final = 10

@@ -94,7 +94,7 @@ OF_THE_MARKET: Final = (
     *(JobKind.FOLLOW_SCHEDULE, JobKind.FOLLOW_OPERATORS, JobKind.TICK, JobKind.REOPEN),
     *(JobKind.END_DAY, JobKind.START_DAY, JobKind.CHANGE_DATE, JobKind.INTERRUPT),
 )
-"""The jobs that perform the stages of the market as a whole (oms.trading.stages)."""
+"""The jobs that perform the stages of the market as a whole (oms.trading.market_change_stages)."""
 
 
 class Work:

@@ -17,7 +17,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.trading.account_descriptions import report_positions
 from oms.trading.bookings import book, book_like_a_trade
 from oms.trading.bust_reversal import Reversal, allocation_of, shares_of_today
-from oms.trading.settled_cash import note_allocation, note_bust
+from oms.trading.settlement_cash import note_allocation, note_bust
 
 Rows: TypeAlias = tuple[tuple[str, int, int], ...]
 

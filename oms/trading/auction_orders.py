@@ -1,8 +1,9 @@
 """Reading an instrument for its auction: the result, and the orders in priority order.
 
 All resting and collected orders with a price take part, except pegged and minimum-quantity orders.
-Market orders take part with the highest priority. Each function is a Reader (oms.trading.stages):
-it changes nothing, and each of its steps is short however many orders and levels there are.
+Market orders take part with the highest priority. Each function is a Reader
+(oms.trading.market_change_stages): it changes nothing, and each of its steps is short however many
+orders and levels there are.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from matching.types import BUY, PEGGED, SELL
 from oms.state.auctions import AuctionSide
 from oms.state.order_state import Order
 from oms.state.trading_state import Listing
-from oms.trading.stages import Reader, drain
+from oms.trading.market_change_stages import Reader, drain
 
 SORTED_TOGETHER = 100
 """The orders of a longer price level are sorted in runs of this length, which are then merged."""

@@ -16,8 +16,8 @@ from oms.state.order_state import Order
 from oms.state.trading_state import TRADING, Listing
 from oms.state.work import JobKind
 from oms.trading.auctions import end_early, uncross
-from oms.trading.stages import StageKind as Kind
-from oms.trading.stages import StageRun, stage
+from oms.trading.market_change_stages import StageKind as Kind
+from oms.trading.market_change_stages import StageRun, stage
 
 _JOB: Final = int(JobKind.CHANGE_INSTRUMENT)
 _BEFORE: Final = (Kind.HOLD, Kind.FOLLOW_PHASE, Kind.REOPEN, Kind.GIVE_WAY, Kind.CHECK_COLLAR)

@@ -1,8 +1,8 @@
 """Auctions: the indicative result, the uncross, and the handling of remaining orders.
 
 See docs/reference/trading-day.md. Auctions have no self-trade prevention. Each step is a stage of
-the instrument (oms.trading.stages), so a large auction continues in later entries with the same
-trades.
+the instrument (oms.trading.market_change_stages), so a large auction continues in later entries
+with the same trades.
 """
 
 from __future__ import annotations
@@ -23,9 +23,7 @@ from oms.trading import reports, stop_losses
 from oms.trading.auction_orders import at_once, displayed_qty, read_result, read_side
 from oms.trading.exit_sizes import Closings, has_exits, is_exit
 from oms.trading.holds import hold_for_auction, is_held_again
-from oms.trading.marks import note_auction, note_trade
-from oms.trading.special_trading import SpecialTrading
-from oms.trading.stages import (
+from oms.trading.market_change_stages import (
     Reader,
     Stage,
     StageKind,
@@ -35,6 +33,8 @@ from oms.trading.stages import (
     stage,
     stage_of,
 )
+from oms.trading.marks import note_auction, note_trade
+from oms.trading.special_trading import SpecialTrading
 from oms.trading.work import CANCEL_UNITS
 
 INDICATION_INTERVAL_NS = 1_000_000_000

@@ -16,9 +16,9 @@ from oms.events import BookingReason, Event, EventKind
 from oms.state.bookings import Reversible
 from oms.state.exchange_state import ExchangeState
 from oms.state.users import web_session
+from oms.trading.partition_turnover import ask_for_turnover
 from oms.trading.payments import count_booking
-from oms.trading.receivables import note_booking
-from oms.trading.turnover import ask_for_turnover
+from oms.trading.settlement_receivables import note_booking
 
 _NOT_AT_THE_MARK: Final = (
     BookingReason.SPLIT,

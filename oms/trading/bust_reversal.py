@@ -12,18 +12,18 @@ from collections import Counter
 from collections.abc import Callable
 
 from matching.types import BUY
+from oms.accounts.corporate_action_entitlements import entitlement, gain
 from oms.accounts.cost import Holding, cost_after
-from oms.accounts.entitlements import entitlement, gain
 from oms.accounts.ledger import AccountState, Ledger, Position
 from oms.commands import ExecutedSide
 from oms.events import BookingReason, BustRefusal, Event
 from oms.settlement_dates import dividend_note
 from oms.state.clearing import Allocation
+from oms.state.corporate_actions import AppliedAction
 from oms.state.exchange_state import ExchangeState
-from oms.state.recent_actions import AppliedAction
-from oms.trading import receivables
+from oms.trading import settlement_receivables
 from oms.trading.bookings import book
-from oms.trading.settled_cash import note_bust, note_entitlement
+from oms.trading.settlement_cash import note_bust, note_entitlement
 
 
 def refusal_of_reversal(state: ExchangeState, sides: list[ExecutedSide]) -> BustRefusal | None:
@@ -181,7 +181,7 @@ class Reversal:
         for position, holding in self.revised.items():
             symbol, more_cost = position.security.symbol, holding.cost - position.cost
             moved = holding.quantity - position.quantity + self._roundings, 0
-            receivables.note_bust(state, position, match_number, self._symbol, moved)
+            settlement_receivables.note_bust(state, position, match_number, self._symbol, moved)
             events += book(
                 state,
                 account,
@@ -254,7 +254,7 @@ def reverse_trade(
         traded.book(*new)
     moved = sign * (new_qty - side.last_qty)
     traded.leave_out(moved, -money)
-    receivables.note_bust(state, traded, number, side.symbol, (moved, money))
+    settlement_receivables.note_bust(state, traded, number, side.symbol, (moved, money))
     note_bust(state, account.name, side.symbol, money, is_of_today=is_of_today)
     return reversal.adjust(number), list(reversal.revised)
 

@@ -18,7 +18,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, SpecialOrder
 from oms.state.sessions import VISITS_PER_UNIT, Session
 from oms.state.trading_state import TRADING, Listing
-from oms.trading.commitments import awaited_by_change
+from oms.trading.fair_access_commitments import awaited_by_change
 
 _order_id: Final = attrgetter("order_id")
 

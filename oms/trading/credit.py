@@ -14,8 +14,8 @@ from oms.state.exchange_state import ExchangeState
 from oms.trading.account_checks import available_cash, available_to_buy
 from oms.trading.margin_checks import credit_of
 from oms.trading.payout_values import credit_beyond_cost, value_of, worth_of
-from oms.trading.receivables import credit_of_awaited_shares, follows_ledger
-from oms.trading.unsettled import refusal_of_cash, refusal_of_shares, unsettled_cash
+from oms.trading.settlement_pending import refusal_of_cash, refusal_of_shares, unsettled_cash
+from oms.trading.settlement_receivables import credit_of_awaited_shares, follows_ledger
 from oms.version import Rules
 
 _CASH: Final = int(AccountType.CASH)

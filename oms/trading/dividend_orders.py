@@ -20,8 +20,7 @@ from oms.state.trading_state import Listing
 from oms.state.work import JobKind
 from oms.trading import reports
 from oms.trading.cancels import cancel_for_everybody
-from oms.trading.special_trading import SpecialTrading
-from oms.trading.stages import (
+from oms.trading.market_change_stages import (
     StageKind,
     StageRun,
     Stages,
@@ -30,6 +29,7 @@ from oms.trading.stages import (
     stage_of,
     submit_for,
 )
+from oms.trading.special_trading import SpecialTrading
 from oms.trading.turn_rules import start_trailing
 
 _ORDER_UNITS: Final = 20

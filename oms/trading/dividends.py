@@ -5,20 +5,20 @@ from __future__ import annotations
 
 from typing import Final
 
+from oms.accounts.corporate_action_entitlements import CASH_DECIMALS, CASH_PER_UNIT, ActionKind
 from oms.accounts.cost import share
-from oms.accounts.entitlements import CASH_DECIMALS, CASH_PER_UNIT, ActionKind
 from oms.accounts.ledger import AccountState
 from oms.events import BookingReason, Event
 from oms.price import decimal_text
 from oms.settlement_dates import as_date, date_text
+from oms.state.corporate_actions import AppliedAction
 from oms.state.dividends import Dividend
 from oms.state.exchange_state import ExchangeState
-from oms.state.recent_actions import AppliedAction
 from oms.state.work import Cursor
 from oms.trading.bookings import book
 from oms.trading.dates import current_date
-from oms.trading.restatement import ACCOUNTS_PER_UNIT
-from oms.trading.revaluation import CALL_UNITS, position_units
+from oms.trading.margin_restatement import ACCOUNTS_PER_UNIT
+from oms.trading.margin_revaluation import CALL_UNITS, position_units
 from oms.trading.work import Piece, spend
 
 PLAUSIBLE_DAYS: Final = 120

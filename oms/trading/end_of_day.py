@@ -8,12 +8,20 @@ from oms.events import Event, EventKind, SystemEventCode
 from oms.state.exchange_state import ExchangeState
 from oms.state.work import Cursor, JobKind
 from oms.trading import reports
+from oms.trading.bust_past_prices import record_close
 from oms.trading.dates import trading_date
 from oms.trading.indices import record_index_closes
-from oms.trading.past_prices import record_close
+from oms.trading.margin_revaluation import close_some_accounts
+from oms.trading.market_change_stages import (
+    StageKind,
+    StageRun,
+    Stages,
+    batch_of,
+    stage,
+    stage_of,
+    submit,
+)
 from oms.trading.records import state_closing
-from oms.trading.revaluation import close_some_accounts
-from oms.trading.stages import StageKind, StageRun, Stages, batch_of, stage, stage_of, submit
 from oms.trading.work import Piece, start_job, step_of, take_turn
 
 _ENDING_JOBS: Final = (JobKind.END_DAY, JobKind.CLOSE_ACCOUNTS, JobKind.STATE_CLOSING)

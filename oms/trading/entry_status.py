@@ -9,7 +9,7 @@ from oms.accounts.statuses import Party
 from oms.events import TradingState
 from oms.events.kyc import KycState
 from oms.state.exchange_state import ExchangeState
-from oms.trading.fails import is_restricted
+from oms.trading.settlement_fails import is_restricted
 
 
 def entry_status(state: ExchangeState, session_name: str, symbol: str) -> dict[str, Any]:

@@ -18,7 +18,7 @@ from oms.state.order_state import Order
 from oms.state.partitions import Topic
 from oms.state.work import Cursor, JobKind
 from oms.trading.cancels import cancel_open_orders
-from oms.trading.restatement import ACCOUNTS_PER_UNIT
+from oms.trading.margin_restatement import ACCOUNTS_PER_UNIT
 from oms.trading.work import CANCEL_UNITS, Piece, begin_job, spend, step_of
 
 TIERS_PER_EVENT: Final = 500

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from fractions import Fraction
 from typing import Final
 
-from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind, ActionTerms
+from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind, ActionTerms
 from oms.events import Event, EventKind
 from oms.events.indices import IndexCause, Weighting
 from oms.state.exchange_state import ExchangeState
@@ -23,7 +23,7 @@ from oms.state.indices import (
     StepKind,
     divisor_text,
 )
-from oms.state.summaries import Change, Prices, Request
+from oms.state.partition_summaries import Change, Prices, Request
 
 SPECIAL_DIVIDEND_PARTS: Final = 4
 """A dividend of a quarter of the price or more returns capital, and lowers no index."""

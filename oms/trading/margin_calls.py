@@ -12,15 +12,15 @@ from itertools import islice
 from typing import Any, Final
 
 from matching.types import BUY
-from oms.accounts.calls import Call, CallReason
 from oms.accounts.ledger import AccountState, Ledger
 from oms.accounts.limits import AccountType, clamped
+from oms.accounts.margin_calls import Call, CallReason
 from oms.events import CancelReason, Event, EventKind
 from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.partitions import Purpose, Topic
-from oms.state.protection_rules import SECOND_NS
+from oms.state.price_protection_rules import SECOND_NS
 from oms.state.signups import BLOCK_NOTE
 from oms.state.work import Cursor, JobKind
 from oms.trading.cancels import cancel_open_orders
@@ -32,9 +32,9 @@ from oms.trading.credit import (
     worth_at_the_close,
 )
 from oms.trading.exit_sizes import is_tied, without_exits
-from oms.trading.lacking_cash import ask_for_margin, lack_of_margin
-from oms.trading.late_cash import late_for_open_purchases, unpaid_debt
-from oms.trading.unsettled import unsettled_cash
+from oms.trading.partition_cash_shortfall import ask_for_margin, lack_of_margin
+from oms.trading.settlement_late_cash import late_for_open_purchases, unpaid_debt
+from oms.trading.settlement_pending import unsettled_cash
 from oms.trading.work import CANCEL_UNITS, Piece, spend, start_job, step_of
 
 ENDS_AT_PERCENT: Final = 110

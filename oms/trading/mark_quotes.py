@@ -17,7 +17,7 @@ from matching.types import BUY, SELL
 from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
 from oms.state.trading_state import ANY_PRICE, NO_OFFER, TRADING, Listing, Move, Quote
-from oms.trading.stages import StageKind, StageRun, Stages, next_of, stage, stage_of
+from oms.trading.market_change_stages import StageKind, StageRun, Stages, next_of, stage, stage_of
 
 QUOTE_S_MAX: Final = 60
 STEP_BPS: Final = 200

@@ -16,15 +16,23 @@ from oms.state.work import OF_AN_INSTRUMENT, JobKind
 from oms.trading import reports
 from oms.trading.cancels import expire, expire_in_parts, finish_cancels, start_cancel
 from oms.trading.end_of_day import day_is_ending
+from oms.trading.market_change_stages import (
+    Stage,
+    StageKind,
+    StageRun,
+    Stages,
+    is_small,
+    stage,
+    stage_of,
+)
 from oms.trading.phases import (
     awaited_cancels,
     change_state,
     change_state_by_clock,
     lets_orders_trade,
 )
+from oms.trading.price_protection import end_pause, start_market_hours
 from oms.trading.records import finish_closing_balances, note_closing_date
-from oms.trading.safeguards import end_pause, start_market_hours
-from oms.trading.stages import Stage, StageKind, StageRun, Stages, is_small, stage, stage_of
 from oms.trading.start_of_day import DAY_START
 from oms.trading.work import finish_job
 

@@ -18,7 +18,7 @@ from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.trading_state import TRADING, Listing
-from oms.trading.protection import quoted_prices
+from oms.trading.routing_protection import quoted_prices
 
 INSTRUMENTS_LISTED: Final = 100
 """Most instruments in the answer of `mark_facts`."""

@@ -1,7 +1,8 @@
 """Changes of an instrument's trading state, with the resulting trades and cancels.
 
 Operators, the clock and the end of the day all change the state through this module. The functions
-run in a turn of the instrument, and return the stages that remain (oms.trading.stages).
+run in a turn of the instrument, and return the stages that remain
+(oms.trading.market_change_stages).
 """
 
 from __future__ import annotations
@@ -17,12 +18,11 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import LinkedOrder, Order
 from oms.state.price_protection import PriceProtection, luld_band
 from oms.state.trading_state import COLLECTING, TRADING, Listing
-from oms.trading import reports, stop_losses, venue_moves
+from oms.trading import reports, routing_price_moves, stop_losses
 from oms.trading.auction_orders import read_result
 from oms.trading.auctions import collar, is_beyond_collar, is_over, stages_for_the_close, uncross
 from oms.trading.cancels import finish_cancels
-from oms.trading.special_trading import SpecialTrading
-from oms.trading.stages import (
+from oms.trading.market_change_stages import (
     SMALL_BOOKS,
     StageKind,
     StageRun,
@@ -31,6 +31,7 @@ from oms.trading.stages import (
     stage,
     stage_of,
 )
+from oms.trading.special_trading import SpecialTrading
 from oms.trading.work import CANCEL_UNITS
 
 CANCELS_AWAITED_NS: Final = 3_000_000_000
@@ -150,7 +151,7 @@ def _enter_state(turn: StageRun, trading_state: int, reason: str, pause_ends_ns:
         protection.start(state.last_time_ns, auction_price)
         if listing.has_luld and not auction_price:  # or it would need one pause for each band
             band = band_at(state, listing, protection, state.last_time_ns)
-            if price := venue_moves.price_beyond(state, listing, band):
+            if price := routing_price_moves.price_beyond(state, listing, band):
                 protection.reference_price = price
         if cancels := set_band(turn):
             return (*cancels, stage(StageKind.ANNOUNCE_STATE, begins))

@@ -7,16 +7,16 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final
 
-from oms.accounts.calls import CallReason
 from oms.accounts.ledger import AccountState
 from oms.accounts.limits import clamped
+from oms.accounts.margin_calls import CallReason
 from oms.commands import Command, CommandKind, LocateShares, StateOpening
 from oms.events import Event, EventKind, Occasion
 from oms.settlement_dates import DEFAULT_CYCLE, DEFAULT_PENALTY_PPM, SATURDAY_AND_SUNDAY
 from oms.state.clearing import Clearing
 from oms.state.exchange_state import ExchangeState
 from oms.state.work import Cursor, JobKind
-from oms.trading import receivables, settled_cash
+from oms.trading import settlement_cash, settlement_receivables
 from oms.trading.dates import trading_date
 from oms.trading.marks import state_closing_prices
 from oms.trading.work import Piece, finish_job, spend, start_job, step_of
@@ -142,7 +142,7 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
             account = ledger.accounts[name]
             rows = _position_rows(account)
             units += 2 * len(rows)
-            units += 0 if is_opening else receivables.close_account(state, account)
+            units += 0 if is_opening else settlement_receivables.close_account(state, account)
             events += _balances((int(occasion), date, name, clamped(account.cash)), rows, own)
     spend(state, units)
     if is_opening:
@@ -159,8 +159,8 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
         events += stated
         if len(rules) == most:
             return events, (date, done, first + most)
-        settled_cash.end_day(state, date)
-        receivables.end_day(state)
+        settlement_cash.end_day(state, date)
+        settlement_receivables.end_day(state)
     facts = int(occasion), date, state.books_before + 1, 0 if ledger is None else done
     called = (True, _below_their_margin(state)) if state.rules.states_margin_calls else ()
     return [*events, (int(EventKind.STATEMENT_ENDED), "", *facts, *called)], None

@@ -7,7 +7,7 @@ orders, pegged orders and minimum-quantity orders. It restarts after each turn, 
 length needs no recursion.
 
 All of this can stop between two steps. When a command has used its room, `settle` leaves the rest
-to the job SETTLE, and the instrument is busy until that is done (oms/state/progress.py).
+to the job SETTLE, and the instrument is busy until that is done (oms/state/work_progress.py).
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from oms.state import work
 from oms.state.exchange_state import ExchangeState
 from oms.state.fair_access import Ticket
 from oms.state.order_state import LinkedOrder, Order, SpecialOrder, limit_of, with_first_terms
-from oms.state.progress import Progress
 from oms.state.trading_state import COLLECTING, TRADING
 from oms.state.work import Cursor, JobKind
+from oms.state.work_progress import Progress
 from oms.terms import Terms
-from oms.trading import delays, protection, reports, stop_losses
+from oms.trading import fair_access_delays, reports, routing_protection, stop_losses
 from oms.trading.risk import price_to_hold
 from oms.trading.special.changes import PROBE
 from oms.trading.special.pegs import Pegs
@@ -76,7 +76,7 @@ class SpecialTrading(Pegs):
             self._place(other)
         if ends_because:
             self._end(order, ends_because)
-        elif is_requested and delays.waits_on_arrival(self.state, self.listing, order):
+        elif is_requested and fair_access_delays.waits_on_arrival(self.state, self.listing, order):
             self._delay(order)
         else:
             self._place(order)
@@ -88,13 +88,13 @@ class SpecialTrading(Pegs):
         order = next(iter(listing.delayed.values()))
         ticket = self._end_wait(order)
         if ticket.limit:
-            if reason := delays.prepare_turn(self.state, listing, order):
+            if reason := fair_access_delays.prepare_turn(self.state, listing, order):
                 self._end(order, reason)
             elif order.price or order.order_type != PEGGED:
                 self._trade_and_rest(order, ticket=ticket)
             else:
                 order.level = listing.pegs
-        elif reason := delays.obstacle(order, listing):
+        elif reason := fair_access_delays.obstacle(order, listing):
             self._end(order, reason)
         elif order.order_type == OrderType.MARKET:
             self._trade_and_rest(order, has_waited=True)
@@ -103,9 +103,9 @@ class SpecialTrading(Pegs):
         return self.settle()
 
     def _end_wait(self, order: Order) -> Ticket:
-        ticket = delays.leave(self.state, self.listing, order)
+        ticket = fair_access_delays.leave(self.state, self.listing, order)
         order.order_reference_number = self.state.take_order_number()
-        is_marketable = delays.could_trade(order, self.listing, ticket.limit)
+        is_marketable = fair_access_delays.could_trade(order, self.listing, ticket.limit)
         wait = ticket.arrived_ns, ticket.release_ns, ticket.firm, is_marketable
         self.report(reports.order_event(EventKind.ORDER_RELEASED, order, *wait), order)
         return ticket
@@ -116,7 +116,7 @@ class SpecialTrading(Pegs):
         while delayed and self._room > 0:
             self._room -= CANCEL_UNITS
             order = next(iter(delayed.values()))
-            if delays.outlasts_a_halt(self.listing, order):
+            if fair_access_delays.outlasts_a_halt(self.listing, order):
                 self._end_wait(order)
                 self.state.routing.parents.pop(order.order_id, None)
                 if isinstance(order, SpecialOrder) and order.is_pegged:
@@ -176,7 +176,7 @@ class SpecialTrading(Pegs):
         if ends_because:
             self._report_deleted(displayed_number)
             self._end(order, ends_because)
-        elif not keeps_place and delays.waits_on_arrival(state, self.listing, order):
+        elif not keeps_place and fair_access_delays.waits_on_arrival(state, self.listing, order):
             self._report_deleted(displayed_number)
             self._delay(order)
         elif not keeps_place:
@@ -245,7 +245,7 @@ class SpecialTrading(Pegs):
         if progress.turn is not None and progress.turn.stage != PROBE:
             self.listing.in_turn.popleft().level = None
         self._room = room
-        if progress.turn is not None and protection.applies(self.state, self.listing):
+        if progress.turn is not None and routing_protection.applies(self.state, self.listing):
             self._protect_again(progress.turn)
         is_done = self._advance()
         spend(self.state, room - self._room)
@@ -350,7 +350,7 @@ class SpecialTrading(Pegs):
             listing.collected.add(order)
         elif isinstance(order, SpecialOrder) and order.is_pegged:
             listing.pegs.add(order)
-            best = protection.best_prices(self.state, listing)
+            best = routing_protection.best_prices(self.state, listing)
             if best != listing.pegged_to:
                 listing.pegged_to = None  # the pegged orders now follow different best prices
             self._price_peg(order, best)

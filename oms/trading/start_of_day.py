@@ -14,13 +14,13 @@ from typing import Final
 from matching.types import BUY, SELL
 from oms.events import Event, EventKind, SystemEventCode
 from oms.state.exchange_state import ExchangeState
-from oms.trading import reports, settled_cash
+from oms.trading import reports, settlement_cash
+from oms.trading.customers_idle import rest_customers
 from oms.trading.fee_changes import start_fee_day
-from oms.trading.idle_customers import rest_customers
-from oms.trading.limit_shares import use_next_weights
-from oms.trading.safeguards import restrict_short_sales
-from oms.trading.stages import StageKind, StageRun, Stages, next_of, stage, stage_of
-from oms.trading.turnover import keep_turnover
+from oms.trading.market_change_stages import StageKind, StageRun, Stages, next_of, stage, stage_of
+from oms.trading.partition_limit_shares import use_next_weights
+from oms.trading.partition_turnover import keep_turnover
+from oms.trading.price_protection import restrict_short_sales
 
 DAY_START: Final = (
     stage(StageKind.RESET_SESSIONS, 0),
@@ -83,7 +83,7 @@ def begin_books(state: ExchangeState) -> None:
         state.trades.begin_day(state.match_numbers.last)
     else:
         state.trades.forget()
-    settled_cash.begin_day(state)
+    settlement_cash.begin_day(state)
     if state.rules.keeps_position_history:
         state.recent_actions.start_day(state.books_before, state.trades.last_numbers[0])
         state.dividends.forget_moves(state.recent_actions.symbols())
@@ -127,7 +127,7 @@ def _start_accounts(turn: StageRun, done: int) -> Stages:
         firm.start_day()
     for account in next_of(turn, ledger.roster, done - firms) if done >= firms else ():
         done += 1
-        turn.spend(settled_cash.start_day_of(state, account))
+        turn.spend(settlement_cash.start_day_of(state, account))
         if state.partitions.number:
             keep_turnover(state, account)
         ledger.start_day_of(account)
@@ -138,7 +138,7 @@ def _start_accounts(turn: StageRun, done: int) -> Stages:
         turn.spend(_ACCOUNT_UNITS * (1 + 2 * has_limits) + 2 * held)
     if done < firms + len(ledger.roster):
         return (stage(StageKind.START_ACCOUNTS, done),)
-    settled_cash.finish_start(state)
+    settlement_cash.finish_start(state)
     use_next_weights(state)
     return rest_customers(state)
 

@@ -19,9 +19,9 @@ from oms.events import CancelReason
 from oms.linked_orders import LinkRole
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import LinkedOrder, Order, is_triggered_stop_loss
-from oms.state.progress import MatchProgress
-from oms.state.stop_edges import Reach
+from oms.state.stop_losses import Reach
 from oms.state.trading_state import TRADING, Listing, price_band
+from oms.state.work_progress import MatchProgress
 from oms.trading.routing import has_protected_offer, tighter
 from oms.version import Rules
 

@@ -24,7 +24,7 @@ from typing import Final, TypeAlias
 from oms.events import Event
 from oms.state import work
 from oms.state.exchange_state import ExchangeState
-from oms.state.tasks import LedgerUse, Needs
+from oms.state.operator_tasks import LedgerUse, Needs
 from oms.state.trading_state import Listing
 from oms.state.work import OF_AN_INSTRUMENT, Cursor, JobKind
 

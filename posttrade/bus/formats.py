@@ -12,7 +12,7 @@ from functools import lru_cache, partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.events import AdjustmentCause, codes
 from oms.linked_orders import Link, LinkRole, OrderClass
 from oms.local_time import time_text

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections import Counter
 
+from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind, ActionTerms
 from oms.accounts.cost import share
-from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind, ActionTerms
 from oms.events import CorporateActionApplied
 from posttrade.clearing import dividends
 from posttrade.clearing.ledger import CASH, Book, Code, Kind, Ledger

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind, ActionTerms
 from oms.accounts.cost import share
-from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind, ActionTerms
 from oms.events import AccountBooked, BookingReason, DividendCorrected
 from oms.settlement_dates import dividend_note
 from posttrade.clearing.claims import post, waiting

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import asdict
 from typing import Final
 
-from oms.accounts.calls import CallReason
+from oms.accounts.margin_calls import CallReason
 from oms.events import Event, EventKind, Occasion, OrderExecuted
 from oms.events.table import decode
 from posttrade.clearing import (

@@ -7,7 +7,7 @@ from sys import intern
 from typing import Final
 
 from matching.types import BUY
-from oms.accounts.entitlements import ActionTerms
+from oms.accounts.corporate_action_entitlements import ActionTerms
 from oms.events import Event, EventKind, ExecutionBusted, OrderExecuted
 from posttrade.clearing.actions import shares_after
 from posttrade.clearing.ledger import CASH, Code, Kind

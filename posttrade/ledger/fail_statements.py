@@ -21,7 +21,7 @@ from cluster.ticks import next_tick
 from oms.accounts.limits import clamped
 from oms.commands import Command, CommandKind, StateFails
 from oms.events.clearing import OF_THE_LEDGER
-from oms.trading.fails import FAILS_TOGETHER
+from oms.trading.settlement_fails import FAILS_TOGETHER
 from posttrade.clearing.fails import OpenFail, absent_shares, open_fails
 from posttrade.clearing.state import State
 from posttrade.clearing.venues import is_venue

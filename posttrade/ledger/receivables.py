@@ -1,5 +1,5 @@
 """The ledger's open items, as the commands that confirm to the nodes what may leave. The nodes
-count the trades that no run has reached themselves (oms/trading/receivables.py)."""
+count the trades that no run has reached themselves (oms/trading/settlement_receivables.py)."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ from oms.events import ClearingNoted, EventKind
 from oms.events.clearing import CONFIRMED_KINDS, needs_confirmation
 from oms.price import format_exactly
 from oms.state.arrears import REFUSALS_KEPT
-from oms.state.snapshot import without_collector
+from oms.state.snapshots.snapshot import without_collector
 from posttrade.clearing.fails import OpenFail, absent_shares, open_fails
 from posttrade.clearing.house import KINDS, ClearingHouse
 from posttrade.clearing.state import Given, Member

@@ -13,8 +13,8 @@ from typing import Any, Final, NamedTuple
 from cluster.gaps import Gap
 from cluster.server.plain_text import plain
 from matching.types import Side
-from oms.accounts.call_texts import call_text
-from oms.accounts.calls import CallReason
+from oms.accounts.margin_call_texts import call_text
+from oms.accounts.margin_calls import CallReason
 from oms.events import (
     AccountCalled,
     CallEnded,

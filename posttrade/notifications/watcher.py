@@ -12,7 +12,7 @@ from cluster.codec import Refusal
 from cluster.errors import ClientRefused
 from cluster.gaps import SHARD_NUMBERS, Gap
 from cluster.reader import EventReader, Position, ReadBatch
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.events import (
     CorporateActionApplied,
     EventKind,

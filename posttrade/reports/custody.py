@@ -10,7 +10,7 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 from cluster import system
-from oms.accounts.entitlements import ActionKind, ActionTerms
+from oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
 from oms.settlement_dates import date_text
 from posttrade.clearing.ledger import CASH, Code, Kind
 from posttrade.clearing.venues import is_venue

@@ -13,7 +13,7 @@ from itertools import pairwise
 from typing import Any, Final, TypeAlias
 
 from matching.types import BUY, OrderType, Side, TimeInForce
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.accounts.fee_rates import NAME_OF
 from oms.calendar import Calendar, zone_named
 from oms.events import EventKind, OrdStatus

@@ -11,7 +11,7 @@ from collections.abc import Collection
 from enum import StrEnum
 from typing import Final, NamedTuple
 
-from oms.accounts.entitlements import ActionKind, ActionTerms, payout
+from oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms, payout
 from oms.events import Occasion
 from oms.state.mark_rules import DEFAULT_MIN_VALUE
 from posttrade.reports.lists import both_sides

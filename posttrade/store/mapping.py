@@ -16,7 +16,7 @@ from cluster.reader import ReadBatch
 from matching.types import BUY, SELL
 from native.events import NumberedEvents, unpack
 from oms import events as e
-from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind
+from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
 from oms.accounts.limits import clamped
 from oms.attribution import FIX_MEMO
 from oms.calendar import Calendar

@@ -8,7 +8,7 @@ from typing import Final
 
 from matching.types import OrderType, Side, TimeInForce
 from oms import events as e
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from posttrade.store import schema as tables
 from posttrade.store.database import Row
 from posttrade.store.schema import Dialect, Table

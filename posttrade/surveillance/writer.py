@@ -18,7 +18,7 @@ from cluster.folders import make_folder
 from cluster.gaps import Gaps
 from cluster.reader import Position, ReadBatch
 from cluster.storage.database import open_database
-from oms.state.snapshot import without_collector
+from oms.state.snapshots.snapshot import without_collector
 from posttrade.consumer import SkippingConsumer, Unavailable
 from posttrade.missed import Missed, prepare_marks
 from posttrade.surveillance import cases, checkpoints, questions

@@ -22,8 +22,9 @@ from cluster.identity import Identity
 from cluster.replica import Replica
 from exchange.service.replicated import ExchangeService
 from oms.events import EventKind, OperatorActed
-from oms.state import sessions, snapshot
-from oms.state.invariants import check_invariants
+from oms.state import sessions
+from oms.state.snapshots import snapshot
+from oms.state.snapshots.invariants import check_invariants
 from oms.version import RULES_VERSION
 
 

@@ -17,8 +17,8 @@ from oms import commands as c
 from oms import credentials
 from oms.commands import CommandKind as Kind
 from oms.events.users import TO_WEB_GATEWAYS
-from oms.state.proposals import Proposal
-from oms.state.tasks import Needs, Task
+from oms.state.approvals import Proposal
+from oms.state.operator_tasks import Needs, Task
 
 HOUR_NS = 3600 * 10**9
 

@@ -10,7 +10,7 @@ from storage_lab import FOLDERS, LENGTH, STORY, disk_with, open_storage, write_j
 
 from cluster.snapshots.store import SnapshotError, SnapshotStore, UnloadableSnapshot
 from exchange.service.replicated import ExchangeService
-from oms.state.snapshot import SNAPSHOT_VERSION
+from oms.state.snapshots.snapshot import SNAPSHOT_VERSION
 
 
 def rewrite(store: SnapshotStore, index: int, change=lambda parts: parts[:-1]) -> None:

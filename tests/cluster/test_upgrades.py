@@ -16,7 +16,7 @@ from cluster.storage import day_files, segment
 from cluster.upgrades import TooNew, Upgrades
 from exchange.service.replicated import ExchangeService
 from harness.simulation.upgrades import NEXT_RULES, NextRelease
-from oms.state import snapshot
+from oms.state.snapshots import snapshot
 from oms.version import RULES_VERSION, SHARED_RULES_VERSION
 
 NODES = [Member(number, *[Address("localhost", number)] * 3) for number in (1, 2, 3, 4)]

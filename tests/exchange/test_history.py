@@ -20,7 +20,7 @@ from harness.bench.history import OrderFlow, write_history
 from harness.bench.recovery import measure_load
 from harness.local import new_local_exchange
 from oms.events import EventKind
-from oms.state.invariants import check_invariants
+from oms.state.snapshots.invariants import check_invariants
 
 pytestmark = pytest.mark.slow
 

@@ -19,7 +19,7 @@ from harness.local import wait_for
 from harness.report import settle
 from harness.trading.ledger import Ledger
 from oms.commands import CommandKind
-from oms.state.protection_rules import NO_PROTECTION, SECOND_NS
+from oms.state.price_protection_rules import NO_PROTECTION, SECOND_NS
 from replicated_exchange.clients.fix_client import FixClient
 
 KEYS = """

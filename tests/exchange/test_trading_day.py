@@ -18,7 +18,7 @@ from harness.report import check_stopped
 from harness.trading.ledger import Ledger, Report
 from harness.trading.reconcile import check_sessions, check_trades
 from oms.local_time import local_date, local_time_ns
-from oms.state.protection_rules import SECOND_NS
+from oms.state.price_protection_rules import SECOND_NS
 from protocols import itch50
 from protocols.fix import format_utc_timestamp
 from protocols.itch50_messages import CrossTrade, SystemEvent

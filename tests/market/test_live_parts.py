@@ -20,7 +20,7 @@ from marketdata.candle_store import CandleStore, file_name
 from marketdata.trades import Trade, packed
 from matching.types import BUY
 from oms.events import TradingState
-from oms.state.protection_rules import NO_PROTECTION, InstrumentProtection
+from oms.state.price_protection_rules import NO_PROTECTION, InstrumentProtection
 from oms.state.reference_data import Account, Instrument, SessionDefinition
 from oms.state.replicated_configuration import ReplicatedConfiguration
 from protocols import ouch50_messages as ouch

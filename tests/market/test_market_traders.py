@@ -11,7 +11,7 @@ from matching.types import BUY, SELL, TimeInForce
 from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind, EndDay, SetProtection, SetStatus, SetTradingState, SplitShares
 from oms.events import EventKind, TradingState
-from oms.state.protection_rules import ProtectionRules
+from oms.state.price_protection_rules import ProtectionRules
 from oms.state.reference_data import Instrument
 from replicated_exchange.market.floor import Agent
 from replicated_exchange.market.history import history

@@ -15,7 +15,7 @@ from support.seeds import seeds
 
 from marketdata import bars
 from marketdata.bars import BarRequest, BarSize, read_bars
-from oms.state.adjustments import Adjustment, AdjustmentKind
+from oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
 
 SIZES = ("1m", "7m", "30m", "59m", "1h", "4h", "23h", "1d", "1w", "1mo", "2mo", "4mo", "12mo")
 

@@ -10,7 +10,7 @@ from bars_lab import FOR_EVER, NEW_YORK, NS, all_pages, second, store_of
 
 from marketdata.bars import BarRequest, BarSize
 from marketdata.candle_retention import expire_once
-from oms.state.adjustments import Adjustment, AdjustmentKind
+from oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
 
 TRADES = [
     (symbol, second(f"2026-03-{day:02d}T{hour}:00:00-05:00"), 100_0000 + day + hour, 10)

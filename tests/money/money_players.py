@@ -27,7 +27,7 @@ from money_members import (
 from harness.whole.broker import Broker
 from harness.whole.holdings import MONEY
 from matching.types import BUY, SELL, OrderType, PegType, Side, TimeInForce
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.commands import CommandKind as Kind
 from oms.events import Liquidity, TradingState
 from oms.events.routing import OF_THE_ROUTER

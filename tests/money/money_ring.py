@@ -16,7 +16,7 @@ from money_venue import BAND_BPS, TICK, Venue
 
 from harness.whole.broker import UNIT, Objection
 from matching.types import BUY, SELL
-from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind
+from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
 from oms.accounts.limits import AccountType
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, TradingState

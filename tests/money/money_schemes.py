@@ -10,7 +10,7 @@ from money_ring import MOVES_A_MARK, TRADERS, Ring
 
 from harness.whole.broker import UNIT
 from matching.types import BUY, SELL
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 
 NIGHT = "night"
 STAKE = 10_000 * UNIT

@@ -11,7 +11,7 @@ from money_schemes import ALL, Schemes
 from support.seeds import seeds
 
 from harness.whole.broker import Objection
-from oms.trading import receivables
+from oms.trading import settlement_receivables
 from oms.version import CURRENT_RULES
 from posttrade.clearing import deliveries
 
@@ -46,7 +46,7 @@ CORRECTIONS = {
     ),
     "payouts wait for the ledger": (
         Schemes.outrun_the_ledger,
-        [(receivables, "follow_settings", lambda state, asks=True: None)],
+        [(settlement_receivables, "follow_settings", lambda state, asks=True: None)],
     ),
     "a gain waits for its debtor": (
         Schemes.lose_in_the_middle,

@@ -10,7 +10,7 @@ from firm_lab import BUY, Firms
 from support.account_script import amount_of
 from support.driver import of_kind
 
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.commands import CommandKind, ExecutedSide
 from oms.events import EventKind
 

@@ -10,8 +10,8 @@ from oms.accounts.limits import AccountType
 from oms.commands import CommandKind as Kind
 from oms.events import TradingState
 from oms.state.cancels import Cancels
-from oms.state.tasks import Tasks
-from oms.state.waiting import Waiting
+from oms.state.operator_tasks import Tasks
+from oms.state.waiting_commands import Waiting
 from oms.state.work import Work
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction

@@ -37,7 +37,7 @@ from exchange.service.replicated import ExchangeService
 from marketdata.feed import ItchFeed
 from oms.commands import CommandKind as Kind
 from oms.price import HIGHEST_PRICE
-from oms.state.invariants import check_invariants
+from oms.state.snapshots.invariants import check_invariants
 from oms.terms import Instruction, Terms
 from oms.version import RULES
 

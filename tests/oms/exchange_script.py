@@ -126,7 +126,7 @@ from oms.linked_orders import OrderClass
 from oms.price import parse_price
 from oms.sources import AUTO_ROUTED_MARK
 from oms.state import cancels
-from oms.state.protection_rules import ProtectionRules
+from oms.state.price_protection_rules import ProtectionRules
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction, Terms
 

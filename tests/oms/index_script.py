@@ -15,7 +15,7 @@ import re
 
 from support.account_script import amount_of
 
-from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind
+from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
 from oms.commands import CommandKind
 from oms.events.indices import Weighting
 

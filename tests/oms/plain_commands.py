@@ -14,7 +14,7 @@ from random_fees import random_fees
 from oms.accounts.limits import Limits
 from oms.commands import CHANNEL_BITS, SAME_TIME_IN_FORCE
 from oms.commands import CommandKind as Kind
-from oms.state.protection_rules import ProtectionRules
+from oms.state.price_protection_rules import ProtectionRules
 from oms.terms import Terms
 
 STEP_NS = 3_000_000

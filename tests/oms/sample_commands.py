@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from random_commands import HOSTILE_BYTES, HOSTILE_INTEGERS, HOSTILE_STRINGS, LOAD, OPEN_MARKET
 
-from oms.state.protection_rules import NO_PROTECTION
+from oms.state.price_protection_rules import NO_PROTECTION
 from oms.state_machine import ExchangeStateMachine
 
 EXITS = (

@@ -8,8 +8,8 @@ from account_lab import AAPL, BUY, CASH, SELL, SHORT, Accounts, reasons
 from support.driver import SECOND_NS
 
 from cluster.codec import pack
+from oms.accounts.limit_sums import GROSS_VALUE, Meter
 from oms.accounts.limits import AccountType, BreachAction, Scope, Status
-from oms.accounts.sums import GROSS_VALUE, Meter
 from oms.commands import CommandKind
 from oms.events import AccountReported, EventKind, RejectReason, TradingState
 from oms.events.table import decode

@@ -12,7 +12,7 @@ from support.driver import of_kind
 from oms.commands import WHOLE_POSITION, ClosePosition, CommandKind
 from oms.events import BookingReason, EventKind, RejectReason
 from oms.state_machine import ExchangeStateMachine
-from oms.trading.action_checks import MOST_RECENT_ACTIONS, action_effect
+from oms.trading.corporate_action_checks import MOST_RECENT_ACTIONS, action_effect
 
 
 @pytest.fixture

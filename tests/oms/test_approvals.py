@@ -15,7 +15,7 @@ from oms.events.users import UserRole
 from oms.operators.limits import limits_change
 from oms.operators.market import state_change
 from oms.queries.approvals import proposal_facts
-from oms.state.protection_rules import NO_PROTECTION
+from oms.state.price_protection_rules import NO_PROTECTION
 
 OPEN = state_change("", TradingState.TRADING)
 SPLIT = (Kind.SPLIT_SHARES, "AAPL", 1, 25)

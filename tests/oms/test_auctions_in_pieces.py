@@ -14,9 +14,9 @@ from oms.commands import CommandKind as Kind
 from oms.events import EventKind, SystemEventCode
 from oms.events import TradingState as State
 from oms.state import cancels, work
-from oms.state.protection_rules import ProtectionRules
+from oms.state.price_protection_rules import ProtectionRules
 from oms.terms import Instruction
-from oms.trading import auction_orders, auctions, stages
+from oms.trading import auction_orders, auctions, market_change_stages
 
 OF_PIECES = (
     EventKind.TASK_PROGRESSED,
@@ -35,7 +35,7 @@ def in_pieces(monkeypatch):
     """Make every exchange a large one, with this budget for an entry."""
 
     def with_budget(units: int) -> None:
-        monkeypatch.setattr(stages, "SMALL_MARKET", 0)
+        monkeypatch.setattr(market_change_stages, "SMALL_MARKET", 0)
         monkeypatch.setattr(auction_orders, "SORTED_TOGETHER", 3)
         monkeypatch.setattr(work, "UNITS_TOGETHER", units)
 

@@ -14,7 +14,7 @@ from gateway.operations.described import described
 from oms.commands import CommandKind as Kind
 from oms.commands import ExecutedSide
 from oms.operators.records import begin_record
-from oms.state.protection_rules import NO_PROTECTION
+from oms.state.price_protection_rules import NO_PROTECTION
 from oms.submissions import OPERATOR_COMMANDS
 
 TWO, ACCOUNTS = ("AAPL", "INTC"), ("LONG", "SHORT")

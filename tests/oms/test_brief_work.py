@@ -6,8 +6,8 @@ from support.driver import SECOND_NS, Check, Driver, of_kind
 from exchange.service.dates import date_in, next_date
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind
-from oms.state.protection_rules import NO_PROTECTION
-from oms.trading.stages import SMALL_MARKET
+from oms.state.price_protection_rules import NO_PROTECTION
+from oms.trading.market_change_stages import SMALL_MARKET
 from oms.trading.work import room_left
 
 pytestmark = pytest.mark.slow

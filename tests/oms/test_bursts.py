@@ -7,12 +7,12 @@ from support.driver import CONTINUE, of_kind
 from waiting_lab import BUY, MANY, PRICE, SELL, TICK, BusyBooks, bought
 
 from matching.types import TimeInForce
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind as Kind
 from oms.commands import Withdrawn
 from oms.events import EventKind, TradingState
-from oms.state import waiting
+from oms.state import waiting_commands
 
 OFFERS = 2 * MANY
 CANCEL_ALL = Kind.CANCEL_ORDERS, "A", 0, "ALL", "", 0
@@ -95,7 +95,7 @@ def test_a_withdrawn_mass_cancel_frees_its_instrument():
 def test_beyond_the_bound_the_mass_cancel_is_completed_at_once(monkeypatch):
     market = in_a_burst()
     market.apply(CANCEL_ALL, CONTINUE)
-    monkeypatch.setattr(waiting, "WAITING_MAX", 5)
+    monkeypatch.setattr(waiting_commands, "WAITING_MAX", 5)
     assert of_kind(market.apply(market.order("E", BUY, 1, TICK)), "ORDERS_CANCELED")
 
 

@@ -29,7 +29,7 @@ from oms.state.names import Names
 from oms.state.order_set import OrderSet
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction, Terms
-from oms.trading.renumbering import count_from
+from oms.trading.restore_renumbering import count_from
 from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION, SHARED_RULES_VERSION
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)

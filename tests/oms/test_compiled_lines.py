@@ -12,9 +12,9 @@ from support.twins import Twins, in_a_log
 import native
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind
-from oms.state import waiting, work
+from oms.state import waiting_commands, work
 from oms.terms import Terms
-from oms.trading import stages
+from oms.trading import market_change_stages
 from oms.version import RULES
 
 pytestmark = [pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT), pytest.mark.slow]
@@ -92,8 +92,8 @@ def test_the_core_agrees_with_python_beside_costly_orders(seed, version):
 @pytest.mark.parametrize(("few", "most_waiting"), [(1, 200_000), (1, 30)])
 @pytest.mark.parametrize("seed", seeds(range(10, 14), in_ci=2))
 def test_the_core_agrees_with_python_in_lines(monkeypatch, seed, few, most_waiting, version):
-    monkeypatch.setattr(stages, "SMALL_MARKET", 0)
-    monkeypatch.setattr(waiting, "WAITING_MAX", most_waiting)
+    monkeypatch.setattr(market_change_stages, "SMALL_MARKET", 0)
+    monkeypatch.setattr(waiting_commands, "WAITING_MAX", most_waiting)
     for name, value in ("FEW_ORDERS", few), ("FEW_PEGS", 4), ("FEW_EVENTS", 5):
         monkeypatch.setattr(work, name, value)
     monkeypatch.setattr(work, "UNITS_TOGETHER", 150)

@@ -8,7 +8,7 @@ from support.driver import Check, Driver
 import native
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind
-from oms.state.protection_rules import SECOND_NS, ProtectionRules
+from oms.state.price_protection_rules import SECOND_NS, ProtectionRules
 from oms.terms import Instruction, Terms
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)

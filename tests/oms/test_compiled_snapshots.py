@@ -20,9 +20,9 @@ from cluster.codec import pack, unpack
 from exchange.service.replicated import ExchangeService
 from native.events import PackedEvents
 from oms.commands import CommandKind
-from oms.state import snapshot
 from oms.state.name_parts import pack_names, unpack_names
-from oms.state.order_parts import OrderLoader, Row
+from oms.state.snapshots import snapshot
+from oms.state.snapshots.order_parts import OrderLoader, Row
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction, Terms
 from oms.version import CURRENT_RULES, RULES_VERSION

@@ -16,7 +16,7 @@ from oms.events import (
 )
 from oms.handlers.corporate_actions import terms_in
 from oms.queries.public_facts import adjustments_of
-from oms.state.adjustments import AdjustmentKind
+from oms.state.corporate_action_adjustments import AdjustmentKind
 from oms.version import RULES
 
 INSTRUMENTS = (

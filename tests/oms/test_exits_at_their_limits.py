@@ -9,7 +9,7 @@ import pytest
 from holds_lab import BUY, FOK, GTC, LIMIT, SELL, SHORT, STOP, Holds, money
 from support.driver import SECOND_NS, Check, of_kind
 
-from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind
+from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
 from oms.accounts.limits import AccountType
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, TradingState

@@ -22,7 +22,7 @@ from cluster.codec import pack
 from oms.commands import CommandKind as Kind
 from oms.events import CancelReason, EventKind
 from oms.handlers import fair_access as fair_commands
-from oms.state import fair_access, sessions, waiting, work
+from oms.state import fair_access, sessions, waiting_commands, work
 from oms.state_machine import ExchangeStateMachine
 
 MS = 1_000_000
@@ -208,7 +208,7 @@ def test_a_command_behind_a_delayed_order_does_not_make_the_leader_spin():
 
 
 def test_too_many_waiting_commands_end_the_delay_instead_of_the_node(monkeypatch):
-    monkeypatch.setattr(waiting, "WAITING_MAX", 1)
+    monkeypatch.setattr(waiting_commands, "WAITING_MAX", 1)
     market = Delays(delay_ms=3)
     market.enter("MAKER", 2, 1)
     accepted, _ = market.enter("ONE", 1, 10)

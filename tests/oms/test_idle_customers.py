@@ -12,7 +12,7 @@ from support.seeds import seeds
 from cluster.codec import pack, unpack
 from exchange.service.replicated import ExchangeService
 from harness.bench.many_customers import RULES, account_of, copy_first_customer, sign_up
-from oms.accounts.entitlements import ActionKind as Action
+from oms.accounts.corporate_action_entitlements import ActionKind as Action
 from oms.accounts.limits import Limits, Scope, Setter, Status
 from oms.commands import CommandKind as Kind
 from oms.commands import SetClearingRules
@@ -25,12 +25,13 @@ from oms.queries.competition import round_facts
 from oms.queries.fees import fee_accounts_page
 from oms.queries.firms import firm_facts
 from oms.queries.orders import selected_sessions, session_facts
-from oms.state import big_dict, snapshot, work
+from oms.state import big_dict, work
 from oms.state.big_dict import BigDict
 from oms.state.signups import SignupRules
+from oms.state.snapshots import snapshot
 from oms.state_machine import ExchangeStateMachine
-from oms.trading import stages
-from oms.trading.renumbering import renumber
+from oms.trading import market_change_stages
+from oms.trading.restore_renumbering import renumber
 
 BUY, SELL, SELL_SHORT = 1, 2, 5
 PRICE = 100_0000
@@ -92,7 +93,7 @@ class Broker(Driver):
 
 @pytest.mark.parametrize("firm", ["", "RETAIL"])
 def test_a_day_costs_the_same_with_many_idle_customers(firm, monkeypatch):
-    monkeypatch.setattr(stages, "SMALL_MARKET", 0)
+    monkeypatch.setattr(market_change_stages, "SMALL_MARKET", 0)
     costs = []
     for customers in (2, 150):
         broker, units = Broker(customers, twins=False, firm=firm), []
@@ -377,7 +378,7 @@ def _play(seed, steps):
 @pytest.mark.parametrize("seed", seeds(range(8), in_ci=2))
 def test_idle_customers_behave_like_those_that_stay_awake(seed, monkeypatch):
     if seed % 2:
-        monkeypatch.setattr(stages, "SMALL_MARKET", 0)
+        monkeypatch.setattr(market_change_stages, "SMALL_MARKET", 0)
         monkeypatch.setattr(work, "UNITS_TOGETHER", 60)
     _play(seed, 30 if seed < 2 else 120)
 
@@ -398,7 +399,7 @@ _LONG_WORK = {
 
 @pytest.mark.parametrize("name", _LONG_WORK)
 def test_customers_who_wake_between_the_pieces_of_long_work_change_no_balance(name, monkeypatch):
-    monkeypatch.setattr(stages, "SMALL_MARKET", 0)
+    monkeypatch.setattr(market_change_stages, "SMALL_MARKET", 0)
     monkeypatch.setattr(work, "UNITS_TOGETHER", 40)
     results = []
     for wakes in (False, True):

@@ -17,7 +17,7 @@ from oms.commands import CommandKind as Kind
 from oms.events.indices import IndexCause, Weighting
 from oms.queries.indices import index_composition, index_levels
 from oms.state.indices import HIGHEST_SHARES, MEMBERS_MAX
-from oms.state.protection_rules import ProtectionRules
+from oms.state.price_protection_rules import ProtectionRules
 
 SYMBOLS = ("AAPL", "MSFT", "C", "D", "E", "F")
 UNIT = 12 * 12 * 100

@@ -6,7 +6,7 @@ import pytest
 from support.driver import Check, Driver
 
 from cluster.codec import pack
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.accounts.limits import HIGHEST_VALUE, Limits, Scope, Setter
 from oms.commands import CommandKind, ExecutedSide
 from oms.events import (

@@ -7,10 +7,10 @@ from user_lab import add, machine, refusal
 
 from oms.commands import CommandKind as Kind
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
-from oms.state.snapshot import snapshot_parts
+from oms.state.snapshots.snapshot import snapshot_parts
 from oms.state.users import User
 from oms.state_machine import ExchangeStateMachine
-from oms.trading.renumbering import renumber
+from oms.trading.restore_renumbering import renumber
 
 FIRST, SECOND = b"1" * 32, b"2" * 32
 ISSUER = "https://id.example.com"

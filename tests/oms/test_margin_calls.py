@@ -5,8 +5,8 @@ from firm_lab import BUY, SELL
 from margin_lab import Broker
 from support.driver import of_kind
 
-from oms.accounts.calls import CallReason
 from oms.accounts.limits import Status
+from oms.accounts.margin_calls import CallReason
 from oms.commands import CommandKind
 from oms.events import CancelReason, RejectReason, TradingState
 from oms.handlers.market import clock_is_due

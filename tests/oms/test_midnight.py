@@ -18,9 +18,9 @@ from oms.events import EventKind, Occasion, RejectReason, SystemEventCode, Tradi
 from oms.queries.clearing import clearing_facts
 from oms.settlement_dates import as_number, plus_days
 from oms.state import work
-from oms.state.protection_rules import NO_PROTECTION
+from oms.state.price_protection_rules import NO_PROTECTION
 from oms.state_machine import ExchangeStateMachine
-from oms.trading import stages
+from oms.trading import market_change_stages
 
 NEW_YORK, AUCKLAND = "America/New_York", "Pacific/Auckland"
 SAT, NEXT_MON = plus_days(FRI, 1), plus_days(FRI, 3)
@@ -269,7 +269,7 @@ def test_circuit_breakers_and_restricted_short_sales_count_the_new_date():
 def test_midnight_may_fall_between_any_two_pieces_of_long_work(monkeypatch, ends_day):
     monkeypatch.setattr(work, "UNITS_TOGETHER", 40)
     monkeypatch.setattr(work, "FEW_ORDERS", 1)
-    monkeypatch.setattr(stages, "SMALL_MARKET", 0)
+    monkeypatch.setattr(market_change_stages, "SMALL_MARKET", 0)
     has_work, pieces = True, 0
     while has_work:
         market = opened()

@@ -13,7 +13,7 @@ from support.driver import Driver, of_kind
 
 from cluster import replica
 from gateway.operations.described import described
-from oms.accounts.entitlements import ActionKind as Action
+from oms.accounts.corporate_action_entitlements import ActionKind as Action
 from oms.accounts.limits import Scope, Setter, Status
 from oms.accounts.margin import US_RULES
 from oms.commands import CommandKind as Kind
@@ -26,7 +26,7 @@ from oms.operators.limits import limits_change
 from oms.operators.outcomes import TaskWatch, answer_to, result_of
 from oms.state import work
 from oms.submissions import SUBMITTED_COMMANDS
-from oms.trading.action_checks import action_effect
+from oms.trading.corporate_action_checks import action_effect
 from oms.version import Rules
 
 NAMES = [f"A{number}" for number in range(24)]

@@ -76,7 +76,7 @@ def test_small_pieces_with_restores_adjust_and_trade_like_one_step(script, monke
     whole = Player().events(SCRIPTS[script], *kinds)
     monkeypatch.setattr(work, "FEW_ORDERS", 1)
     monkeypatch.setattr(work, "UNITS_TOGETHER", 60)
-    monkeypatch.setattr("oms.trading.stages.SMALL_BOOKS", 0)
+    monkeypatch.setattr("oms.trading.market_change_stages.SMALL_BOOKS", 0)
     player = Player(restores=True)
     assert player.events(SCRIPTS[script], *kinds) == whole
     assert player.pieces > 20
@@ -85,7 +85,7 @@ def test_small_pieces_with_restores_adjust_and_trade_like_one_step(script, monke
 
 def test_an_opening_waits_for_the_orders_that_follow_a_dividend(monkeypatch):
     monkeypatch.setattr(work, "UNITS_TOGETHER", 60)
-    monkeypatch.setattr("oms.trading.stages.SMALL_BOOKS", 0)
+    monkeypatch.setattr("oms.trading.market_change_stages.SMALL_BOOKS", 0)
     before = Player()
     before.play([*HOLDER, *LISTS, *BIDS, "trading AAPL CLOSED"])
     player = ScriptPlayer()

@@ -9,14 +9,14 @@ import pytest
 from oms.events import EventKind
 from oms.handlers.market import clock_is_due
 from oms.state.price_protection import WINDOW_ROWS, PriceProtection, luld_band
-from oms.state.protection_rules import (
+from oms.state.price_protection_rules import (
     NO_PROTECTION,
     SECOND_NS,
     ProtectionRules,
     protection_problems,
 )
 from oms.state_machine import ExchangeStateMachine
-from oms.trading import safeguards
+from oms.trading import price_protection
 from protocols.itch50_messages import HALT_REASONS
 
 LOAD = (
@@ -109,7 +109,13 @@ def test_the_clock_ticks_for_a_protection_when_something_is_due_and_only_then():
 
 
 def test_the_reasons_of_halts_are_codes_of_itch():
-    reasons = {*safeguards.BREAKER_HALTS[1:], safeguards.LIMIT_STATE_PAUSE, "T5", "T7", "MWCQ"}
+    reasons = {
+        *price_protection.BREAKER_HALTS[1:],
+        price_protection.LIMIT_STATE_PAUSE,
+        "T5",
+        "T7",
+        "MWCQ",
+    }
     assert reasons <= HALT_REASONS
 
 

@@ -20,7 +20,7 @@ from gateway.records.open_orders import open_orders
 from gateway.records.rows import Members, TradeQuery
 from oms.calendar import Calendar
 from oms.queries import orders as order_facts
-from oms.state.steps import Stepwise
+from oms.state.read_steps import Stepwise
 
 ALL = Members()
 

@@ -22,7 +22,7 @@ from oms.commands import CommandKind as Kind
 from oms.credentials import command_without_secrets
 from oms.events import CancelReason, EventKind, RejectReason, TradingState
 from oms.events.table import decode
-from oms.handlers import rejections
+from oms.handlers import quarantine
 from oms.remedies import _NEVER, remedies, remedy_text
 from oms.state.quarantine import digest_of, group_of
 from oms.state_machine import ExchangeStateMachine
@@ -311,7 +311,7 @@ def test_a_venues_report_is_refused_each_time_the_router_sends_it(log, monkeypat
     in_the_rules(monkeypatch.setattr, lambda command: command[0] == Kind.FILL_CHILD)
     assert len(log.run(SAMPLES[Kind.FILL_CHILD]) + log.run(SAMPLES[Kind.FILL_CHILD])) == 1
     problems = [each.problem for each in log.of(EventKind.VENUE_REPORT_REFUSED)]
-    assert problems == [rejections.SENTENCE] * 2
+    assert problems == [quarantine.SENTENCE] * 2
 
 
 def test_the_clock_tick_has_no_remedy(log, monkeypatch):
@@ -336,7 +336,7 @@ def test_every_command_of_a_client_can_be_kept_from_its_handler(monkeypatch):
             events = [*map(decode, machine.apply(command, 4))]
         machine.check_invariants()
         needs_more = "venue" in FIELDS[kind] or kind == Kind.CLOSE_SESSION
-        if not group_of(command).session or (kind in rejections._ANSWERS and not needs_more):
+        if not group_of(command).session or (kind in quarantine._ANSWERS and not needs_more):
             assert events, kind
 
 
@@ -345,7 +345,7 @@ def test_every_command_of_a_client_can_be_kept_from_its_handler(monkeypatch):
 def test_any_remedy_between_two_pieces_leaves_a_sound_state(monkeypatch, seed):
     monkeypatch.setattr("oms.state.work.UNITS_TOGETHER", 20)
     monkeypatch.setattr("oms.state.work.FEW_ORDERS", 1)
-    monkeypatch.setattr("oms.trading.stages.SMALL_MARKET", 0)
+    monkeypatch.setattr("oms.trading.market_change_stages.SMALL_MARKET", 0)
     driver, chance = Driver(check=Check.INVARIANTS), Random(seed)
 
     def run(command):

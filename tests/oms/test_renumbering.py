@@ -12,10 +12,10 @@ from oms.commands import AddUser, CommandKind
 from oms.events import EventKind
 from oms.events.table import decode
 from oms.events.users import UserRole
+from oms.state.approvals import Proposal
 from oms.state.exchange_state import PARTITION_NUMBERS
-from oms.state.proposals import Proposal
 from oms.state_machine import ExchangeStateMachine
-from oms.trading.renumbering import count_from, renumber
+from oms.trading.restore_renumbering import count_from, renumber
 from protocols.event_positions import start_of
 
 CLOCK_MS = 63_072_000_000

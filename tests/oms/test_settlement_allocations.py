@@ -9,7 +9,7 @@ from settlement_lab import MARGIN, MON, TUE, Settlement, money
 from support.driver import of_kind
 
 from matching.types import BUY, Side, TimeInForce
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind as Kind
 from oms.events.clearing import AllocationRefusal as Why

@@ -9,7 +9,7 @@ from support.driver import of_kind
 from exchange.service.replicated import ExchangeService
 from matching.types import Side
 from oms.accounts import cost
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.commands import CommandKind as Kind
 from oms.commands import ExecutedSide
 from oms.events import TradingState

@@ -7,7 +7,7 @@ from settlement_lab import MON, THU, TUE, WED, Settlement, money, refusal
 from support.driver import of_kind
 
 from matching.types import BUY, SELL, OrderType, Side, TimeInForce
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.commands import CHANNEL_BITS, SetClearingRules
 from oms.commands import CommandKind as Kind
 from oms.events import BookingReason, RejectReason, TradingState

@@ -9,10 +9,10 @@ from matching.types import OrderType, TimeInForce
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind
 from oms.state import work
-from oms.state.protection_rules import SECOND_NS, ProtectionRules
+from oms.state.price_protection_rules import SECOND_NS, ProtectionRules
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Terms
-from oms.trading import stages
+from oms.trading import market_change_stages
 from oms.version import RULES
 
 needs_the_core = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
@@ -49,7 +49,7 @@ def busy_after_a_tick(version, instruments):
 
 @pytest.mark.slow
 def test_a_tick_leaves_no_instrument_busy_wherever_its_budget_ends(monkeypatch):
-    monkeypatch.setattr(stages, "SMALL_MARKET", 0)
+    monkeypatch.setattr(market_change_stages, "SMALL_MARKET", 0)
     found = {5: [], 6: []}
     for units in range(300, 340):  # an instrument takes 39
         monkeypatch.setattr(work, "UNITS_TOGETHER", units)

@@ -13,8 +13,9 @@ from sample_commands import SAMPLES, open_exchange, spoiled
 from oms import commands as command_module
 from oms.commands import CommandKind
 from oms.events import EventKind, OrdStatus, RejectReason
-from oms.state import sessions, snapshot
-from oms.state.snapshot import SNAPSHOT_VERSION
+from oms.state import sessions
+from oms.state.snapshots import snapshot
+from oms.state.snapshots.snapshot import SNAPSHOT_VERSION
 from oms.state_machine import HANDLERS, ExchangeStateMachine
 from oms.version import RULES
 

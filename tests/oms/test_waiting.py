@@ -14,11 +14,11 @@ from oms.commands import ALL_GROUPS
 from oms.commands import CommandKind as Kind
 from oms.events import CancelReason, EventKind, RejectReason
 from oms.operators.limits import limits_change
-from oms.state import cancels, waiting, work
-from oms.state.debts import Debts
+from oms.state import cancels, waiting_commands, work
+from oms.state.work_quotas import Debts
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction
-from oms.trading import stages, terms_checks
+from oms.trading import market_change_stages, terms_checks
 
 
 @pytest.mark.parametrize("price", [2 * PRICE // 3 * 2 // TICK * TICK, 0], ids=["limit", "market"])
@@ -239,7 +239,7 @@ def test_many_lasting_orders_keep_their_names_over_night():
 
 
 def test_beyond_the_bound_the_oldest_command_is_carried_out_at_once(monkeypatch):
-    monkeypatch.setattr(waiting, "WAITING_MAX", 5)
+    monkeypatch.setattr(waiting_commands, "WAITING_MAX", 5)
     market = BusyBooks()
     market.offer()
     events = market.apply(market.order("B", BUY, 10 * MANY, 0))
@@ -324,7 +324,7 @@ def play_with_interruptions(seed: int, count: int) -> int:
 @pytest.mark.parametrize("seed", [0, 1, 4])
 def test_random_commands_between_tiny_pieces(monkeypatch, seed, canceled_together):
     monkeypatch.setattr(cancels, "CANCELED_TOGETHER", canceled_together)
-    monkeypatch.setattr(stages, "SMALL_MARKET", 0)
+    monkeypatch.setattr(market_change_stages, "SMALL_MARKET", 0)
     set_pieces(monkeypatch, 1, 30)
     assert play_with_interruptions(seed, 800) > 10
 

@@ -9,7 +9,7 @@ import pytest
 from support.partitioned import BUY, SYMBOLS, UNIT, Partitioned
 from support.seeds import seeds
 
-from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind
+from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
 from oms.commands import CommandKind as Kind
 from oms.events import CircuitBreakerTripped, TradingState
 from oms.events.codes import DELISTING_REASON

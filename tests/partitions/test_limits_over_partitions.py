@@ -11,12 +11,12 @@ from support.partitioned import BUY, SELL, SYMBOLS, UNIT, Partitioned, document_
 from exchange.config.file import resolved
 from exchange.config.settings import first_commands
 from exchange.service.replicated import ExchangeService
-from oms.accounts.limit_shares import shares_of
 from oms.accounts.limits import BreachAction, Limits, Scope, Setter, Status
+from oms.accounts.partition_limit_shares import shares_of
 from oms.accounts.statuses import Party
 from oms.commands import CommandKind as Kind
 from oms.events import LimitNeared, RejectReason, TradingState
-from oms.trading.renumbering import count_from
+from oms.trading.restore_renumbering import count_from
 from posttrade.surveillance.monitor import Monitor
 
 ACCOUNTS = {"ANN": ("house", 0, "F"), "BOB": ("house", 0, "F")}
@@ -293,8 +293,8 @@ def test_moves_of_cash_raise_no_alert():
 
 
 def test_many_accounts_are_visited_in_pieces_that_survive_a_snapshot(monkeypatch):
-    monkeypatch.setattr("oms.trading.summaries.ACCOUNTS_PER_S", 40)
-    monkeypatch.setattr("oms.trading.summaries._MANY_ACCOUNTS", 40)
+    monkeypatch.setattr("oms.trading.partition_summaries.ACCOUNTS_PER_S", 40)
+    monkeypatch.setattr("oms.trading.partition_summaries._MANY_ACCOUNTS", 40)
     exchange = Partitioned({f"A{n}": ("house", 0) for n in range(60)} | ACCOUNTS)
     limit(exchange, max_net_value=10_000 * UNIT, breach_action=BreachAction.KILL)
     for symbol in SYMBOLS[2]:

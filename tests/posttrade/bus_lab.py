@@ -20,7 +20,7 @@ from cluster.reader import Position, ReadBatch
 from harness.deadlines import scaled
 from matching.types import OrderType, Side, TimeInForce
 from oms import events as e
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.events.table import EVENT_TYPES, decode
 from oms.linked_orders import Link, LinkRole, OrderClass
 from oms.state_machine import ExchangeStateMachine

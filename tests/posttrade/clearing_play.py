@@ -10,7 +10,7 @@ from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, Lab, money
 from clearing_model import Model
 
 from matching.types import BUY, SELL, TimeInForce
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.commands import CommandKind
 from oms.events import Liquidity, TradingState
 from oms.settlement_dates import as_date, plus_days

@@ -5,7 +5,7 @@ import pytest
 from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, Lab, money
 
 from matching.types import BUY, SELL
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.commands import CommandKind
 from oms.events import BustRefusal, EventKind
 from oms.state_machine import ExchangeStateMachine

@@ -7,8 +7,8 @@ from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, money
 from payout_lab import MONDAY, PayoutLab, refusal
 
 from matching.types import BUY, TimeInForce
-from oms.accounts.call_texts import call_text
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
+from oms.accounts.margin_call_texts import call_text
 from oms.commands import CommandKind, SetClearingRules
 from oms.events import AccountCalled, EventKind, RejectReason
 from oms.queries.accounts import account_row

@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, Lab, money
 
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.commands import CommandKind
 from oms.events import Liquidity
 from posttrade.clearing import fails, inputs, views

@@ -22,7 +22,7 @@ from papers_lab import (
 )
 
 from matching.types import BUY, SELL, OrderType, TimeInForce
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.commands import CommandKind
 from posttrade.clearing.inputs import AnnounceDividend, BuyIn, CollectPenalty, SetCycle, SetHolidays
 from posttrade.clearing.ledger import Kind

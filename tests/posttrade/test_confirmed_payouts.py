@@ -7,13 +7,13 @@ from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, money
 from payout_lab import MONDAY, PayoutLab, refusal
 
 from oms.accounts import cost
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.commands import CommandKind, SetClearingRules
 from oms.events.clearing import OF_THE_LEDGER
 from oms.queries.clearing import payout_warnings
 from oms.state import work
 from oms.state.clearing import DATES_KEPT
-from oms.trading.renumbering import renumber
+from oms.trading.restore_renumbering import renumber
 from posttrade.clearing.inputs import AnnounceDividend, Lend
 from posttrade.clearing.ledger import CASH, Kind
 from posttrade.ledger import receivables

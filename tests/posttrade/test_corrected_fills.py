@@ -12,7 +12,7 @@ from support.store_check import assert_equals_events
 from test_fills_elsewhere import NORTH, Routing, quote
 
 from matching.types import BUY, SELL, TimeInForce
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.accounts.statement import Statement
 from oms.commands import CommandKind
 from oms.events import EventKind

@@ -7,8 +7,8 @@ import pytest
 from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, Lab, command_of, money, write_ledger
 
 from matching.types import BUY
-from oms.accounts.calls import CallReason
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
+from oms.accounts.margin_calls import CallReason
 from oms.commands import CommandKind, SetClearingRules, SetMarginRules
 from oms.events import EventKind
 from oms.operators.table import DECLARED

@@ -11,7 +11,7 @@ from payout_lab import PayoutLab, refusal
 from support.seeds import seeds
 
 from cluster.codec import pack, unpack
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind as Command
 from oms.commands import SetClearingRules

@@ -16,7 +16,7 @@ from surveillance_lab import DAY_S, Market
 
 from gateway.records.store_search import _order
 from matching.types import BUY, SELL, OrderType, Side, TimeInForce
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.accounts.statement import Statement
 from oms.commands import CommandKind
 from oms.events import EventKind

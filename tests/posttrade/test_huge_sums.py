@@ -9,7 +9,7 @@ import pytest
 from clearing_lab import HOUSE, Lab, feed_writer, write_ledger
 from support.embedded import embedded_exchange
 
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.accounts.limits import HIGHEST_VALUE
 from oms.commands import CommandKind
 from oms.version import CURRENT_RULES, RULES

@@ -14,7 +14,7 @@ from support.seeds import seeds
 from oms.commands import CommandKind
 from oms.settlement_dates import plus_days
 from oms.state.clearing import SETTLED
-from oms.trading.receivables import awaited
+from oms.trading.settlement_receivables import awaited
 from posttrade.clearing.ledger import CASH, Kind
 from posttrade.ledger import receivables
 

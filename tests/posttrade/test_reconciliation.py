@@ -15,7 +15,7 @@ from exchange.commands.nodes import proposals_in
 from exchange.commands.options import ExitWith
 from exchange.config import file as configuration
 from exchange.records.store_location import store_location
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.commands import CommandKind
 from oms.settlement_dates import Calendar
 from posttrade.reconciliation import notes

@@ -18,7 +18,7 @@ from exchange.config import file as configuration
 from exchange.config.keys import ConfigError
 from exchange.records.price_files import read_prices
 from exchange.records.store_location import store_location
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.commands import CommandKind
 from oms.queries.accounts import instruments_page
 from posttrade.consumer import Unavailable

@@ -9,12 +9,12 @@ from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, Lab, money
 from support.seeds import seeds
 
 from matching.types import SELL
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.commands import CommandKind, SetClearingRules
 from oms.events import EventKind
 from oms.events.kyc import KycState
 from oms.settlement_dates import plus_days
-from oms.trading.settled_cash import unsettled_cash
+from oms.trading.settlement_cash import unsettled_cash
 from posttrade.clearing import fails, views
 from posttrade.clearing.house import ClearingHouse
 from posttrade.clearing.inputs import AnnounceDividend, Lend

@@ -7,7 +7,7 @@ import pytest
 from clearing_lab import money
 from papers_lab import MONDAY, TUESDAY, Papers
 
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.commands import CommandKind
 from posttrade.store.database import Location
 

@@ -11,7 +11,7 @@ from harness.abuse.days import Injected, Recorder, Simulation
 from harness.abuse.players import Player, Stage
 from harness.abuse.score import scores
 from oms.events import BookingReason, EventKind
-from oms.state.snapshot import without_collector
+from oms.state.snapshots.snapshot import without_collector
 
 pytestmark = pytest.mark.slow
 

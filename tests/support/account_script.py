@@ -18,9 +18,9 @@ from __future__ import annotations
 
 import re
 
-from oms.accounts.calls import CallReason
-from oms.accounts.entitlements import ActionKind, ActionTerms
+from oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
 from oms.accounts.limits import IN_MONEY, AccountType, BreachAction, Limits, Scope, Setter, Status
+from oms.accounts.margin_calls import CallReason
 from oms.commands import (
     AdjustCash,
     AdjustPositions,

@@ -21,7 +21,7 @@ from oms.partitions.common_data import COMMON, common_names
 from oms.partitions.messages import messages_page, position_in
 from oms.state_machine import ExchangeStateMachine
 from oms.trading.credit import withdrawable
-from oms.trading.renumbering import count_from, renumber
+from oms.trading.restore_renumbering import count_from, renumber
 
 START_NS = 1_803_913_200 * 10**9
 """Monday, 1 March 2027, at 10:00 in New York."""

@@ -9,7 +9,7 @@ import native
 from cluster.codec import pack, unpack
 from native.events import PackedEvents
 from oms.state_machine import ExchangeStateMachine
-from oms.trading.renumbering import count_from
+from oms.trading.restore_renumbering import count_from
 
 
 @contextmanager

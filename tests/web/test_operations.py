@@ -342,5 +342,5 @@ async def test_a_search_in_parts_gives_the_rows_of_one_search(lab: OperationsLab
 
     whole = await searches()
     assert whole[0]["found"] == len(whole[4]["accounts"]) == len(whole[1]["accounts"]) + 1 > 1
-    monkeypatch.setattr("oms.state.steps.SEARCHED_TOGETHER", 1)
+    monkeypatch.setattr("oms.state.read_steps.SEARCHED_TOGETHER", 1)
     assert await searches() == whole

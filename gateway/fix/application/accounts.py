@@ -12,9 +12,9 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.fix.application.texts import Message, news
+from oms.accounts.limit_sums import ORDERS
 from oms.accounts.limits import AccountType, Scope, Status
 from oms.accounts.statuses import Party
-from oms.accounts.sums import ORDERS
 from oms.events import AccountReported, Event, LimitNeared, PositionListed, StatusSet
 from oms.price import format_amount, format_price
 

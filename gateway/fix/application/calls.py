@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from gateway.fix.application.texts import Message, news
 from matching.types import BUY
-from oms.accounts.call_texts import call_text
+from oms.accounts.margin_call_texts import call_text
 from oms.events import AccountCalled, CallEnded, Event, LiquidationOrdered
 from oms.price import format_price
 

@@ -6,8 +6,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from oms.accounts.call_texts import call_text
-from oms.accounts.calls import CallReason
+from oms.accounts.margin_call_texts import call_text
+from oms.accounts.margin_calls import CallReason
 from oms.events import AccountCalled, AccountReported, EventKind
 from oms.local_time import time_text
 from oms.price import money_text

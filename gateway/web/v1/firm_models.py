@@ -8,8 +8,8 @@ from typing import Annotated, Any, Final, Literal
 from msgspec import UNSET, Meta, Struct, UnsetType
 
 from gateway.http.errors import ApiError, Code
-from oms.accounts.calls import CallReason
 from oms.accounts.limits import IN_MONEY, BreachAction, Limits, limit_text
+from oms.accounts.margin_calls import CallReason
 from oms.local_time import time_text
 from oms.price import HIGHEST_AMOUNT, money_text, parse_amount
 from oms.queries.firms import ACCOUNTS_PER_PAGE

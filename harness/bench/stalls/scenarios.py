@@ -26,7 +26,7 @@ from harness.bench.stalls.market import (
     check,
 )
 from matching.types import OrderType, PegType, TimeInForce
-from oms.accounts.entitlements import ActionKind
+from oms.accounts.corporate_action_entitlements import ActionKind
 from oms.accounts.limits import Scope, Status
 from oms.commands import ALL_GROUPS, Command
 from oms.commands import CommandKind as Kind

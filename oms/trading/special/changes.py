@@ -8,11 +8,11 @@ from matching.types import PEGGED, is_within
 from oms.events import AdjustmentCause, CancelReason, Event, EventKind, TradingState
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import LinkedOrder, Order, SpecialOrder
-from oms.state.progress import Progress, Stage
 from oms.state.trading_state import Listing
 from oms.state.work import JobKind
-from oms.trading import delays, reports, routing
-from oms.trading.charges import charged
+from oms.state.work_progress import Progress, Stage
+from oms.trading import fair_access_delays, reports, routing
+from oms.trading.fees import charged
 from oms.trading.linked_orders import note_end
 from oms.trading.special.units import RESERVE_UNITS, room_of_a_command
 
@@ -48,7 +48,7 @@ class Changes:
     def _take_out(self, order: Order) -> int | None:
         """Remove an order from its container. Return its reference number if it was displayed."""
         if order.level is self.listing.delayed:
-            delays.leave(self.state, self.listing, order)
+            fair_access_delays.leave(self.state, self.listing, order)
             return None
         number = order.order_reference_number if order in self.listing.book else None
         self.listing.take_out(order)
@@ -133,7 +133,7 @@ class Changes:
         self.state.sessions[order.owner].close(order)
 
     def pause(self, reason: str) -> None:
-        """Halt the instrument for a limited time (see oms.trading.safeguards)."""
+        """Halt the instrument for a limited time (see oms.trading.price_protection)."""
         listing = self.listing
         listing.held = int(TradingState.HALTED), reason
         listing.trading_state, listing.trading_reason = listing.held

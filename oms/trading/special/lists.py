@@ -11,7 +11,7 @@ from oms.events import CancelReason, EventKind, OrdStatus
 from oms.linked_orders import LinkRole
 from oms.state.order_state import LinkedOrder, Order, SpecialOrder
 from oms.state.trading_state import COLLECTING
-from oms.trading import delays, exit_sizes, reports, stop_losses
+from oms.trading import exit_sizes, fair_access_delays, reports, stop_losses
 from oms.trading.linked_orders import end_list, keeps_exits, others_of, start_holding
 from oms.trading.special.changes import LINKED, Changes
 from oms.trading.special.units import MEETING_UNITS
@@ -53,10 +53,10 @@ class Lists(Changes):
         needs_room = needs_room and not stop_losses.may_wait(order, self.state.rules)
         if self.state.routing.out_qty(order.order_id):
             self.listing.await_children(order)  # it has another turn when the last has ended
-        elif needs_room and not delays.has_room(self.state, self.listing, order):
+        elif needs_room and not fair_access_delays.has_room(self.state, self.listing, order):
             self._end(order, CancelReason.TOO_MANY_WAITING)
         else:
-            ticket = delays.join(self.state, self.listing, order, limit, objection)
+            ticket = fair_access_delays.join(self.state, self.listing, order, limit, objection)
             wait = ticket.release_ns, ticket.awaits_draw
             self.report(reports.order_event(EventKind.ORDER_DELAYED, order, *wait), order)
 
@@ -254,7 +254,7 @@ class Lists(Changes):
         listing.forget_held(order)
         order.order_reference_number = self.state.take_order_number()
         self.report(reports.order_event(EventKind.ORDER_ACTIVATED, order), order)
-        if delays.waits_on_arrival(self.state, listing, order):
+        if fair_access_delays.waits_on_arrival(self.state, listing, order):
             self._delay(order)
             return None
         if is_stop:

@@ -6,10 +6,10 @@ from itertools import islice
 from typing import Final
 
 from oms.state.order_state import SpecialOrder
-from oms.state.progress import BestPrices, PegRound
 from oms.state.trading_state import TRADING
-from oms.trading import protection
-from oms.trading.commitments import stands_still
+from oms.state.work_progress import BestPrices, PegRound
+from oms.trading import routing_protection
+from oms.trading.fair_access_commitments import stands_still
 from oms.trading.special.turns import Turns
 from oms.trading.special.units import PEG_UNITS
 from oms.trading.turn_rules import price_of_peg
@@ -26,7 +26,7 @@ class Pegs(Turns):
         listing = self.listing
         if not listing.pegs:
             return False
-        best = protection.best_prices(self.state, listing)
+        best = routing_protection.best_prices(self.state, listing)
         if best == listing.pegged_to:
             return False
         listing.pegged_to = best

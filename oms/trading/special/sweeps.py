@@ -20,9 +20,9 @@ from matching.types import (
 from oms.compiled import shares_within, sweep_in_core, trades_plainly
 from oms.events import CancelReason, EventKind, Liquidity
 from oms.state.order_state import Order, terms_of
-from oms.state.progress import MatchProgress
 from oms.state.trading_state import TRADING
-from oms.trading import exit_sizes, protection, reports, routing
+from oms.state.work_progress import MatchProgress
+from oms.trading import exit_sizes, reports, routing, routing_protection
 from oms.trading.linked_orders import keeps_exits
 from oms.trading.marks import note_trade
 from oms.trading.special.changes import CHECK, PROBE, VOLATILITY_HALT
@@ -130,7 +130,7 @@ class Sweeps(Venues):
                 if is_done and listing.routed and not out_qty and order.leaves_qty >= least_qty:
                     self._follow_other_children(turn)
                 return is_done
-            limit = protection.protected_limit(state, listing, order, turn.covered)
+            limit = routing_protection.protected_limit(state, listing, order, turn.covered)
             limit = routing.tighter(order.side, limit, routing.limit_before(state, order, offer))
             if not self._sweep(turn, limit, out_qty):
                 return False

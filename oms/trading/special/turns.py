@@ -8,9 +8,9 @@ from matching.types import BUY, PEGGED, Side, is_within, opposite_side
 from oms.events import AdjustmentCause, CancelReason, OrdStatus, RejectReason
 from oms.state.fair_access import Ticket
 from oms.state.order_state import LinkedOrder, Order, SpecialOrder
-from oms.state.progress import MatchProgress
 from oms.state.trading_state import TRADING
-from oms.trading import delays, protection, reports, routing, stop_losses
+from oms.state.work_progress import MatchProgress
+from oms.trading import fair_access_delays, reports, routing, routing_protection, stop_losses
 from oms.trading.holds import hold_for_turn
 from oms.trading.special.changes import CHECK, END, LINKED, PROBE, REFRESH, SWEEP, TRADE_THROUGH
 from oms.trading.special.sweeps import Sweeps, needed_qty
@@ -56,10 +56,14 @@ class Turns(Sweeps):
         if listing.short_sale_days > 0 and self._is_barred(order, limit):
             covered, objection = 0, int(CancelReason.SHORT_SALE_RESTRICTED)
         elif ticket is not None:
-            covered, objection = delays.hold_at_release(self.state, listing, order, limit, ticket)
+            covered, objection = fair_access_delays.hold_at_release(
+                self.state, listing, order, limit, ticket
+            )
         else:
             covered, objection = hold_for_turn(self.state, listing, order, limit, has_waited)
-            if listing.access and delays.waits_at_its_turn(self.state, listing, order, covered):
+            if listing.access and fair_access_delays.waits_at_its_turn(
+                self.state, listing, order, covered
+            ):
                 self._report_deleted(replaced_number)
                 self._delay(order, covered, objection)
                 return
@@ -69,8 +73,8 @@ class Turns(Sweeps):
         )
         if (listing.away_bid or listing.away_ask) and not routing.may_route(order):
             self._protect(turn)
-        if stage == SWEEP and protection.applies(self.state, listing):
-            turn.stage = CHECK if protection.trades_at_once(order) else SWEEP
+        if stage == SWEEP and routing_protection.applies(self.state, listing):
+            turn.stage = CHECK if routing_protection.trades_at_once(order) else SWEEP
         self._progress.turn = turn
         self._continue_turn(turn)
 
@@ -79,7 +83,7 @@ class Turns(Sweeps):
         one, or its owner could take a quote at once by lowering a minimum."""
         place = len(self.events)
         self.listing.take_out(waiting)
-        if delays.has_rule(self.listing) and not self.state.rules.delays_every_taker:
+        if fair_access_delays.has_rule(self.listing) and not self.state.rules.delays_every_taker:
             self._delay(waiting)
         else:
             self._trade_and_rest(waiting)

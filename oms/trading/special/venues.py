@@ -8,9 +8,9 @@ from collections.abc import Iterable
 from matching.types import BUY, PEGGED, SELL
 from oms.events import CancelReason
 from oms.state.order_state import Order
-from oms.state.progress import MatchProgress
 from oms.state.trading_state import TRADING
-from oms.trading import protection, routing, stop_losses
+from oms.state.work_progress import MatchProgress
+from oms.trading import routing, routing_protection, stop_losses
 from oms.trading.special.changes import PROBE, SWEEP, TRADE_THROUGH
 from oms.trading.special.lists import Lists
 from oms.trading.special.units import ROUTE_UNITS
@@ -22,7 +22,9 @@ class Venues(Lists):
     def _protect(self, turn: MatchProgress) -> None:
         """Keep a turn from passing a better price of another venue."""
         if turn.covered:
-            limit = protection.protected_limit(self.state, self.listing, turn.order, turn.covered)
+            limit = routing_protection.protected_limit(
+                self.state, self.listing, turn.order, turn.covered
+            )
             if limit != turn.covered:
                 turn.covered, turn.objection = limit, TRADE_THROUGH
 
@@ -32,7 +34,7 @@ class Venues(Lists):
             self.listing.shares_counted = self._progress.turn = None
             self._progress.reduced = turn.order
         elif turn.stage == SWEEP and not (
-            routing.may_route(turn.order) or protection.trades_at_once(turn.order)
+            routing.may_route(turn.order) or routing_protection.trades_at_once(turn.order)
         ):
             self._protect(turn)
 
@@ -40,21 +42,25 @@ class Venues(Lists):
         """Withdraw the orders with which a turn would trade through a protected price. Return
         whether all are gone. The book must not change once a count of shares has started."""
         state, listing, order = self.state, self.listing, turn.order
-        if turn.stage == PROBE or turn.counted or not protection.applies(state, listing):
+        if turn.stage == PROBE or turn.counted or not routing_protection.applies(state, listing):
             return True
-        if turn.stage == SWEEP and (protection.trades_at_once(order) or not order.leaves_qty):
+        if turn.stage == SWEEP and (
+            routing_protection.trades_at_once(order) or not order.leaves_qty
+        ):
             return True  # an order without shares trades no more, and its turn cannot wait
         reserves = listing.in_turn  # a sweep would take them whatever its limit is
-        is_stale = reserves and protection.is_protected_against(state, listing, reserves[0].price)
+        is_stale = reserves and routing_protection.is_protected_against(
+            state, listing, reserves[0].price
+        )
         if is_stale and not self._refresh():
             return False
-        return self._withdraw(protection.passed_orders(state, listing, order.side, limit))
+        return self._withdraw(routing_protection.passed_orders(state, listing, order.side, limit))
 
     def _passed_order(self) -> Order | None:
         state, listing = self.state, self.listing
         if not state.rules.protects_each_trade:
             return None
-        passed = (protection.passed_order(state, listing, side) for side in (BUY, SELL))
+        passed = (routing_protection.passed_order(state, listing, side) for side in (BUY, SELL))
         return next(filter(None, passed), None)
 
     def _withdraw(self, orders: Iterable[Order]) -> bool:

@@ -1,0 +1,220 @@
+"""Marking positions to their latest prices, driven by the clock. See docs/reference/margin.md.
+
+A revaluation with few positions is done at once. Any other is a sweep over all accounts in the
+order of their definition, in pieces. All positions of one account change together, so its equity
+never mixes old and new marks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import UTC
+from itertools import chain, islice
+from operator import attrgetter
+from typing import Final
+
+from oms.accounts.ledger import AccountState, Ledger, Position, Security
+from oms.accounts.limits import AccountType
+from oms.events import Event
+from oms.local_time import local_date
+from oms.settlement_dates import as_number
+from oms.state.exchange_state import ExchangeState
+from oms.state.work import Cursor, JobKind
+from oms.trading.partition_cash_shortfall import ask_for_margin
+from oms.trading.work import Piece, room_left, spend, start_job, step_of
+
+POSITIONS_TOGETHER: Final = 5_000
+"""Rules 4 take no further instrument after so many positions in one tick."""
+POSITION_UNITS: Final = 5
+CALL_UNITS: Final = 40
+"""The cost of revaluing a position, and of a call with its events."""
+
+_MARGIN: Final = int(AccountType.MARGIN)
+_number: Final = attrgetter("number")
+
+
+def revaluation_is_due(state: ExchangeState, now_ns: int) -> bool:
+    """Whether a price has changed and its positions are due for revaluation, or a call awaits its
+    second revaluation. O(instruments)."""
+    ledger = state.ledger
+    if ledger is None or _is_busy(state):
+        return False
+    since_ns = now_ns - ledger.revalue_ns
+    return _confirmation_is_due(ledger, now_ns) or any(
+        security.mark != state.listings[symbol].mark_price and security.marked_ns <= since_ns
+        for symbol, security in ledger.securities.items()
+        if security.positions
+    )
+
+
+def revalue(state: ExchangeState) -> list[Event]:
+    """Take the marks that are due, unless the previous revaluation is still under way."""
+    ledger = state.ledger
+    if ledger is None or _is_busy(state):
+        return []
+    now_ns = state.last_time_ns
+    due = [
+        (security, price)
+        for symbol, security in ledger.securities.items()
+        if (price := state.listings[symbol].mark_price) != security.mark
+        and now_ns - security.marked_ns >= ledger.revalue_ns
+    ]
+    if not state.rules.revalues_in_pieces:
+        _revalue_by_instrument(due, now_ns)
+        return []
+    positions = chain.from_iterable(security.positions.values() for security, _ in due)
+    room = max(room_left(state), 0)
+    most = room // POSITION_UNITS
+    held = list(islice((each for each in positions if not each.is_empty), most + 1))
+    units = sum(map(position_units, held))
+    if units + CALL_UNITS * sum(each.account.is_called for each in held) > room:
+        ledger.start_sweep(((each, price, each.close) for each, price in due), now_ns, closes=False)
+        return start_job(state, JobKind.REVALUE)
+    for security, price in due:
+        security.mark, security.marked_ns = price, now_ns
+        security.revalue_positions()
+    accounts = sorted({position.account for position in held}, key=_number)
+    units += sum(_look_at(state, ledger, account, now_ns) for account in accounts)
+    if units:
+        spend(state, units)
+    return _confirm(state, ledger, now_ns)
+
+
+def _revalue_by_instrument(due: Iterable[tuple[Security, int]], now_ns: int) -> None:
+    room = POSITIONS_TOGETHER
+    for security, price in due:
+        if room <= 0:
+            return
+        room -= len(security.positions) + 1
+        security.set_mark(price, now_ns)
+
+
+def position_units(position: Position) -> int:
+    """The cost of revaluing a position, and of reading a limit on the loss afterwards."""
+    return POSITION_UNITS * (1 + 2 * position.account.has_loss_limit) + len(position.worst_prices)
+
+
+def _is_busy(state: ExchangeState) -> bool:
+    """Whether a sweep is under way, or an operator's command waits for the end of one."""
+    is_sweeping = state.work.has(JobKind.REVALUE) or state.work.has(JobKind.CLOSE_ACCOUNTS)
+    return is_sweeping or state.tasks.needs_all_accounts
+
+
+@step_of(JobKind.REVALUE)
+def _revalue_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) -> Piece:
+    ledger = state.ledger
+    assert ledger is not None, "nobody counts"
+    sweep = ledger.sweep
+    if sweep is None or sweep.closes:  # the end of the day has completed it
+        return [], None
+    if not _sweep_some(state, ledger, room):
+        return [], ()
+    return _confirm(state, ledger, sweep.started_ns), None
+
+
+def close_some_accounts(state: ExchangeState, ledger: Ledger, room: int) -> bool:
+    """Perform a piece of the day's last revaluation, whose marks become the previous close. Return
+    whether it was the last piece."""
+    if ledger.sweep is None:
+        for listing in state.listings.values():
+            listing.close_mark()
+        closing = (
+            (each, state.listings[name].mark_price) for name, each in ledger.securities.items()
+        )
+        prices = ((security, price, price) for security, price in closing)
+        ledger.start_sweep(prices, state.last_time_ns, closes=True, step_bps=_step(state, ledger))
+        state.closes.shares = {}
+    assert ledger.sweep is not None
+    closes = ledger.sweep.closes
+    return _sweep_some(state, ledger, room) and closes
+
+
+def _step(state: ExchangeState, ledger: Ledger) -> int | None:
+    """The step of the credit values, if this is the first close of its date."""
+    date = state.dates.date or as_number(local_date(state.last_time_ns, UTC))
+    if not state.rules.credit_rises_in_steps or date == ledger.stepped_date:
+        return None
+    ledger.stepped_date = date
+    return state.mark_rules.credit_step_bps
+
+
+def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:
+    """Revalue the next accounts. Return whether they were the last."""
+    sweep, roster = ledger.sweep, ledger.roster
+    assert sweep is not None, "no revaluation is under way"
+    place, units = sweep.next_account, 0
+    while place < len(roster) and units < room:
+        account = roster[place]
+        place += 1
+        units += 1
+        has_changed = sweep.closes
+        for position in account.positions.values():
+            is_behind = position.security.before is not None
+            if is_behind:
+                position.revalue()
+            if position.quantity or not position.is_empty:
+                units += position_units(position) if is_behind else 1
+                has_changed |= is_behind
+        if sweep.closes:
+            account.end_day()
+            for symbol, position in account.positions.items():
+                if position.quantity and state.rules.busts_correct_the_close:
+                    state.closes.held_in(symbol)[account.name] = position.quantity
+        if has_changed:
+            units += _look_at(state, ledger, account, 0 if sweep.closes else sweep.started_ns)
+    sweep.next_account = place
+    spend(state, units)
+    if place < len(roster):
+        return False
+    ledger.end_sweep()
+    return True
+
+
+def _look_at(state: ExchangeState, ledger: Ledger, account: AccountState, marked_ns: int) -> int:
+    """Act on the new equity of an account, and return the units that this costs. One wrong price
+    must not cause a call, so it waits for the next revaluation, except at the close (time 0)."""
+    if account.account_type != _MARGIN or not state.rules.calls_accounts:
+        return 0
+    if state.partitions.peers and ask_for_margin(state, account):
+        spend(state, CALL_UNITS // 2)
+    unconfirmed = ledger.calls.unconfirmed
+    is_short_of_margin = account.equity < account.maintenance
+    if account.is_called:
+        if is_short_of_margin:
+            return 0
+    elif is_short_of_margin and marked_ns:
+        unconfirmed.setdefault(account.name, marked_ns)
+        account.is_in_doubt = True
+        return 1
+    else:
+        unconfirmed.discard(account.name)
+        if not is_short_of_margin:
+            return 0
+    account.review()
+    return CALL_UNITS
+
+
+def _confirmation_is_due(ledger: Ledger, marked_ns: int) -> bool:
+    oldest_ns = next(iter(ledger.calls.unconfirmed.values()), marked_ns)
+    return marked_ns - oldest_ns >= max(ledger.revalue_ns, 1)
+
+
+def _confirm(state: ExchangeState, ledger: Ledger, marked_ns: int) -> list[Event]:
+    """Call the accounts that still lack margin at the marks of this time."""
+    if not _confirmation_is_due(ledger, marked_ns):
+        return []
+    return start_job(state, JobKind.CONFIRM_CALLS, cursor=(marked_ns,))
+
+
+@step_of(JobKind.CONFIRM_CALLS)
+def _confirm_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) -> Piece:
+    ledger = state.ledger
+    assert ledger is not None, "nobody counts"
+    while _confirmation_is_due(ledger, cursor[0]):
+        if room <= 0:
+            return [], cursor
+        name, _ = ledger.calls.unconfirmed.popitem()
+        ledger.accounts[name].review()
+        spend(state, CALL_UNITS)
+        room -= CALL_UNITS
+    return [], None

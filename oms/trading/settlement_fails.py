@@ -1,0 +1,139 @@
+"""Failed deliveries, as the ledger states them, and the restriction of short sales that follows one
+(Rule 204 of Regulation SHO). See docs/reference/settlement-rules.md."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from matching.types import BUY
+from oms.accounts.ledger import AccountState
+from oms.accounts.limits import HIGHEST_VALUE
+from oms.commands import Command
+from oms.events import Event, EventKind, RejectReason
+from oms.events.clearing import OF_THE_LEDGER
+from oms.settlement_dates import date_text, is_date
+from oms.state.clearing import Fail
+from oms.state.exchange_state import ExchangeState
+from oms.trading.dates import current_date
+from oms.trading.risk import Refusal
+from oms.trading.settlement_cash import short_position
+
+FAILS_TOGETHER: Final = 5_000
+"""Most rows of one StateFails."""
+_ROWS_PER_EVENT: Final = 200
+
+
+def state_fails(state: ExchangeState, command: Command) -> list[Event]:
+    """Replace the fails of a range of accounts. A statement that is older than the last one has no
+    effect, and neither has an invalid row."""
+    _, session, event_seq, first, end, rows = command
+    clearing, ledger = state.clearing, state.ledger
+    is_outdated = event_seq < clearing.progress.stated_seq
+    if session != OF_THE_LEDGER or ledger is None or is_outdated:
+        return []
+
+    def is_in_range(name: str) -> bool:
+        return first <= name and (not end or name < end)
+
+    found: dict[str, dict[str, Fail]] = {name: {} for name in filter(is_in_range, clearing.fails)}
+    for name in [*filter(is_in_range, clearing.absent_shares)]:
+        del clearing.absent_shares[name]
+    for name, symbol, value, lacking, date, absent in rows[:FAILS_TOGETHER]:
+        is_valid = all(0 <= each <= HIGHEST_VALUE for each in (value, lacking, absent))
+        is_known = name in ledger.accounts and symbol in ledger.securities
+        if not (is_valid and is_known and (is_date(date) or not lacking)):
+            continue
+        if absent:
+            clearing.absent_shares.setdefault(name, {})[symbol] = absent
+        if value or lacking:
+            old = clearing.fails.get(name, {}).get(symbol)
+            short = old.short_before if old else short_position(ledger.accounts[name], symbol)
+            found.setdefault(name, {})[symbol] = Fail(value, lacking, date if lacking else 0, short)
+    run_seq = clearing.progress.unconfirmed_seq
+    is_current = not end and event_seq >= run_seq  # a run may overtake a statement on its way
+    clearing.progress = clearing.progress._replace(
+        stated_seq=event_seq,
+        fails_are_current=is_current,
+        unconfirmed_seq=0 if is_current else run_seq,
+    )
+    changes = [row for name, fails in found.items() for row in _put(state, name, fails)]
+    return _events(changes)
+
+
+def _put(
+    state: ExchangeState, name: str, fails: dict[str, Fail]
+) -> list[tuple[str, str, int, int]]:
+    """Give an account these fails, and return the rows of FailsStated."""
+    known = state.clearing.fails
+    before, after = (
+        {symbol: fail[1:3] for symbol, fail in each.items() if fail.lacking}
+        for each in (known.get(name, {}), fails)
+    )
+    if fails:
+        known[name] = fails
+    else:
+        known.pop(name, None)
+    if before.keys() != after.keys():
+        for session in state.sessions_of.get(name, ()):
+            state.note_status(state.sessions[session])
+    changed = (symbol for symbol in before | after if before.get(symbol) != after.get(symbol))
+    return [(name, symbol, *after.get(symbol, (0, 0))) for symbol in changed]
+
+
+def _events(rows: list[tuple[str, str, int, int]]) -> list[Event]:
+    return [
+        (int(EventKind.FAILS_STATED), "", tuple(rows[at : at + _ROWS_PER_EVENT]))
+        for at in range(0, len(rows), _ROWS_PER_EVENT)
+    ]
+
+
+def note_buy_in(state: ExchangeState, name: str, symbol: str, quantity: int) -> list[Event]:
+    """A buy-in counts at once, so that the same shares cannot be bought twice."""
+    fails = dict(state.clearing.fails.get(name, {}))
+    if (fail := fails.get(symbol)) is None:
+        return []
+    lacking = max(fail.lacking - quantity, 0)
+    fails[symbol] = Fail(
+        fail.value,
+        lacking,
+        fail.close_out_date if lacking else 0,
+        max(fail.short_before - quantity, 0),
+    )
+    return _events(_put(state, name, fails))
+
+
+def is_restricted(state: ExchangeState, fail: Fail) -> bool:
+    is_enforced = fail.lacking > 0 and state.clearing.switches.restrict_fails
+    return is_enforced and has_come(state, fail.close_out_date)
+
+
+def has_come(state: ExchangeState, close_out_date: int) -> bool:
+    """Without a schedule, operators may end several days on one date, so the day that follows a
+    run counts as the next settlement day."""
+    clearing, today = state.clearing, current_date(state)
+    progress = clearing.progress
+    if progress.run_date and not state.trading_day.date:
+        is_later = state.days_before > progress.run_day
+        today = max(today, clearing.calendar.after(progress.run_date, int(is_later)))
+    return close_out_date <= today
+
+
+def refusal_by_fail(
+    state: ExchangeState, account: AccountState, symbol: str, side: int, more: int
+) -> Refusal | None:
+    """Reject `more` shares in sales, however they are marked, that neither the account's shares nor
+    its locate cover, if it has missed a close-out in the instrument."""
+    fail = state.clearing.fails.get(account.name, {}).get(symbol)
+    if fail is None or side == BUY or more <= 0 or not is_restricted(state, fail):
+        return None
+    position = account.positions.get(symbol)
+    most = open_sell = 0
+    if position is not None:
+        used = max(-position.quantity - fail.short_before, 0)
+        most = max(position.quantity, 0) + max(position.located - used, 0)
+        open_sell = position.open_sell
+    if open_sell + more <= most:
+        return None
+    late = f"{fail.lacking:,} not delivered by {date_text(fail.close_out_date)}"
+    found = f"{account.name} in {symbol} ({late}): {open_sell:,} in open sales, {more:,} more"
+    return RejectReason.SHARES_NOT_LOCATED, found, f"{most:,}"
