@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any, Final, Protocol
 
 import native
-from cluster import system
 from cluster.access import Grant, narrowed
-from cluster.garbage import EVENTS_PER_COLLECTION
 from cluster.interface import AppliedBatch, EventSink
+from cluster.machine import system
+from cluster.machine.garbage import EVENTS_PER_COLLECTION
 from cluster.snapshots.node_storage import EVENTS, NodeStorage
 from cluster.traces import NodeTrace
 

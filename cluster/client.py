@@ -19,7 +19,6 @@ from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 import native
-from cluster import system
 from cluster.codec import (
     CLAIMED,
     FROM_OLDEST_EVENT,
@@ -50,6 +49,8 @@ from cluster.directory import NodeDirectory, note_members, voters_among
 from cluster.errors import ClientRefused as ClientRefused  # noqa: PLC0414
 from cluster.errors import InvalidCommand
 from cluster.identity import listed
+from cluster.machine import system
+from cluster.machine.timings import Timings
 from cluster.reader import EventReader, Position
 from cluster.resolver import Resolver
 from cluster.server import bugs
@@ -59,7 +60,6 @@ from cluster.service import Command, Event
 from cluster.settings import Address
 from cluster.tcp import TcpConnection
 from cluster.ticks import EARLY_S, until_tick_s
-from cluster.timings import Timings
 from cluster.traces import ClientTrace
 from cluster.waits import wait_at_most
 from native.events import NumberedEvents

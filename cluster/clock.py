@@ -8,8 +8,8 @@ for two hours. Three rules prevent this:
 * A leader writes the time of its wall clock while that moves with the steady clock, which cannot be
   set. After a jump it continues with the steady clock until the other nodes confirm the new time.
 * A node compares its clock with the others' to find the cluster's time (ClockComparison). While its
-  own clock is far from that time, it lets others lead (consensus/election.py, leadership.py). If it
-  must lead anyway, it writes the cluster's time.
+  own clock is far from that time, it lets others lead (consensus/election.py,
+  leader/leadership.py). If it must lead anyway, it writes the cluster's time.
 * Log time advances at nearly its usual speed, even when the log is ahead of all clocks.
 
 Nodes on one machine would confirm each other's wrong time. Their wall clock is therefore that of

@@ -426,7 +426,7 @@ def refusal_of(text: str, code: str | None = None) -> Refusal:
 
 
 class Claim(IntEnum):
-    """When a client takes its name (cluster/clients/claims.py)."""
+    """When a client takes its name (cluster/client_port/claims.py)."""
 
     AT_ONCE = 0
     """It has no spare, and displaces any other process."""

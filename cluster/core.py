@@ -1,7 +1,8 @@
 """A node without its sockets: the consensus, the part that applies, and the part that leads.
 
-A command passes leadership.py and `Consensus.propose`. Once a majority has it on disk, `_apply`
-runs on every node: applier.py feeds event store and sinks, and the leader answers its clients.
+A command passes leader/leadership.py and `Consensus.propose`. Once a majority has it on disk,
+`_apply` runs on every node: applier.py feeds event store and sinks, and the leader answers its
+clients.
 
 Time, network and disk come from a Runtime, so the simulation runs this same code.
 """
@@ -14,7 +15,6 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Protocol
 
-from cluster import system
 from cluster.access import Grant, Names
 from cluster.applier import Applier, CommandKeeper
 from cluster.consensus.epochs import Site
@@ -24,8 +24,9 @@ from cluster.gaps import Gaps
 from cluster.hash_points import StateHashes
 from cluster.identity import Identity, Introductions, check_identity, listed
 from cluster.interface import EventSink, LeaderTask, NodeRole
-from cluster.leadership import Clients, Leadership
-from cluster.member_changes import MemberChanges, WaitingSite
+from cluster.leader.leadership import Clients, Leadership
+from cluster.leader.member_changes import MemberChanges, WaitingSite
+from cluster.machine import system
 from cluster.member_view import MemberView
 from cluster.membership import Membership
 from cluster.replica import ClientRecord

@@ -15,10 +15,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from cluster import system
-from cluster.checksum import crc32c
 from cluster.codec import CodecError, pack
-from cluster.folders import make_folder
+from cluster.machine import system
+from cluster.machine.checksum import crc32c
+from cluster.machine.folders import make_folder
 from cluster.membership import Member, Membership, membership_of, with_addresses
 from cluster.server.small_files import write_file
 from cluster.settings import Address

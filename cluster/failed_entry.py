@@ -21,8 +21,8 @@ from cluster.codec import (
     unpack_commands,
 )
 from cluster.errors import RUNBOOK, Superseded
-from cluster.forks import ChildCrashed, ChildFailed, in_child
 from cluster.interface import AppliedBatch
+from cluster.machine.forks import ChildCrashed, ChildFailed, in_child
 from cluster.replica import Replica
 from cluster.service import Command, Service
 from cluster.snapshots.rebuild import read_journal

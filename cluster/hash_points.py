@@ -5,7 +5,7 @@ computes the hash while the node continues. The hashes are not part of the repli
 
 Two limits keep many marks from slowing the exchange. The leader spaces them out and puts all that
 have waited into one entry, where they share a child. Each node runs at most CHILDREN_MAX children,
-and passes over further marks; the tool then sets a new one (cluster/admin.py).
+and passes over further marks; the tool then sets a new one (cluster/tools/admin.py).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from operator import attrgetter
 from typing import Final
 
 from cluster.codec import MARK_STATE, NO_HASH, ClientFrame, pack_commands
-from cluster.forks import Done
+from cluster.machine.forks import Done
 from cluster.replica import Replica, StateMark
 from cluster.runtime import Runtime, Timer
 from cluster.server.limited_log import LimitedLog

@@ -14,7 +14,6 @@ from contextlib import asynccontextmanager
 from ssl import SSLContext
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cluster import system
 from cluster.codec import (
     MAX_FRAME_BYTES,
     CodecError,
@@ -25,6 +24,7 @@ from cluster.codec import (
     refusal_of,
 )
 from cluster.errors import ClientRefused
+from cluster.machine import system
 from cluster.settings import Address
 from cluster.tcp import TcpConnection
 

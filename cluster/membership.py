@@ -12,9 +12,9 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from cluster.address import Address
 from cluster.codec import MEMBERS
 from cluster.identity import listed
+from cluster.machine.address import Address
 from cluster.service import Command
 
 NOT_LEADING: Final = "is not the leader"

@@ -18,8 +18,8 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import Final
 
-from cluster import system
 from cluster.codec import batch_payload
+from cluster.machine import system
 from cluster.storage.journal import Journal
 
 SECOND: Final = 1 << 20

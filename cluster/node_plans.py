@@ -1,7 +1,7 @@
 """An operator's change of the nodes, as the steps that the log records. Pure.
 
 1. `planned`: new nodes become observers, and the membership names the voters that are wanted.
-2. Once they have caught up, the leader starts their epoch (member_changes.py).
+2. Once they have caught up, the leader starts their epoch (leader/member_changes.py).
 3. `without_leavers`: the leader removes the former voters. Until then they observe, and so can
    still give the end of their epoch to a node that lacks it.
 

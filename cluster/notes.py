@@ -1,4 +1,4 @@
-"""The client of the nodes' note boards (cluster/clients/note_board.py).
+"""The client of the nodes' note boards (cluster/client_port/note_board.py).
 
 A note goes to the nodes of both sites, and is read from those of the reader's own site. So a site
 has the notes of the other one after it is lost, and no reader waits for a lost site.
@@ -13,11 +13,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster import system
-from cluster.clients.note_board import PIECE_BYTES, PIECES_MAX, SINK, Heading, heading_of
+from cluster.client_port.note_board import PIECE_BYTES, PIECES_MAX, SINK, Heading, heading_of
 from cluster.codec import CodecError, FrameKind
 from cluster.directory import NodeDirectory
 from cluster.errors import ClientRefused
+from cluster.machine import system
 from cluster.reader import SILENCE_S, NodeConnection
 from cluster.resolver import Resolver
 from cluster.server.failures import report_failure

@@ -16,7 +16,7 @@ import ssl
 from collections.abc import Callable
 from typing import Any, Final
 
-from cluster import system
+from cluster.machine import system
 from cluster.settings import Address
 
 _PATIENCE_S: Final = 0.2

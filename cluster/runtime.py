@@ -11,11 +11,11 @@ import contextlib
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Protocol, TypeVar
 
-from cluster import system
-from cluster.forks import Done, Forks
+from cluster.fast_path import SteadyWay
 from cluster.identity import Introductions
+from cluster.machine import system
+from cluster.machine.forks import Done, Forks
 from cluster.settings import Address, NodeSettings
-from cluster.steady import SteadyWay
 from cluster.storage.journal import FlushDone, FlushJob, FlushThread, Journal
 from cluster.transport import PeerLink, PeerNetwork
 

@@ -165,7 +165,8 @@ class Service(ABC):
     queries: ClassVar[Mapping[str, Callable[..., Any]]] = {}
     """Reads of `state` by name, for every client that has a role. Further arguments are numbers and
     strings from the client; an invalid one raises ValueError or TypeError. A read that may take
-    long has the attribute `steps`, which a node calls instead (cluster/clients/long_answers.py).
+    long has the attribute `steps`, which a node calls instead
+    (cluster/client_port/long_answers.py).
     """
     operator_queries: ClassVar[Mapping[str, Callable[..., Any]]] = {}
     """The same for operators only."""
@@ -296,7 +297,7 @@ class Service(ABC):
         return ()
 
     def has_only_routine_work(self) -> bool:
-        """Whether no client waits for what `continuation` continues (cluster/pace.py)."""
+        """Whether no client waits for what `continuation` continues (cluster/leader/pace.py)."""
         return False
 
     def in_small_piece(self, command: Command) -> Command:
@@ -304,7 +305,8 @@ class Service(ABC):
         return command
 
     def has_timer(self) -> bool:
-        """Whether a command can set a deadline (cluster/service_timer.py). Asked per entry."""
+        """Whether a command can set a deadline (cluster/leader/service_timer.py). Asked per
+        entry."""
         return False
 
     def timer_ns(self) -> int | None:

@@ -10,8 +10,8 @@ from typing import Annotated, Final, NamedTuple
 from msgspec import Meta
 
 from cluster.access import Grant
-from cluster.address import Address as Address  # noqa: PLC0414  its public name is here
 from cluster.identity import Identity
+from cluster.machine.address import Address as Address  # noqa: PLC0414  its public name is here
 from cluster.membership import Membership, Safety
 from cluster.membership import WaitForDisk as WaitForDisk  # noqa: PLC0414
 from cluster.service import Command

@@ -1,7 +1,7 @@
 """A process and its spare share one name at the nodes. The one that holds it serves.
 
 Both start by waiting, and claim the name when they are able to serve. The leader grants it to one
-of them (cluster/clients/claims.py). A process that has lost it starts again by waiting.
+of them (cluster/client_port/claims.py). A process that has lost it starts again by waiting.
 """
 
 from __future__ import annotations

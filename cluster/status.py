@@ -2,8 +2,8 @@
 
 A node matches nothing while it collects facts, and cold code takes three times as long as in a
 loop. So a request for a page costs only a Progress, and at most once a second a Condition.
-Derived values are computed where they are shown: in the HTTP process (cluster/pages.py), or in the
-node for a query on the client port.
+Derived values are computed where they are shown: in the HTTP process (cluster/node/pages.py), or in
+the node for a query on the client port.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from cluster import system
 from cluster.interface import NodeRole
-from cluster.timings import Pauses, Timings
+from cluster.machine import system
+from cluster.machine.timings import Pauses, Timings
 
 CLOSE_ENTRIES: Final = 100
 """A node that lags by at most this many entries counts as level: under load some are always in

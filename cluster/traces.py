@@ -15,8 +15,8 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import native
-from cluster import system
 from cluster.codec import TOOL_PREFIX, ClientFrame, array_length, split_array, unpack
+from cluster.machine import system
 from cluster.service import Command
 
 if TYPE_CHECKING:

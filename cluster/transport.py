@@ -22,7 +22,9 @@ import native
 from cluster.access import Names
 from cluster.codec import MAX_FRAME_BYTES as MAX_PEER_FRAME_BYTES
 from cluster.codec import CodecError, FrameReader, decode_raft_message, frame, safe_repr, unpack
+from cluster.fast_path import NO_WAY
 from cluster.identity import Introductions, PeerMismatch, PeerRemoved, read_introduction
+from cluster.machine.timings import PEER_STALL_FACTOR
 from cluster.resolver import Resolver
 from cluster.server.connection_slots import ConnectionSlots
 from cluster.server.failures import report_failure
@@ -38,10 +40,8 @@ from cluster.server.tls import (
     server_context,
 )
 from cluster.settings import Address, TlsSettings
-from cluster.steady import NO_WAY
 from cluster.tcp import TcpConnection
 from cluster.ticks import until_tick_s
-from cluster.timings import PEER_STALL_FACTOR
 
 _VERSION: Final = 2
 _SEND_QUEUE_BYTES_MAX: Final = 256 << 20

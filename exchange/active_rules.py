@@ -10,9 +10,9 @@ import asyncio
 from contextlib import suppress
 from typing import Any, Final
 
-from cluster import admin
 from cluster.resolver import Resolver
 from cluster.settings import Address
+from cluster.tools import admin
 from exchange.config.file import Config
 from exchange.config.partitions import check_against_node
 from exchange.config.process_table import Process

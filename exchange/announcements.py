@@ -7,7 +7,7 @@ import signal
 from datetime import UTC
 from typing import Any, Final
 
-from cluster import system
+from cluster.machine import system
 from exchange.config.file import Config
 from exchange.config.process_table import FIX, OPERATIONS, OUCH, WEB, Process
 from exchange.config.settings import listener_tls

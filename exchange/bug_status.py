@@ -7,7 +7,7 @@ import re
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from cluster import system
+from cluster.machine import system
 from cluster.server import bugs
 from exchange.config.file import Config
 from exchange.config.process_table import NODE, Process

@@ -126,7 +126,7 @@ def _listed_in(group: str) -> dict[str, str]:
 
 @cache
 def _import(module: str) -> None:
-    system = sys.modules.get("cluster.system")  # no exchange is embedded without it
+    system = sys.modules.get("cluster.machine.system")  # no exchange is embedded without it
     with loading() if system is None or system.owns_process() else contextlib.nullcontext():
         imported = import_module(module)
     if module.startswith("harness."):

@@ -8,8 +8,8 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from cluster import system
-from cluster.build import run_module
+from cluster.machine import system
+from cluster.machine.build import run_module
 from exchange.announcements import Event, ending
 from exchange.config.file import Config
 from exchange.config.settings import has_https

@@ -17,7 +17,7 @@ from itertools import starmap
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster.folders import make_folder
+from cluster.machine.folders import make_folder
 from cluster.server.small_files import PRIVATE, write_file
 from cluster.storage.database import open_to_read
 from exchange.config.file import Config

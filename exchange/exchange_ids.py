@@ -14,12 +14,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from cluster import admin, system
 from cluster.codec import CodecError, pack, unpack
 from cluster.directory import FILE_NAME as NODES_FILE
 from cluster.directory import node_folders, read_learned
 from cluster.errors import no_node_answers
-from cluster.folders import make_folder
+from cluster.machine import system
+from cluster.machine.folders import make_folder
 from cluster.server.small_files import write_file
 from cluster.server.tls import TlsError, client_context, node_name
 from cluster.settings import TlsSettings
@@ -29,6 +29,7 @@ from cluster.storage.day_files import HEADER_BYTES
 from cluster.storage.disk import RealDisk
 from cluster.storage.marker import find_marker
 from cluster.storage.segment import JournalError
+from cluster.tools import admin
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.config.settings import any_client_tls, node_addresses, tls_problem

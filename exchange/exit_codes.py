@@ -37,9 +37,9 @@ def _explain(error: BaseException) -> int:
     import asyncio
     import traceback
 
-    from cluster import system
-    from cluster.admin import NoQuorum, Unreachable
     from cluster.errors import NO_NODE_ANSWERS, InvalidCommand
+    from cluster.machine import system
+    from cluster.tools.admin import NoQuorum, Unreachable
     from exchange.commands import options
     from exchange.config.exposure import Unsafe
     from exchange.config.keys import ConfigError

@@ -16,8 +16,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from cluster import system
 from cluster.errors import RUNBOOK, EntryFailed
+from cluster.machine import system
 from exchange.config.file import Config
 
 if TYPE_CHECKING:

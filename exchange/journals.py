@@ -15,7 +15,7 @@ from cluster.replica import Replica
 from cluster.snapshots.rebuild import Rebuilt
 from cluster.storage.disk import RealDisk
 from cluster.storage.replay import recover
-from cluster.verify import verify
+from cluster.tools.verify import verify
 from exchange.service.replicated import ExchangeService
 from matching.order_book import OrderBook
 from matching.types import Side

@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from cluster import system
-from cluster.folders import has_left
+from cluster.machine import system
+from cluster.machine.folders import has_left
 from exchange.config.file import Config
 from exchange.processes import running_pid, writing_to
 

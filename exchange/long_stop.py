@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from cluster import system
 from cluster.clock import LONG_STOP_NS
 from cluster.codec import CodecError, batch_payload, batch_time_ns
+from cluster.machine import system
 from cluster.snapshots.store import SnapshotError, SnapshotStore
 from cluster.storage.disk import RealDisk
 from cluster.storage.replay import recover

@@ -15,11 +15,12 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
-from cluster import admin, system
 from cluster.guarded_clock import GUARDS, ClockState, GuardedClock, current_guard
+from cluster.machine import system
 from cluster.server.failures import report_failure
 from cluster.server.small_files import write_file
 from cluster.ticks import until_tick_s
+from cluster.tools import admin
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.config.settings import client_tls, node_addresses

@@ -8,8 +8,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from cluster import system
 from cluster.identity import new_cluster_id
+from cluster.machine import system
 from cluster.server.admission.passwords import MAX_CASELESS_LENGTH, PasswordHash, hash_password
 from cluster.server.small_files import PRIVATE, write_file
 from cluster.server.tls import client_name

@@ -7,10 +7,10 @@ from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from typing import Any
 
-from cluster import admin
 from cluster.errors import ClientRefused, Unreachable
 from cluster.reader import EventReader, Position
 from cluster.settings import Address
+from cluster.tools import admin
 from gateway.all_partitions.nodes import Partitions
 from gateway.all_partitions.nodes import is_refusal as is_refusal  # noqa: PLC0414
 from gateway.days import DAY_EVENTS, start_of_two_days

@@ -19,8 +19,8 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from cluster import system
-from cluster.folders import make_folder
+from cluster.machine import system
+from cluster.machine.folders import make_folder
 from cluster.server.small_files import PRIVATE, write_file
 
 RECORDS: Final = "personal-data"

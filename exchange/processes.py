@@ -13,9 +13,9 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from cluster import system
-from cluster.build import run_module
-from cluster.folders import has_left
+from cluster.machine import system
+from cluster.machine.build import run_module
+from cluster.machine.folders import has_left
 from cluster.server.tls import is_node_name
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError

@@ -20,7 +20,7 @@ from cluster.amendment import (
 from cluster.codec import batch_payload
 from cluster.errors import RUNBOOK
 from cluster.failed_entry import FailedEntry, Rehearsal, commands_in
-from cluster.forks import in_child
+from cluster.machine.forks import in_child
 from cluster.snapshots.node_storage import EVENTS
 from cluster.snapshots.rebuild import read_journal
 from cluster.storage.day_files import DayFileError, blocks_from

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from cluster import system
+from cluster.machine import system
 from exchange.config.file import Config
 from exchange.config.process_table import POST_TRADE, Process
 from exchange.data_files import POST_TRADE_FOLDERS, SERVED_MARK

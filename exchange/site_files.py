@@ -12,7 +12,7 @@ import dataclasses
 import json
 from typing import Final, NamedTuple
 
-from cluster.clients.note_board import DIGESTS
+from cluster.client_port.note_board import DIGESTS
 from cluster.notes import Notes, pack_note
 from exchange.config.file import FILE_NAME, Config
 from exchange.config.keys import ConfigError, several

@@ -10,12 +10,13 @@ import contextlib
 from itertools import islice
 from pathlib import Path
 
-from cluster import admin, system
 from cluster.codec import batch_payload, decode_batch, given_command, unpack_commands
+from cluster.machine import system
 from cluster.snapshots.rebuild import read_journal
 from cluster.snapshots.store import SnapshotStore
 from cluster.storage.disk import RealDisk
 from cluster.storage.segment import JournalError
+from cluster.tools import admin
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.config.settings import client_tls, feed_settings, node_addresses

@@ -12,11 +12,11 @@ import time
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from cluster.admin import Unreachable, ask_follower
-from cluster.build import run_module
-from cluster.forks import CRASHES
+from cluster.machine.build import run_module
+from cluster.machine.forks import CRASHES
 from cluster.server.tls import is_node_name
 from cluster.sites import losses
+from cluster.tools.admin import Unreachable, ask_follower
 from cluster.waits import wait_at_most
 from exchange import pairs
 from exchange.announcements import Event, as_json, ending

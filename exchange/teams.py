@@ -14,7 +14,7 @@ from itertools import count
 from pathlib import Path
 from typing import Annotated, Any, Final, NamedTuple
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.plain_text import no_formula
 from cluster.server.small_files import PRIVATE, write_file
 from exchange.config.csv_file import Warn, read_csv_members

@@ -9,7 +9,7 @@ import os
 from pathlib import Path
 from typing import Any, Final
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.small_files import write_file
 from exchange.config.file import Config
 from exchange.output import config_words, listed, program

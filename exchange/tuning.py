@@ -7,7 +7,7 @@ import sys
 from collections.abc import Mapping
 from typing import Final
 
-from cluster.cores import pin
+from cluster.machine.cores import pin
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import Process
 from exchange.config.tuning import Tuning, ranges_text

@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import tzinfo
 from typing import Any
 
-from cluster import system
+from cluster.machine import system
 from gateway.dates import Dates
 from oms.calendar import Calendar
 from oms.identifiers import DEFAULT_CURRENCY

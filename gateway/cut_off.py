@@ -8,8 +8,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 
-from cluster import system
 from cluster.client import ClusterClient
+from cluster.machine import system
 
 logger = logging.getLogger(__name__)
 

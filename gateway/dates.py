@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from datetime import tzinfo
 from typing import Any, Final
 
-from cluster import system
+from cluster.machine import system
 from oms.calendar import Calendar, TradeDateFacts
 
 REFRESH_S: Final = 5.0

@@ -15,11 +15,12 @@ from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 
 from prometheus_client import generate_latest
 
-from cluster import process_metrics, system
+from cluster import process_metrics
 from cluster.client import ClusterClient, ConnectionState
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
-from cluster.metrics import CONTENT_TYPE
+from cluster.machine import system
+from cluster.node.metrics import CONTENT_TYPE
 from cluster.server.admission.password_checks import CheckThreads
 from cluster.server.admission.tls import client_listener
 from cluster.server.disk_reserve import RESERVE

@@ -10,7 +10,7 @@ from exchange.config.settings import line_settings
 from marketdata.depth import MarketDepth
 from marketdata.receiver import FeedReceiver
 from marketdata.settings import LineSettings
-from marketdata.validator import StreamValidator
+from marketdata.tools.validator import StreamValidator
 
 EVERY_TRADE = 10_000_000
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 
-from cluster import system
+from cluster.machine import system
 from harness.capture import capture_of
 from harness.local import LocalExchange, wait_for
 from harness.report import check_running, check_stopped, settle

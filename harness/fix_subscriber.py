@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
-from cluster import system
+from cluster.machine import system
 from cluster.settings import Address
 from harness.deadlines import scaled
 from harness.local import wait_for

@@ -14,9 +14,9 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from cluster.admin import state_hash
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from cluster.settings import Address
+from cluster.tools.admin import state_hash
 from exchange import pairs
 from exchange.config import file as configuration
 from exchange.config.file import Config

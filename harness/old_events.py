@@ -8,10 +8,10 @@ from contextlib import contextmanager
 from typing import Any
 from unittest import mock
 
-from cluster import admin
 from cluster.reader import EventReader
 from cluster.snapshots import node_storage
 from cluster.storage.event_store import EventStore
+from cluster.tools import admin
 from exchange.config.settings import client_tls, node_addresses
 
 POSITIONS_S = 1.3

@@ -26,7 +26,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from exchange.config.file import FILE_NAME, Config, load
 from exchange.config.keys import toml_text
 from exchange.new_folder import write_exchange_folder

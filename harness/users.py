@@ -5,8 +5,8 @@ from __future__ import annotations
 import secrets
 from typing import NamedTuple
 
-from cluster import admin
 from cluster.server.admission.passwords import hash_password
+from cluster.tools import admin
 from exchange.config.settings import node_addresses
 from gateway.http.api_keys import NewKey, new_key
 from harness.local import LocalExchange

@@ -11,7 +11,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.admin import ask_leader
+from cluster.tools.admin import ask_leader
 from exchange.config.settings import node_addresses
 from exchange.output import print_table, program, say
 from harness.demo import on_interrupt

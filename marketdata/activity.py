@@ -1,7 +1,7 @@
 """Lets repeated questions to the leader rest while the log has no new events.
 
 The leader sends a client the log's position each second in which it has moved, and at once when it
-moves after a quiet second (cluster/clients/port.py).
+moves after a quiet second (cluster/client_port/port.py).
 """
 
 from __future__ import annotations
@@ -9,8 +9,8 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from cluster import system
 from cluster.client import ClusterClient
+from cluster.machine import system
 from cluster.waits import wait_at_most
 
 QUIET_S: Final = 2.5

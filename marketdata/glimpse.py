@@ -18,8 +18,8 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from cluster import system
 from cluster.access import Names
+from cluster.machine import system
 from marketdata.depth import MarketDepth
 from marketdata.settings import GlimpseSettings
 from marketdata.soup_port import PIECE_BYTES, Logins, PortCounters, SoupConnection, SoupPort, Timer

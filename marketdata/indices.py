@@ -11,10 +11,10 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
 
-from cluster import system
+from cluster.machine import system
 from marketdata.activity import LogActivity
-from marketdata.history import TradeHistory
-from marketdata.index_candles import Sample
+from marketdata.candles.history import TradeHistory
+from marketdata.candles.index_candles import Sample
 from marketdata.nodes import Nodes
 from oms.events.indices import Weighting
 from oms.price import format_price

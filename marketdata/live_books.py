@@ -14,19 +14,19 @@ import logging
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Protocol
 
-from cluster import system
 from cluster.client import ClusterClient
 from cluster.gaps import Gap
+from cluster.machine import system
 from cluster.server.failures import report_failure
 from cluster.ticks import next_tick
 from marketdata.activity import LogActivity
 from marketdata.arrivals import Arrivals
-from marketdata.candle_retention import expire_candles
-from marketdata.candle_store import file_name
+from marketdata.candles.history import TradeHistory
+from marketdata.candles.retention import expire_candles
+from marketdata.candles.store import file_name
 from marketdata.depth import FeedError, MarketDepth
 from marketdata.feed import FeedDates
 from marketdata.gap_filler import GapFiller
-from marketdata.history import TradeHistory
 from marketdata.indices import LiveIndices
 from marketdata.instrument_facts import awaiting_page, take_page
 from marketdata.message_store import MessageStore

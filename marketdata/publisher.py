@@ -21,8 +21,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import native
-from cluster import system
 from cluster.interface import AppliedBatch, NodeRole
+from cluster.machine import system
 from cluster.settings import Address
 from cluster.storage.day_files import DayFiles
 from marketdata.feed import ItchFeed

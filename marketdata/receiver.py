@@ -25,8 +25,8 @@ from itertools import takewhile
 from typing import NamedTuple
 
 import native
-from cluster import system
 from cluster.gaps import Gap
+from cluster.machine import system
 from cluster.settings import Address
 from marketdata.rerequest import ReRequestClient
 from marketdata.settings import LineSettings

@@ -23,8 +23,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
 
-from cluster import system
 from cluster.gaps import Gaps
+from cluster.machine import system
 from cluster.settings import Address
 from marketdata.message_store import MessageStore
 from marketdata.settings import ServerSettings, each_of

@@ -12,13 +12,13 @@ from cluster.server.failures import handle_failures
 from cluster.server.http_server import HttpServer
 from marketdata.depth import MarketDepth
 from marketdata.glimpse import GlimpseServer
+from marketdata.http.ticks import TickStream
+from marketdata.http.web import Pages, error_as_json
 from marketdata.live_books import LiveBooks
 from marketdata.rerequest import ReRequestServer
 from marketdata.settings import MarketDataSettings
 from marketdata.soup_port import Logins
 from marketdata.stream import ItchStream
-from marketdata.ticks import TickStream
-from marketdata.web import Pages, error_as_json
 
 
 class MarketDataServer:

@@ -14,8 +14,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar, cast
 
-from cluster import system
 from cluster.access import Names
+from cluster.machine import system
 from cluster.server.admission.addresses import objection, origin
 from cluster.server.admission.password_checks import RIGHT, TOO_MANY, CheckThreads, PasswordChecks
 from cluster.server.admission.tls import client_listener

@@ -21,9 +21,9 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from cluster import system
 from cluster.access import Names
 from cluster.gaps import Gap
+from cluster.machine import system
 from cluster.server.failures import report_failure
 from cluster.ticks import next_tick
 from marketdata.live_books import LiveBooks

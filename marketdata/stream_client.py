@@ -11,8 +11,8 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
 from itertools import cycle
 
-from cluster import system
 from cluster.gaps import Gap
+from cluster.machine import system
 from cluster.settings import Address
 from marketdata.glimpse_client import READ_BYTES, SILENCE_S, send_heartbeats
 from marketdata.settings import each_of

@@ -56,7 +56,7 @@ def select_events(
     owners: frozenset[str] | None,
     /,
 ) -> tuple[bytes, bytes] | None:
-    """cluster.clients.readers.Reading.select; None if the record is left to it."""
+    """cluster.client_port.readers.Reading.select; None if the record is left to it."""
 
 def read_piece(
     body: bytes, kind: int, part_class: type[_Part], /
@@ -283,7 +283,7 @@ NODE_SLOTS: tuple[tuple[str, str], ...]
 """(class, field) of all that Steady reads and writes in the objects of a node."""
 
 class Steady:
-    """cluster.steady.SteadyWay. cluster/steady_parts.py gives the keywords."""
+    """cluster.fast_path.SteadyWay. cluster/node/fast_path_parts.py gives the keywords."""
 
     @classmethod
     def learn_classes(cls, classes: dict[str, type], /) -> None: ...

@@ -8,7 +8,7 @@ from typing import Any, Final, Protocol
 
 from cluster.reader import Position, ReadBatch
 from oms.events.table import RECORDED
-from posttrade.missed import Missed
+from posttrade.missed_events import Missed
 
 GATHER_S: Final = 0.04
 """The `gather_s` of a consumer's EventReader."""

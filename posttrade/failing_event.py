@@ -12,7 +12,7 @@ from itertools import groupby
 from typing import Final
 
 from cluster.reader import ReadBatch
-from posttrade.missed import Missed
+from posttrade.missed_events import Missed
 
 _PIECES: Final = 32
 """Three further attempts find one event among 32,768."""

@@ -10,7 +10,8 @@ from cluster.gaps import Gaps
 
 class Fence(NamedTuple):
     """Each process that gets the name has a higher `token`, within one `history`. A restore starts
-    another history, which may be a rehearsal, so takeover.py decides between histories."""
+    another history, which may be a rehearsal, so restore_confirmation.py decides between
+    histories."""
 
     history: str
     token: int

@@ -9,15 +9,15 @@ import logging
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
-from cluster import system
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
+from cluster.machine import system
 from cluster.reader import Position, ReadBatch
 from cluster.server import bugs
 from cluster.waits import attempt, wait_at_most
 from posttrade.consumer import Consumer, EventSource, SkippingConsumer, Unavailable
 from posttrade.failing_event import FailingEvent
-from posttrade.missed import Missed
+from posttrade.missed_events import Missed
 
 FIRST_WAIT_S: Final = 0.1
 LONGEST_WAIT_S: Final = 5.0

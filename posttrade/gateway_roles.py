@@ -7,9 +7,9 @@ import contextlib
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
-from cluster import system
 from cluster.access import EVERYBODY, Names, names_in
 from cluster.errors import ClientRefused
+from cluster.machine import system
 
 FRESH_S: Final = 5.0
 _PATIENCE_S: Final = 2.0

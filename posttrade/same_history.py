@@ -10,9 +10,9 @@ from collections.abc import Coroutine
 from contextlib import aclosing, suppress
 from typing import Final
 
-from cluster import system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.gaps import base_of
+from cluster.machine import system
 from cluster.reader import EventReader, Position
 from posttrade.consumer import Unavailable
 

@@ -10,8 +10,9 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from cluster import process_metrics, system
-from cluster.metrics import CONTENT_TYPE
+from cluster import process_metrics
+from cluster.machine import system
+from cluster.node.metrics import CONTENT_TYPE
 from cluster.server import bugs
 from cluster.server.failures import handle_failures, report_failure
 from cluster.server.http_library import web
@@ -19,7 +20,7 @@ from cluster.server.http_server import HttpServer
 from cluster.settings import Address
 from cluster.waits import attempt
 from posttrade.gateway_port import GatewayPort, answer_refusals
-from posttrade.takeover import Takeover
+from posttrade.restore_confirmation import Takeover
 
 FIGURES: Final = {
     "event_seq": "Last event that the part has written",

@@ -12,7 +12,7 @@ from functools import lru_cache
 from itertools import islice
 from typing import Any, BinaryIO, Final, NamedTuple, TypeAlias
 
-from cluster.extras import missing_extra
+from cluster.machine.extras import missing_extra
 from cluster.server.plain_text import no_formula, plain
 from oms.local_time import time_text
 from oms.price import decimal_text

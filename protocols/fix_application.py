@@ -1,6 +1,6 @@
 """The interface between a FIX acceptor that stores nothing and the application behind it.
 
-gateway/fix/unstored has the acceptor, and marketdata/fix the application. These packages do not
+gateway/fix/market_data has the acceptor, and marketdata/fix the application. These packages do not
 import each other; exchange/wiring/services.py joins them. All calls run on one event loop.
 """
 

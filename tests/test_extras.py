@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 from support.markdown import ROOT
 
-from cluster import extras
+from cluster.machine import extras
 from exchange import VERSION
 from exchange.cli import cli
 from exchange.installation import PACKAGES

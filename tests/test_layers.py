@@ -97,9 +97,9 @@ OF_THE_SYSTEM = re.compile(
     r"|ThreadPoolExecutor|threading\.Thread)"
 )
 WITH_THE_REAL_SYSTEM = (
-    "cluster.system.",
+    "cluster.machine.system.",
     # What only a service with a process of its own uses:
-    *("cluster.forks.", "cluster.snapshots.replay_process.", "exchange.wiring.running."),
+    *("cluster.machine.forks.", "cluster.snapshots.replay_process.", "exchange.wiring.running."),
     *("cluster.storage.disk.", "cluster.storage.journal.", "exchange.log."),
     # Commands about the real machine, its processes and its terminal:
     *("exchange.doctor.", "exchange.healthcheck.", "exchange.supervisor.", "exchange.processes."),
@@ -198,7 +198,7 @@ def test_nothing_imports_tests() -> None:
 
 @pytest.mark.slow
 def test_services_take_clocks_chance_and_threads_from_their_system() -> None:
-    """Otherwise they would not run in an embedded exchange (cluster/system.py)."""
+    """Otherwise they would not run in an embedded exchange (cluster/machine/system.py)."""
     found = {
         f"{name}: {used[0]}"
         for path in source_files()

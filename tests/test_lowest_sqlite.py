@@ -13,7 +13,7 @@ import pytest
 from services import installation, lowest_sqlite
 from support.markdown import ROOT
 
-from cluster import versions
+from cluster.machine import versions
 from exchange.installation import PACKAGES
 from posttrade.consumer import Unavailable
 from posttrade.history import database as history

@@ -13,8 +13,8 @@ from typing import Final
 
 import native
 from cluster.codec import decode_raft_message
+from cluster.fast_path import NO_WAY
 from cluster.runtime import Message, Network, Runtime
-from cluster.steady import NO_WAY
 from cluster.storage.journal import FEW_BYTES, FlushJob, Journal
 
 _DISK_HANGS_S: Final = 1.0

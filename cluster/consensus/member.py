@@ -38,7 +38,9 @@ from cluster.consensus.observer import Observer
 from cluster.consensus.raft import RaftCore
 from cluster.consensus.snapshot_link import SnapshotLink
 from cluster.consensus.voter_links import VoterLinks
+from cluster.fast_path import NO_WAY
 from cluster.identity import Introductions
+from cluster.machine.timings import PEER_STALL_FACTOR, Pauses
 from cluster.member_view import MemberView
 from cluster.membership import Membership
 from cluster.runtime import Message, Runtime, Timer
@@ -46,9 +48,7 @@ from cluster.settings import Durability, NodeSettings
 from cluster.snapshots.node_storage import NodeStorage
 from cluster.snapshots.replay_check import Replay
 from cluster.snapshots.transfer import DayFiles
-from cluster.steady import NO_WAY
 from cluster.storage.epoch_entries import proven_commit_index
-from cluster.timings import PEER_STALL_FACTOR, Pauses
 
 _REPLAY_ENTRIES_PER_TURN: Final = 10
 """Few, so that the node answers for its status also if each entry is full of long work."""

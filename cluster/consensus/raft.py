@@ -20,8 +20,8 @@ from pysyncobj.transport import Transport
 from pysyncobj.version import VERSION
 
 import native
-from cluster import system
-from cluster.extras import how_to_install
+from cluster.machine import system
+from cluster.machine.extras import how_to_install
 from cluster.runtime import Message, Network
 from cluster.settings import NodeSettings
 from cluster.storage.epoch_entries import open_stop

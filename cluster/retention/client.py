@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from cluster import system
 from cluster.access import ARCHIVE_QUERY, HOLD_QUERY
 from cluster.codec import CodecError, LogFacts, decode_log_answer
 from cluster.directory import voters_among
 from cluster.errors import ClientRefused, Unreachable
+from cluster.machine import system
 from cluster.reader import EventReader, Search
 from cluster.retention.command_store import StoredEntry
 from cluster.retention.keeper import Archived

@@ -21,7 +21,7 @@ from contextlib import closing, suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from cluster.clients.readers import PIECE_BYTES, PIECE_EVENTS
+from cluster.client_port.readers import PIECE_BYTES, PIECE_EVENTS
 from cluster.codec import (
     OPERATE,
     decode_batch,

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 from weakref import WeakKeyDictionary
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.limited_log import LimitedLog
 
 MARK: Final = "internal error ("

@@ -11,7 +11,7 @@ import os
 import sys
 from typing import Final
 
-from cluster import system
+from cluster.machine import system
 
 __all__ = ["CLIENT_ERRORS", "aiohttp", "forget_servers", "web"]
 
@@ -20,7 +20,7 @@ _AUTHORITIES: Final = "SSL_CERT_FILE"
 
 _main = getattr(getattr(sys.modules.get("__main__"), "__spec__", None), "name", "")
 _before = os.environ.get(_AUTHORITIES)
-if ("exchange.cli" in sys.modules or _main == "cluster.pages") and (
+if ("exchange.cli" in sys.modules or _main == "cluster.node.pages") and (
     "replicated_exchange" not in sys.modules  # it runs the strategies of users
 ):
     os.environ[_AUTHORITIES] = os.devnull

@@ -13,8 +13,8 @@ from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import Final, cast
 
-from cluster import system
-from cluster.garbage import ConnectionGc
+from cluster.machine import system
+from cluster.machine.garbage import ConnectionGc
 from cluster.server import bugs
 from cluster.server.connection_slots import ConnectionSlots
 from cluster.server.http_library import aiohttp, web

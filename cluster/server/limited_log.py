@@ -6,7 +6,7 @@ import logging
 from typing import Final
 from weakref import WeakKeyDictionary
 
-from cluster import system
+from cluster.machine import system
 
 _AT_ONCE: Final = 10
 _PER_S: Final = 1.0

@@ -15,7 +15,7 @@ from functools import lru_cache
 from http import HTTPStatus
 from typing import Final, NamedTuple
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import aiohttp, web
 
 HEADS_MAX: Final = 16

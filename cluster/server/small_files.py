@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.disk_reserve import new_file
 
 PRIVATE: Final = 0o600

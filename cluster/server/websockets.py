@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from functools import lru_cache, partial
 from typing import Final
 
-from cluster import system
+from cluster.machine import system
 from cluster.server import bugs
 from cluster.server.http_library import aiohttp, web
 

@@ -20,13 +20,13 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from cluster import system
 from cluster.access import Denied, Names, Role, grant_of, names_in
 from cluster.clock import MESSAGES as CLOCK_MESSAGES
 from cluster.codec import RENUMBER, TOOL_PREFIX, ClientFrame, encode_batch, pack_commands
 from cluster.core import NodeCore
 from cluster.errors import Superseded
 from cluster.interface import NodeRole
+from cluster.machine import system
 from cluster.membership import Member, Membership, Promotion, change_command
 from cluster.new_history import Loss, unrecorded_loss
 from cluster.runtime import Message, Runtime, Timer

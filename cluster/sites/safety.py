@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 
-from cluster.address import Address
+from cluster.machine.address import Address
 from cluster.membership import Safety
 from cluster.sites.fence import FORMER_WITNESS, WITNESS
 

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable
 from pathlib import Path
 
-from cluster import system
+from cluster.machine import system
 from cluster.sites.activity import ActiveSite
 from cluster.sites.fence import Fence, Grantor
 from cluster.sites.messages import AnyQuestion, Facts, Look, Renew, Seal, check_exchange

@@ -9,9 +9,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from cluster import process_metrics, system
+from cluster import process_metrics
 from cluster.access import Names, names_in
 from cluster.codec import CodecError, FrameKind, FrameReader, Query, decode_client_frame, frame
+from cluster.machine import system
 from cluster.server.connection_slots import ConnectionSlots
 from cluster.server.http_library import web
 from cluster.server.http_server import HttpServer

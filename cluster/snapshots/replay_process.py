@@ -20,10 +20,10 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import NamedTuple
 
-from cluster import system
-from cluster.build import run_module
-from cluster.cores import move_helper
-from cluster.forks import ChildFailed, give_way
+from cluster.machine import system
+from cluster.machine.build import run_module
+from cluster.machine.cores import move_helper
+from cluster.machine.forks import ChildFailed, give_way
 from cluster.service import Service
 from cluster.snapshots.node_storage import NodeFolders
 from cluster.snapshots.rebuild import rebuild

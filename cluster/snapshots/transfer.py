@@ -31,7 +31,7 @@ from typing import Any, Final
 
 from crc32c import crc32c
 
-from cluster import system
+from cluster.machine import system
 from cluster.snapshots.install import SNAPSHOTS, OfferedFile
 from cluster.snapshots.store import DamagedSnapshot, SnapshotStore
 from cluster.storage.disk import Disk

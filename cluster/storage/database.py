@@ -22,8 +22,8 @@ from pathlib import Path
 from typing import Any, Final, Generic, TypeAlias, TypeVar
 from weakref import WeakValueDictionary
 
-from cluster import system, versions
 from cluster.codec import Position
+from cluster.machine import system, versions
 from cluster.server.disk_reserve import RESERVE
 from cluster.server.failures import report_failure
 from cluster.server.small_files import write_file

@@ -24,7 +24,8 @@ from pathlib import Path
 from typing import Final, NoReturn, overload
 
 import native
-from cluster import system
+from cluster.machine import system
+from cluster.machine.timings import Timings
 from cluster.storage.disk import Disk, RealDisk, is_full
 from cluster.storage.replay import Entry, LogReplay, recover
 from cluster.storage.segment import (
@@ -37,7 +38,6 @@ from cluster.storage.segment import (
     SegmentWriter,
     encode_record,
 )
-from cluster.timings import Timings
 
 logger = logging.getLogger(__name__)
 

@@ -10,10 +10,10 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import BinaryIO, Final, Protocol
 
-from cluster import system
-from cluster.rescue import appearing_whole, partial_of
+from cluster.machine import system
 from cluster.storage.copying import Copied, copy_file, describe_file
 from cluster.storage.disk import DiskFile, RealDisk
+from cluster.tools.rescue import appearing_whole, partial_of
 from exchange.backups.encryption import Keys, decrypting, encrypting, is_encrypted
 from exchange.backups.manifest import BackupError
 from exchange.backups.scratch import scratch_folder

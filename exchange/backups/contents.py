@@ -1,7 +1,7 @@
 """`exchange recovery verify`: opens each file with the code that its process reads it with. Changes
 nothing.
 
-The journals and snapshots of nodes are checked by cluster/verify.py.
+The journals and snapshots of nodes are checked by cluster/tools/verify.py.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EVENT_FILES
 from cluster.storage.marker import find_marker
 from cluster.storage.segment import JournalError
-from cluster.verify import Problem, VerifyReport, verify
+from cluster.tools.verify import Problem, VerifyReport, verify
 from exchange.backups.containers import as_folder
 from exchange.backups.encryption import Keys
 from exchange.backups.manifest import (
@@ -69,7 +69,7 @@ from gateway.fix.session_layer.store import ProgressFile, check_store
 from gateway.http.tokens import read_or_make_key
 from gateway.ouch.client_session import check_positions, check_session
 from gateway.web.journal_tables import check_journal
-from marketdata.candle_store import check_candles, file_name
+from marketdata.candles.store import check_candles, file_name
 from marketdata.message_store import MESSAGE_FILES
 from marketdata.publisher import SINK_NAME
 from posttrade import file_checks
@@ -343,7 +343,7 @@ def _check_contents(folder: Path, manifest: Manifest, report: VerifyReport) -> N
 
 
 def _check_node(folder: Path, report: VerifyReport) -> None:
-    """Check the files that cluster/verify.py leaves out."""
+    """Check the files that cluster/tools/verify.py leaves out."""
     if not (folder / "wal").is_dir():
         return
     next_event = next_message = next_index = 1

@@ -15,7 +15,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, BinaryIO, Final, NamedTuple
 
-from cluster.extras import missing_extra
+from cluster.machine.extras import missing_extra
 from cluster.server.small_files import PRIVATE, write_file
 from exchange.backups.manifest import BackupError
 

@@ -8,9 +8,10 @@ from datetime import tzinfo
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cluster import admin, system
 from cluster.gaps import Gaps
-from cluster.rescue import RescueError, Survivor, log_end, replayed
+from cluster.machine import system
+from cluster.tools import admin
+from cluster.tools.rescue import RescueError, Survivor, log_end, replayed
 from exchange.backups.contents import Unusable, open_file
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError

@@ -9,12 +9,12 @@ from datetime import tzinfo
 from pathlib import Path
 from typing import Final
 
-from cluster import system
 from cluster.gaps import Gaps
-from cluster.rescue import Survivor
+from cluster.machine import system
 from cluster.sites.fence import WITNESS
 from cluster.sites.link import Links
 from cluster.sites.messages import Activity, Facts, Look
+from cluster.tools.rescue import Survivor
 from exchange.backups.holdings import answering_nodes, logs_by_length
 from exchange.backups.manifest import Manifest
 from exchange.config.file import Config

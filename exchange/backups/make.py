@@ -24,11 +24,10 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cluster import admin, system
 from cluster.gaps import base_of
 from cluster.interface import NodeRole
+from cluster.machine import system
 from cluster.new_history import SECOND
-from cluster.rescue import partial_of
 from cluster.snapshots.node_storage import EVENTS
 from cluster.snapshots.store import SnapshotStore, restore_exactly, snapshot_name
 from cluster.status import CLOSE_ENTRIES
@@ -38,6 +37,8 @@ from cluster.storage.day_files import COMMAND_FILES, DayFileError, files_before
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EVENT_FILES
 from cluster.storage.segment import JournalError
+from cluster.tools import admin
+from cluster.tools.rescue import partial_of
 from exchange import VERSION
 from exchange.backups import post_trade
 from exchange.backups.containers import Container, Subfolder, as_folder, new_archive, new_folder
@@ -76,7 +77,7 @@ from exchange.exchange_ids import configured_exchange, noted_exchange
 from exchange.output import counted
 from exchange.pairs import pair_of
 from exchange.service.replicated import ExchangeService
-from marketdata.candle_store import file_name, last_message
+from marketdata.candles.store import file_name, last_message
 from marketdata.message_store import MESSAGE_FILES
 from marketdata.publisher import SINK_NAME
 from posttrade import store_copy

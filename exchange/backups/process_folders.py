@@ -12,7 +12,7 @@ from itertools import count, product
 from pathlib import Path
 from typing import Final
 
-from cluster import system
+from cluster.machine import system
 from cluster.storage.copying import copy_database, copy_file
 from cluster.storage.disk import RealDisk, is_full
 from exchange.backups import post_trade
@@ -44,7 +44,7 @@ from exchange.personal_data import RECORDS as PERSONAL_DATA
 from exchange.processes import running_pid
 from gateway.fix.restores import mark_as_copy
 from gateway.fix.session_layer.store import StoreError
-from marketdata.candle_store import CandleStore, file_name
+from marketdata.candles.store import CandleStore, file_name
 from posttrade.store.database import Location
 
 _DISK: Final = RealDisk()

@@ -23,11 +23,10 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from cluster import admin, system
 from cluster.identity import Identity
+from cluster.machine import system
 from cluster.member_view import configured_membership
 from cluster.new_history import term_after_restore, term_of_restored_entry
-from cluster.rescue import become_voter
 from cluster.server.small_files import is_missing_or_empty
 from cluster.snapshots.node_storage import EVENTS
 from cluster.snapshots.store import SnapshotStore
@@ -35,6 +34,8 @@ from cluster.storage.copying import copy_file
 from cluster.storage.day_files import HEADER_BYTES, with_label
 from cluster.storage.disk import RealDisk
 from cluster.storage.segment import JournalError
+from cluster.tools import admin
+from cluster.tools.rescue import become_voter
 from exchange.backups.lost_secrets import users_by_key
 from exchange.backups.manifest import (
     GATEWAYS,

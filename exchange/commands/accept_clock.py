@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from cluster import admin
 from cluster.guarded_clock import jump_text
+from cluster.tools import admin
 from exchange.commands.nodes import concerned, on_nodes
 from exchange.commands.options import Failed, changing_verb, cli, confirm, yes_option
 from exchange.config.file import Config

@@ -8,10 +8,10 @@ from typing import Any
 
 import click
 
-from cluster import admin
 from cluster.access import EVERYBODY, Grant, Role, narrowed
 from cluster.codec import GRANT
 from cluster.server.tls import client_name
+from cluster.tools import admin
 from exchange.commands.nodes import act, act_or_fail, end_if_waiting, on_nodes, proposals_in
 from exchange.commands.options import Failed, acting_verb, cli, config_verb, reraised
 from exchange.config.file import Config

@@ -8,10 +8,10 @@ from typing import Final
 
 import click
 
-from cluster import admin
 from cluster.codec import GRANT
 from cluster.server.small_files import write_file
 from cluster.server.tls import client_name
+from cluster.tools import admin
 from exchange.commands.nodes import act, ask, end_if_waiting, on_nodes, proposals_in
 from exchange.commands.options import Failed, acting_verb, cli, confirm, yes_option
 from exchange.config.file import FILE_NAME, Config

@@ -14,11 +14,11 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from cluster import system
-from cluster.admin import tool_name
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.gaps import distance
+from cluster.machine import system
 from cluster.reader import EventReader
+from cluster.tools.admin import tool_name
 from exchange.commands.archive import archive_key_option, location_argument, opened
 from exchange.commands.dates import (
     LOCAL_DATE,
@@ -47,7 +47,7 @@ from oms.operators.cases import NO_OUTCOME, OUTCOMES
 from oms.price import format_amount, format_price
 from oms.settlement_dates import as_date
 from posttrade.consumer import Unavailable
-from posttrade.missed import Missed
+from posttrade.missed_events import Missed
 from posttrade.surveillance import notes
 from posttrade.surveillance.alerts import shown_metrics
 from posttrade.surveillance.parameters import RULES, Parameters

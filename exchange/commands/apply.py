@@ -9,9 +9,10 @@ from typing import Any, Final
 
 import click
 
-from cluster import admin, system
 from cluster.access import EVERYBODY, Role
 from cluster.codec import GRANT
+from cluster.machine import system
+from cluster.tools import admin
 from exchange.commands.approvals import rule_text, warn_of_one_person
 from exchange.commands.members import move_accounts, remove_clients
 from exchange.commands.nodes import (

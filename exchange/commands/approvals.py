@@ -6,8 +6,8 @@ from typing import Any
 
 import click
 
-from cluster import admin
 from cluster.access import Role
+from cluster.tools import admin
 from exchange.commands.clearing_reader import refusal_by_the_ledger
 from exchange.commands.dates import local_calendar
 from exchange.commands.nodes import act, act_or_fail, ask, change_name, on_nodes

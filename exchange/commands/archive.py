@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from exchange.commands.dates import LOCAL_DATE, is_date_alone, time_option
 from exchange.commands.in_turn import in_each_partition
 from exchange.commands.options import (

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from cluster.replica import ACTIONS_MAX, Action
 from cluster.server.plain_text import no_formula
 from exchange.commands.archive import archive_key_option, opened

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from exchange.backups.destinations import announce_takeover
 from exchange.backups.undone import undone_facts, undone_warning, warnings_of
 from exchange.commands import options

@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from exchange.commands.options import EXIT_UNREACHABLE, ExitWith, check_symbol, cli, config_verb
 from exchange.config.file import Config
 from exchange.console.ladder import print_book

@@ -8,8 +8,8 @@ from typing import Any
 
 import click
 
-from cluster import admin
 from cluster.gaps import SHARD_NUMBERS
+from cluster.tools import admin
 from exchange.commands.breaches import breach_lines, breaches
 from exchange.commands.nodes import act, ask, end_if_waiting, on_nodes, proposals_in, reason
 from exchange.commands.options import Failed, acting_verb, cli

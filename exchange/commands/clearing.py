@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from exchange.commands.clearing_reader import LedgerReader, ledgers_of
 from exchange.commands.dates import DATE, local_calendar
 from exchange.commands.in_turn import in_each_partition, in_turn
@@ -19,7 +19,7 @@ from exchange.commands.options import Failed, Function, cli, config_verb, confir
 from exchange.config.file import Config
 from exchange.output import Table, counted, first_lines, report, say, tell, wants_json, warn
 from oms.price import asset_text, format_exactly
-from posttrade.missed import Missed
+from posttrade.missed_events import Missed
 
 if TYPE_CHECKING:
     from cluster.reader import EventReader

@@ -7,10 +7,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster import admin, system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.gaps import distance
+from cluster.machine import system
 from cluster.reader import EventReader
+from cluster.tools import admin
 from exchange.commands.nodes import concerned
 from exchange.commands.options import ExitWith, Failed, reraised
 from exchange.config.file import Config

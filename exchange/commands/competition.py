@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.admission.passwords import hash_password
 from cluster.server.plain_text import no_formula
 from exchange.commands import options

@@ -6,10 +6,10 @@ from typing import Any, Final
 
 import click
 
-from cluster import system
 from cluster.confirmed_losses import confirming_reason
 from cluster.errors import ClientRefused
 from cluster.gaps import SHARD_NUMBERS, Gap
+from cluster.machine import system
 from exchange.commands.events import event_reader
 from exchange.commands.in_turn import facts_of_each, home_last
 from exchange.commands.nodes import act_or_fail, reason

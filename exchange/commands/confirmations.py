@@ -58,7 +58,7 @@ def confirmations(
     netted. The account receives shares and money that are above 0.
     """
     from posttrade import tables
-    from posttrade.missed import touching
+    from posttrade.missed_events import touching
 
     if as_csv and wants_json():
         raise click.UsageError("choose --csv or --json")

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from exchange.commands.options import Failed, Function, calendar_from, reraised
 from exchange.commands.parameters import Option
 from exchange.config.file import Config

@@ -6,7 +6,7 @@ from contextlib import closing
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.tls import is_node_name
 from exchange import lifecycle
 from exchange.commands import options

@@ -9,10 +9,11 @@ from dataclasses import replace
 
 import click
 
-from cluster import admin, system
 from cluster.errors import ClientRefused
 from cluster.gaps import SHARD_NUMBERS
+from cluster.machine import system
 from cluster.reader import EventReader, Position, ReadBatch
+from cluster.tools import admin
 from exchange.commands.options import Failed, cli, config_option, config_verb, reraised, verb
 from exchange.commands.parameters import emptiable_option
 from exchange.config.file import Config

@@ -13,8 +13,8 @@ from typing import IO, Any, Final
 
 import click
 
-from cluster import system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.machine import system
 from exchange.commands.dates import local_calendar
 from exchange.commands.options import Failed, Function, cli, config_verb
 from exchange.commands.reference import identifiers_of_nodes

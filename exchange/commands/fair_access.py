@@ -6,9 +6,9 @@ from typing import Any, Final
 
 import click
 
-from cluster import system
 from cluster.errors import ClientRefused
 from cluster.gaps import SHARD_NUMBERS
+from cluster.machine import system
 from cluster.reader import EventReader, Position
 from exchange.commands.dates import local_calendar, time_range, time_range_options
 from exchange.commands.events import event_reader

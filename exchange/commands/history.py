@@ -18,7 +18,7 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from cluster.settings import Address
 from exchange.commands.dates import LOCAL_DATE, clock_option
 from exchange.commands.options import (
@@ -36,8 +36,8 @@ from exchange.config.settings import line_settings
 from exchange.output import Table, report, say, warn
 from exchange.records.posttrade_status import why_it_waits
 from exchange.serving_records import serving_process
-from marketdata import replay as replays
 from marketdata.settings import LineSettings
+from marketdata.tools import replay as replays
 from oms.settlement_dates import date_text
 
 REPLAY_LINE_A: Final = Address("239.10.11.1", 5011)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.small_files import PRIVATE, write_file
 from exchange.commands.dates import local_calendar
 from exchange.commands.nodes import (

@@ -10,7 +10,7 @@ from typing import Final
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.plain_text import plain
 from exchange.commands.options import COUNT, Failed, cli, config_option, named_partition, verb
 from exchange.commands.parameters import selection_argument

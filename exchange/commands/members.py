@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from exchange.commands.accounts import accounts
 from exchange.commands.nodes import act, act_or_fail, proposals_in
 from exchange.commands.options import acting_verb

@@ -11,11 +11,12 @@ from typing import Any, Final
 
 import click
 
-from cluster import admin, system
 from cluster.directory import FILE_NAME, Learned, keep_learned
+from cluster.machine import system
 from cluster.membership import NOT_LEADING, Member, Membership, membership_of
 from cluster.node_plans import added_member, added_row
 from cluster.server.tls import node_name
+from cluster.tools import admin
 from exchange.commands.nodes import act_or_fail, on_nodes
 from exchange.commands.options import (
     Failed,

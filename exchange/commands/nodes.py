@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from cluster import admin, system
+from cluster.machine import system
+from cluster.tools import admin
 from exchange.commands.options import EXIT_OK, ExitWith, Failed, named_partition
 from exchange.commands.partition_scope import current_scope
 from exchange.config.file import Config
@@ -45,7 +46,8 @@ def _addresses(config: Config) -> admin.Addresses:
 def on_nodes(
     config: Config, call: Callable[..., Coroutine[Any, Any, T]], *values: Any, **options: Any
 ) -> T:
-    """Run a function that takes the nodes' addresses and `tls`, as those of cluster.admin do."""
+    """Run a function that takes the nodes' addresses and `tls`, as those of cluster.tools.admin
+    do."""
     return system.run(call(_addresses(config), *values, tls=client_tls(config), **options))
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from cluster.admin import state_hash
+from cluster.tools.admin import state_hash
 from exchange.commands.archive import archive_key_option, is_archive, opened, replayed
 from exchange.commands.backup import EXISTING, key_option, keys_in
 from exchange.commands.nodes import on_nodes

@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from cluster import admin, system
 from cluster.errors import NO_NODE_ANSWERS, no_node_answers
 from cluster.gaps import SHARD_NUMBERS, distance
+from cluster.machine import system
+from cluster.tools import admin
 from exchange.backups.destinations import announce_takeover
 from exchange.backups.undone import undone_facts, undone_warning
 from exchange.commands.nodes import on_nodes
@@ -44,7 +45,7 @@ from exchange.output import config_words, joined, program, report, wants_json
 from exchange.processes import embedding_pid, running_pid
 
 if TYPE_CHECKING:
-    from cluster.rescue import Survivor
+    from cluster.tools.rescue import Survivor
 
 _UNDONE = "the survivor's last entry", "Quorum lost permanently"
 
@@ -173,7 +174,7 @@ def rescue(
     is overwritten. Data that existed only on destroyed disks is lost. Read "Quorum lost
     permanently" in docs/operate/runbooks.md first.
     """
-    from cluster.rescue import RescueError, check_target, inspect, make_member, stopped
+    from cluster.tools.rescue import RescueError, check_target, inspect, make_member, stopped
     from exchange.backups.later_history import better_than, told_by_witness
     from exchange.backups.process_folders import folders_ahead, is_rescued
     from exchange.service.replicated import ExchangeService

@@ -14,9 +14,9 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from cluster import system
-from cluster.admin import Unreachable, exchange_of_majority
 from cluster.codec import REASON_LENGTH
+from cluster.machine import system
+from cluster.tools.admin import Unreachable, exchange_of_majority
 from exchange.command_tree import cli as cli  # noqa: PLC0414
 from exchange.commands import partition_scope
 from exchange.commands.parameters import Command, Option, wants_help

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 import click
 
-from cluster import system
 from cluster.errors import Unreachable
+from cluster.machine import system
 from exchange.commands.nodes import act, ask, end_if_waiting, proposals_in
 from exchange.commands.options import Function, confirm, yes_option
 from exchange.config.file import Config

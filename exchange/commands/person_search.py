@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from cluster.replica import Action
 from exchange.commands.dates import today, trade_calendar
 from exchange.commands.nodes import ask

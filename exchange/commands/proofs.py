@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cluster import system
 from cluster.errors import NoQuorum, Unreachable
 from cluster.gaps import SHARD_NUMBERS
+from cluster.machine import system
 from exchange.commands.archive import archive_key_option, opened, signatures_option
 from exchange.commands.audit import audit
 from exchange.commands.options import (

@@ -8,8 +8,9 @@ from typing import Any, Final, TypeAlias
 
 import click
 
-from cluster import admin, system
-from cluster.admin import Unreachable
+from cluster.machine import system
+from cluster.tools import admin
+from cluster.tools.admin import Unreachable
 from exchange.commands.nodes import act_or_fail, concerned, on_nodes
 from exchange.commands.options import Failed, Function, acting_verb, cli, config_verb
 from exchange.commands.parameters import selection_argument

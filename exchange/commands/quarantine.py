@@ -77,7 +77,7 @@ def _new_entries(
 ) -> tuple[dict[int, Entry], list[Plan]]:
     """The last entry that each node gets, and the different plans among them."""
     from cluster.amendment import without_remedies
-    from cluster.rescue import RescueError, stopped
+    from cluster.tools.rescue import RescueError, stopped
     from exchange.quarantine import NoAmendment, pending_amendment, plan_for
     from exchange.service.replicated import ExchangeService
 

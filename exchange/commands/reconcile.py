@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from exchange.commands.clearing import clearing
 from exchange.commands.clearing_reader import LedgerReader, ledgers_of
 from exchange.commands.dates import DATE

@@ -12,10 +12,10 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from cluster import system
 from cluster.access import OPERATOR
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.gaps import SHARD_NUMBERS
+from cluster.machine import system
 from cluster.server.plain_text import no_formula
 from exchange.commands.dates import local_calendar, time_range, time_range_options
 from exchange.commands.events import event_reader

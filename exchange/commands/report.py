@@ -13,8 +13,8 @@ from typing import Any, BinaryIO, Final
 
 import click
 
-from cluster import system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.machine import system
 from cluster.reader import EventReader
 from exchange.commands.dates import (
     LOCAL_DATE,
@@ -45,7 +45,7 @@ from oms.calendar import Calendar
 from oms.settlement_dates import date_text
 from posttrade import tables
 from posttrade.consumer import Unavailable
-from posttrade.missed import touching
+from posttrade.missed_events import touching
 from posttrade.reports import lists, sums
 from posttrade.reports.selection import NEVER_NS, SIDES, Selection
 from posttrade.tables import Column, Kind

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from exchange.commands.clearing_reader import LedgerReader, ledgers_of
 from exchange.commands.nodes import ask
 from exchange.commands.options import ExitWith, named_partition

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.tls import is_node_name
 from cluster.settings import Address
 from exchange.commands import options

@@ -8,9 +8,9 @@ from typing import Any, Final, TypeAlias
 
 import click
 
-from cluster import system
-from cluster.admin import Unreachable
+from cluster.machine import system
 from cluster.spares import WAITS
+from cluster.tools.admin import Unreachable
 from exchange.commands.nodes import concerned, on_nodes
 from exchange.commands.options import ExitWith, Failed, cli, config_verb, name_exchange
 from exchange.commands.partition_scope import current_scope

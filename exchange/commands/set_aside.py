@@ -31,7 +31,7 @@ def set_aside(
     stopped. The command prints its size, its last event, and whether the nodes have that event.
     Nothing is deleted: to undo the step, move it back before its process starts.
     """
-    from cluster.rescue import RescueError, stopped
+    from cluster.tools.rescue import RescueError, stopped
     from exchange.backups import process_folders
     from exchange.backups.holdings import answering_nodes, compared, holding_of
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cluster import system
 from cluster.errors import ClientRefused
+from cluster.machine import system
 from exchange.commands import options
 from exchange.commands.clearing import clearing
 from exchange.commands.clearing_reader import LedgerReader, refusal_by_the_ledger

@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.admission.passwords import hash_password
 from exchange.commands import options
 from exchange.commands.options import PATH, cli, config_verb, report_option, reraised, verb

@@ -10,8 +10,8 @@ from typing import Annotated, Any, Final
 
 import click
 
-from cluster import system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.machine import system
 from cluster.settings import Text
 from exchange.commands import options
 from exchange.commands.dates import DATE_OF_RULES, local_calendar, trade_calendar

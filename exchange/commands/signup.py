@@ -9,7 +9,8 @@ from typing import Any, Final
 
 import click
 
-from cluster import admin, system
+from cluster.machine import system
+from cluster.tools import admin
 from exchange.commands.nodes import (
     act,
     act_in_parts,

@@ -10,9 +10,8 @@ from typing import Any, Final, NamedTuple
 
 import click
 
-from cluster import system
-from cluster.admin import NoQuorum, Unreachable
 from cluster.errors import no_node_answers
+from cluster.machine import system
 from cluster.membership import NOT_LEADING, Safety
 from cluster.settings import Address, WaitForDisk
 from cluster.sites import safety
@@ -20,6 +19,7 @@ from cluster.sites.fence import FORMER_WITNESS, WITNESS
 from cluster.sites.later_history import later_site
 from cluster.sites.link import Answer, Links
 from cluster.sites.messages import Facts, Look, Question, SetSafety
+from cluster.tools.admin import NoQuorum, Unreachable
 from exchange.commands.nodes import operator_name, reason
 from exchange.commands.options import Failed, acting_verb, cli, config_verb
 from exchange.config.file import Config

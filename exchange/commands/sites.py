@@ -14,10 +14,10 @@ from typing import Any, Final
 
 import click
 
-from cluster import system
 from cluster.directory import FILE_NAME as NODES_FILE
 from cluster.gaps import Gaps
 from cluster.identity import listed
+from cluster.machine import system
 from cluster.membership import Promotion
 from cluster.settings import Address, WaitForDisk
 from cluster.sites import promotion

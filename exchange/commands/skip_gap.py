@@ -65,7 +65,7 @@ def skip_gap(config: Config, yes: bool) -> None:
 
 
 def _described(config: Config, gap: dict[str, Any]) -> str:
-    from posttrade.missed import Missed
+    from posttrade.missed_events import Missed
 
     missed = Missed(*(gap[name] for name in Missed._fields))
     first, last = missed.first_event_seq, missed.event_seq

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import click
 
-from cluster import system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.machine import system
 from cluster.server.plain_text import no_formula
 from exchange.commands.accounts import accounts, amount_of
 from exchange.commands.dates import DATE, LOCAL_DATE, local_calendar

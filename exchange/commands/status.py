@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from cluster import system, topology
-from cluster.admin import NoQuorum, Unreachable, state_hash
+from cluster.machine import system
 from cluster.settings import Durability
+from cluster.tools import topology
+from cluster.tools.admin import NoQuorum, Unreachable, state_hash
 from exchange.bug_status import bug_warnings, internal_errors
 from exchange.commands.options import (
     EXIT_NO_QUORUM,

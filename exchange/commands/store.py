@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from exchange.commands.dates import DATE
 from exchange.commands.in_turn import in_each_partition
 from exchange.commands.options import ExitWith, Failed, cli, config_verb, confirm, reraised
@@ -112,7 +112,7 @@ def rebuild(config: Config, force: bool, yes: bool) -> None:
 
 def announce_loss(config: Config, location: Location, *, force: bool, of_ledger: bool) -> None:
     """Say which rows a rebuild cannot write again. Without `force`, raise if there are any."""
-    from cluster.admin import Unreachable
+    from cluster.tools.admin import Unreachable
     from posttrade.consumer import Unavailable
     from posttrade.ledger import reading
     from posttrade.store.connect import read_store
@@ -170,9 +170,9 @@ def _loss(config: Config, location: Location, *, of_ledger: bool) -> str:
 
 async def _check_readable(config: Config, first_seq: int, what: str) -> None:
     """Raise unless the event with which `what` starts can be read again."""
-    from cluster.admin import Unreachable
     from cluster.errors import ClientRefused
     from cluster.reader import Position
+    from cluster.tools.admin import Unreachable
     from exchange.wiring.posttrade_parts import event_source, store_writer
 
     source = event_source(config, config.process(POST_TRADE), store_writer(config))

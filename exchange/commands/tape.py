@@ -13,8 +13,8 @@ from pathlib import Path
 
 import click
 
-from cluster import system
 from cluster.gaps import Gap
+from cluster.machine import system
 from cluster.settings import Address
 from exchange.commands.options import (
     EXIT_OK,
@@ -32,8 +32,8 @@ from exchange.http_client import CONNECT_ERRORS, get_json, node_statuses, one_re
 from exchange.output import print_json, print_table, say, wants_json
 from marketdata.settings import ITCH
 from marketdata.stream_client import StreamError, read_stream
-from marketdata.tape import CaptureWriter, Tape, format_line, live, read_capture
-from marketdata.validator import Finding, StreamValidator
+from marketdata.tools.tape import CaptureWriter, Tape, format_line, live, read_capture
+from marketdata.tools.validator import Finding, StreamValidator
 
 Show = Callable[[int, bytes], None]
 Messages = AsyncGenerator[tuple[int, bytes], None]

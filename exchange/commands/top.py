@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from cluster import system
-from cluster.extras import missing_extra
+from cluster.machine import system
+from cluster.machine.extras import missing_extra
 from exchange.commands.dates import local_calendar
 from exchange.commands.options import (
     EXIT_BUG,

@@ -12,9 +12,9 @@ from urllib.parse import urlsplit
 
 import click
 
-from cluster import system
 from cluster.errors import Unreachable
-from cluster.extras import missing_extra
+from cluster.machine import system
+from cluster.machine.extras import missing_extra
 from exchange.commands.dates import local_calendar, time_range, time_range_options
 from exchange.commands.options import (
     EXIT_OK,

@@ -7,8 +7,9 @@ from typing import Any, Final
 
 import click
 
-from cluster import admin, system
 from cluster.identity import rules_text
+from cluster.machine import system
+from cluster.tools import admin
 from exchange.commands.in_turn import home_last
 from exchange.commands.nodes import operator_name, reason
 from exchange.commands.options import Failed, acting_verb, cli, confirm, named_partition, yes_option

@@ -10,9 +10,10 @@ from typing import Any
 
 import click
 
-from cluster import admin, system
 from cluster.errors import Unreachable
+from cluster.machine import system
 from cluster.server.admission.passwords import hash_password
+from cluster.tools import admin
 from exchange.commands.nodes import act, act_or_fail, ask, end_if_waiting, on_nodes, proposals_in
 from exchange.commands.options import Failed, acting_verb, cli, config_verb, read_password, reraised
 from exchange.config.file import Config

@@ -14,7 +14,7 @@ import zlib
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.admission.passwords import MAX_CASELESS_LENGTH
 from cluster.server.small_files import PRIVATE, write_file
 from gateway.ouch.settings import OuchUserSettings

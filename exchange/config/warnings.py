@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection
 from typing import Final
 
-from cluster import system
+from cluster.machine import system
 from exchange.config.exposure import check_exposure
 from exchange.config.file import LISTS, Config, tcp_addresses
 from exchange.config.keys import several

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from cluster import system
+from cluster.machine import system
 from exchange.doctor.check import Check, Fault, of_faults
 from exchange.doctor.examination import NAMES, examine, named
 from exchange.doctor.machine import Machine

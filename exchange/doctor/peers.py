@@ -9,9 +9,10 @@ from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 import native
-from cluster import admin, system
 from cluster.access import OPERATOR
-from cluster.topology import LAG_S_MAX, problems, topology
+from cluster.machine import system
+from cluster.tools import admin
+from cluster.tools.topology import LAG_S_MAX, problems, topology
 from exchange.config.differences import zone_warning
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import NODE

@@ -9,9 +9,9 @@ from contextlib import closing
 from importlib import metadata
 from typing import Final
 
-from cluster import versions
-from cluster.extras import EXTRAS, how_to_install
-from cluster.versions import is_older, lowest_of
+from cluster.machine import versions
+from cluster.machine.extras import EXTRAS, how_to_install
+from cluster.machine.versions import is_older, lowest_of
 from exchange.config.process_table import POST_TRADE
 from exchange.doctor.check import Check, Fault, judged, of_faults, skipped
 from exchange.doctor.machine import Machine

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
-from cluster.topology import LAG_S_MAX
+from cluster.tools.topology import LAG_S_MAX
 from exchange.config.process_table import PROCESSES
 
 _SOURCE: Final = {"type": "prometheus", "uid": "${datasource}"}

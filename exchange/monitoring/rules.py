@@ -15,7 +15,7 @@ import textwrap
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
-from cluster.topology import LAG_S_MAX
+from cluster.tools.topology import LAG_S_MAX
 from gateway.relay.problems import BEHIND_S_MAX
 
 RUNBOOKS: Final = "docs/operate/runbooks.md"

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
-from cluster.folders import make_folder
+from cluster.machine.folders import make_folder
 from cluster.reader import EventReader
 from exchange.config import settings
 from exchange.config.archive import BUCKET_URL, ArchiveSection, check_bucket_keys
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from cluster.retention.client import ArchiveClient
     from posttrade.archive.archiver import Archiver, Supplement
     from posttrade.archive.reading import Archive
-    from posttrade.takeover import Takeover
+    from posttrade.restore_confirmation import Takeover
 
 _PATIENCE_S: Final = 5.0
 _ATTEMPTS: Final = 6
@@ -140,8 +140,8 @@ def event_source(
 
 def archive_client(config: Config, process: Process | None = None) -> ArchiveClient:
     """A client with the certificate of a process, or else of the operator."""
-    from cluster.admin import tool_name
     from cluster.retention.client import ArchiveClient
+    from cluster.tools.admin import tool_name
 
     return ArchiveClient(
         process.client_id if process else tool_name(),

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import aiohttp
 from cluster.settings import Address
 

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from cluster import system
 from cluster.access import OPERATOR
-from cluster.admin import tool_name
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.machine import system
 from cluster.reader import EventReader
+from cluster.tools.admin import tool_name
 from exchange.config import settings
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError

@@ -21,7 +21,7 @@ from oms.accounts.statement import (
     with_opening,
 )
 from oms.events import BookingReason, Event
-from posttrade.missed import Missed, touching
+from posttrade.missed_events import Missed, touching
 
 _MOVE: Final = BookingReason.PARTITION_MOVE.name.lower()
 

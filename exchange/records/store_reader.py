@@ -11,8 +11,8 @@ from concurrent.futures import Future
 from contextlib import closing
 from typing import Any, Final
 
-from cluster import system
 from cluster.access import OPERATOR
+from cluster.machine import system
 from exchange.config import settings
 from exchange.config.file import Config
 from exchange.config.process_table import POST_TRADE

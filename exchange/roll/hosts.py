@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from cluster import system
+from cluster.machine import system
 from exchange.config.file import Config
 from exchange.processes import find_process, has_started
 from exchange.roll.control import SupervisorLink

@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple, Protocol
 
-from cluster import system
+from cluster.machine import system
 from cluster.spares import IS_READY, RAN_ALONE
 from exchange.output import counted, joined
 

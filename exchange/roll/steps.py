@@ -7,9 +7,10 @@ import contextlib
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 
-from cluster import admin, system
 from cluster.errors import no_node_answers
+from cluster.machine import system
 from cluster.status import CLOSE_ENTRIES
+from cluster.tools import admin
 from exchange import pairs
 from exchange.active_rules import OldProgram, require_known
 from exchange.config.file import Config

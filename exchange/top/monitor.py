@@ -13,13 +13,14 @@ from urllib.parse import quote
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from cluster import admin, system
 from cluster.client import ClusterClient, ConnectionState
 from cluster.errors import ClientRefused
+from cluster.machine import system
+from cluster.machine.timings import percentile_us
 from cluster.reader import EventReader
 from cluster.spares import IS_READY
-from cluster.timings import percentile_us
-from cluster.topology import problems, topology
+from cluster.tools import admin
+from cluster.tools.topology import problems, topology
 from exchange.config.file import Config
 from exchange.config.process_table import NODE, Process
 from exchange.config.settings import client_tls, has_https, node_addresses

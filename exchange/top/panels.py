@@ -13,8 +13,8 @@ from typing import Any, Final
 
 from rich.text import Text
 
-from cluster import topology
 from cluster.server.plain_text import plain
+from cluster.tools import topology
 from exchange.config.partitions import FOLDER_PREFIX
 
 Facts = Mapping[str, Any]

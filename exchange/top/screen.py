@@ -15,7 +15,7 @@ from textual.containers import Horizontal
 from textual.widget import Widget
 from textual.widgets import Footer, Input
 
-from cluster import system
+from cluster.machine import system
 from cluster.waits import wait_at_most
 from exchange.top import panels
 from exchange.top.joint_monitor import JointMonitor

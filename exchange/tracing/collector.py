@@ -8,8 +8,8 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final, NamedTuple, TypeAlias
 
-from cluster import admin
 from cluster.errors import NO_NODE_ANSWERS, NOT_LISTENING, Unreachable
+from cluster.tools import admin
 from cluster.traces import NODE_PAGE, SAMPLES_KEPT, TRACES_QUERY, ClientSample, NodeSample
 from exchange.config.file import Config
 from exchange.config.process_table import MARKET_DATA, NODE, Process, ProcessKind

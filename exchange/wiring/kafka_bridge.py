@@ -12,7 +12,7 @@ from posttrade.bus.bridge import Bridge
 from posttrade.bus.nodes import Nodes
 from posttrade.bus.settings import BusSettings
 from posttrade.fence import Fence
-from posttrade.takeover import Takeover
+from posttrade.restore_confirmation import Takeover
 
 _PATIENCE_S = 5.0
 

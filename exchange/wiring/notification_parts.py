@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from importlib.util import find_spec
 
-from cluster.extras import missing_extra
+from cluster.machine.extras import missing_extra
 from cluster.reader import EventReader
 from cluster.server.tls import TlsError, load_authority
 from exchange.config import settings
@@ -30,10 +30,10 @@ from posttrade.notifications.settings import FILE_NAME, NotificationSettings
 from posttrade.notifications.standing import Log, Standing
 from posttrade.notifications.watcher import NewEvents, Watcher
 from posttrade.notifications.webhooks import Webhooks
+from posttrade.restore_confirmation import Takeover
 from posttrade.server import Part
 from posttrade.surveillance.merging import AskAlerts
 from posttrade.surveillance.writer import AlertWriter
-from posttrade.takeover import Takeover
 
 
 def notification_parts(

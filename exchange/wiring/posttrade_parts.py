@@ -10,10 +10,10 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from cluster import system
 from cluster.access import Names, names_in
 from cluster.client import ClusterClient
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.machine import system
 from cluster.reader import EventReader, Position
 from cluster.retention.client import NodeFailure
 from cluster.server.http_library import web
@@ -25,21 +25,21 @@ from exchange.exchange_ids import configured_exchange
 from exchange.records import archive_location
 from exchange.records.store_location import alerts_path, store_location, store_zone
 from gateway.http.tokens import Tokens, read_or_make_key
-from posttrade.business import BusinessCounter
-from posttrade.caretaker import Caretaker
+from posttrade.business_metrics import BusinessCounter
 from posttrade.consumer import GATHER_S, Consumer, EventSource, Unavailable
 from posttrade.fence import Fence
 from posttrade.follower import ConsumerRunner
 from posttrade.gateway_port import Caller, Certificates, GatewayPort, PortRoute, Refusal
 from posttrade.gateway_roles import GatewayRoles
-from posttrade.holding import HoldReporter, Report, report_of, report_of_archive
 from posttrade.reports.entries import NEVER_SEQ
 from posttrade.reports.routes import OfAllStores, ReportRoutes
+from posttrade.restore_confirmation import Takeover
+from posttrade.retention_holds import HoldReporter, Report, report_of, report_of_archive
 from posttrade.server import Part, PostTradeServer
-from posttrade.skipping import gap_routes
+from posttrade.skip_gap import gap_routes
 from posttrade.store.source import LateOpening, StoreSource
 from posttrade.store.writer import StoreWriter
-from posttrade.takeover import Takeover
+from posttrade.store_upkeep import Caretaker
 
 if TYPE_CHECKING:
     from posttrade.archive.archiver import Supplement

@@ -21,7 +21,7 @@ from typing import Any, Final
 from cluster.client import ConnectionState
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
-from cluster.folders import make_folder
+from cluster.machine.folders import make_folder
 from cluster.reader import EventReader
 from cluster.server.small_files import write_file
 from cluster.sites.messages import Facts

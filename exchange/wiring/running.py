@@ -21,13 +21,14 @@ from typing import Any
 import uvloop
 
 import native
-from cluster import process_metrics, system, versions
-from cluster.admin import Unreachable
+from cluster import process_metrics
 from cluster.client import ClientRefused
 from cluster.errors import EntryFailed, NodeRemoved, Superseded
-from cluster.folders import working_in
+from cluster.machine import system, versions
+from cluster.machine.folders import working_in
 from cluster.server.small_files import write_file
 from cluster.storage.segment import JournalError
+from cluster.tools.admin import Unreachable
 from exchange import VERSION, log, processes, tuning
 from exchange.active_rules import OldProgram, RulesCheck
 from exchange.config import settings

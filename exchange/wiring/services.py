@@ -46,7 +46,7 @@ Factory: TypeAlias = Callable[[], Service]
 
 def node(config: Config, process: Process) -> Factory:
     """Raft, matching and the feed."""
-    from cluster.node import Node
+    from cluster.node.node import Node
     from cluster.traces import NodeTrace
     from exchange.service.replicated import ExchangeService
     from exchange.stored_configuration import check_feed_session
@@ -126,7 +126,7 @@ def _with_stores(config: Config, process: Process, gateway: Callable[..., Servic
 
 def market_data_gateway(config: Config, process: Process) -> Factory:
     """Market data over FIX: the sessions are a gateway's, and their content is the feed's."""
-    from gateway.fix.unstored.server import MarketDataGateway
+    from gateway.fix.market_data.server import MarketDataGateway
     from marketdata.fix.follower import FeedFollower
 
     nodes = settings.node_addresses(config)  # the follower asks those that the gateway knows

@@ -23,9 +23,9 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final, NamedTuple
 
-from cluster import system
-from cluster.clients.note_board import DIGESTS
+from cluster.client_port.note_board import DIGESTS
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.machine import system
 from cluster.notes import Found, Notes, pack_note
 from cluster.reader import EventReader
 from cluster.sites.link import Links

@@ -29,14 +29,14 @@ from exchange.records import archive_location
 from exchange.records.store_location import store_location
 from exchange.wiring import posttrade_parts
 from exchange.wiring.history_parts import history_writer
-from posttrade.caretaker import Caretaker
 from posttrade.consumer import GATHER_S, Consumer, EventSource, Unavailable
 from posttrade.follower import ConsumerRunner
-from posttrade.holding import HoldReporter
 from posttrade.ledger.fail_statements import StatingFollower
 from posttrade.reports.entries import NEVER_SEQ
+from posttrade.retention_holds import HoldReporter
 from posttrade.server import Part, Parts
 from posttrade.store.source import StoreSource
+from posttrade.store_upkeep import Caretaker
 
 _ROUND_S: Final = 20.0
 _GAP: Final = (

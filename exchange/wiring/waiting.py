@@ -16,7 +16,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.folders import make_folder
+from cluster.machine.folders import make_folder
 from cluster.reader import EventReader
 from cluster.server.failures import report_failure
 from cluster.server.small_files import write_file

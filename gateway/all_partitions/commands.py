@@ -9,10 +9,11 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from cluster import admin, system
 from cluster.codec import GRANT
 from cluster.errors import ClientRefused, NoQuorum
+from cluster.machine import system
 from cluster.reader import EventReader, Position
+from cluster.tools import admin
 from gateway.all_partitions.nodes import AWAY, Partitions, local_number, unique_number
 from oms.commands import HOME, Command, CommandKind
 from oms.events import CancelReason, Event, EventKind, OrderCanceled

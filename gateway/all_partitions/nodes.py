@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final, TypeVar
 
-from cluster import admin
 from cluster.errors import NO_NODE_ANSWERS, NoQuorum, Unreachable
 from cluster.gaps import SHARD_NUMBERS, shard_among
+from cluster.tools import admin
 from oms.commands.partitions import HOME
 
 T = TypeVar("T")
@@ -49,8 +49,8 @@ class Partitions:
     async def at(
         self, number: int, call: Callable[..., Awaitable[T]], *values: Any, **more: Any
     ) -> T:
-        """Await a function that takes the nodes' addresses and `tls`, as those of cluster.admin do.
-        Raises Unreachable and NoQuorum, with the partition in the text."""
+        """Await a function that takes the nodes' addresses and `tls`, as those of
+        cluster.tools.admin do. Raises Unreachable and NoQuorum, with the partition in the text."""
         if number in self.away:
             raise self.away[number]
         try:
@@ -146,8 +146,8 @@ class Partitions:
 
 
 def is_refusal(error: BaseException) -> bool:
-    """Whether a node has answered a query of cluster.admin with a refusal, as a node of an earlier
-    release does for a query that it lacks."""
+    """Whether a node has answered a query of cluster.tools.admin with a refusal, as a node of an
+    earlier release does for a query that it lacks."""
     return isinstance(error, Unreachable) and type(error.__cause__) is ValueError
 
 

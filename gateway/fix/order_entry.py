@@ -36,7 +36,7 @@ from typing import Any, Final
 import native
 from cluster.client import COMMANDS_PER_FRAME, ClusterClient, EventBatch
 from cluster.codec import FROM_OLDEST_EVENT, pack
-from cluster.folders import make_folder
+from cluster.machine.folders import make_folder
 from cluster.server import bugs
 from gateway.audience import Numbered, audience_of, events_by_reader
 from gateway.control import Refused

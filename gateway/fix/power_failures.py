@@ -16,8 +16,8 @@ import logging
 from pathlib import Path
 from typing import Final
 
-from cluster import system
-from cluster.folders import make_folder
+from cluster.machine import system
+from cluster.machine.folders import make_folder
 from cluster.server.small_files import write_file
 from gateway.fix.checksum_line import with_checksum
 from gateway.fix.restores import mark_as_copy

@@ -19,8 +19,8 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Final
 
-from cluster import system
 from cluster.gaps import ORIGIN_NS
+from cluster.machine import system
 from gateway.fix.application.texts import Message, news
 from gateway.fix.session_layer.store import PROGRESS_FILE, Numbering, ProgressFile, SessionStore
 from oms.events import SessionRestored

@@ -9,9 +9,9 @@ from datetime import UTC
 from functools import partial
 from typing import Final
 
-from cluster import system
 from cluster.client import ClusterClient
 from cluster.codec import FROM_OLDEST_EVENT
+from cluster.machine import system
 from cluster.notes import Notes, pack_note
 from cluster.server.failures import report_failure
 from gateway.currency import Currency

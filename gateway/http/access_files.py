@@ -24,7 +24,7 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import Meta
 
-from cluster.folders import make_folder
+from cluster.machine.folders import make_folder
 from cluster.server.small_files import write_file
 
 FOLDER: Final = "access"

@@ -17,7 +17,7 @@ from typing import Final
 
 import msgspec
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import web
 from cluster.server.limited_log import LimitedLog
 from cluster.server.websockets import Socket

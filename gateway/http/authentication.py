@@ -10,7 +10,7 @@ from enum import StrEnum
 from math import inf
 from typing import Final, NamedTuple, Protocol
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.admission.password_checks import RIGHT, TOO_MANY, PasswordChecks
 from cluster.server.admission.passwords import PasswordHash
 from cluster.server.http_library import aiohttp, web

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import web
 from cluster.server.repeated_requests import REPEAT, Reply, reply_of
 from gateway.http.access_log import CODE, NOTE, AccessLog, Note

@@ -15,8 +15,8 @@ from typing import Final
 
 import msgspec
 
-from cluster import system
-from cluster.folders import make_folder
+from cluster.machine import system
+from cluster.machine.folders import make_folder
 from cluster.server.small_files import PRIVATE, is_missing_or_empty, write_file
 
 _KEY_BYTES: Final = 32

@@ -7,8 +7,8 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
-from cluster import system
 from cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
+from cluster.machine import system
 from gateway.http.errors import ApiError, Code
 from gateway.http.user_table import UserTable
 from oms.commands import (

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.admission.delays import NS_PER_SECOND, Delays
 from cluster.server.limited_log import LimitedLog
 from cluster.server.small_files import is_missing_or_empty

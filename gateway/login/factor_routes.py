@@ -6,7 +6,7 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import web
 from gateway.http.authentication import Identity, Pending
 from gateway.http.endpoint import Access, Call, Route, json_response

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import web
 from gateway.http.access_log import LOGIN, NOTE
 from gateway.http.authentication import LOGIN_S, Authentication, Identity, Pending

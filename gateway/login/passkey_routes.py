@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from msgspec import Meta, Struct
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import web
 from gateway.http.access_log import NOTE
 from gateway.http.amounts import NS_PER_S

@@ -17,7 +17,7 @@ from webauthn import helpers
 from webauthn.helpers import base64url_to_bytes, bytes_to_base64url, structs
 from webauthn.helpers.cose import COSEAlgorithmIdentifier
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import web
 from cluster.server.limited_log import LimitedLog
 from gateway.http.errors import ApiError, Code

@@ -12,7 +12,7 @@ from urllib.parse import quote_plus, urlencode
 
 import msgspec
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import aiohttp
 from cluster.server.known_hosts import is_protected
 from gateway.login.id_tokens import Expected, Refused, subject_in

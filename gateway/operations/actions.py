@@ -10,9 +10,9 @@ from typing import Annotated, Any, Final, Literal, Protocol
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
-from cluster import admin
 from cluster.codec import REASON_LENGTH
 from cluster.settings import Address
+from cluster.tools import admin
 from gateway.all_partitions.commands import Given, give
 from gateway.all_partitions.nodes import AWAY, Partitions, local_number, unique_number
 from gateway.http.endpoint import Access, Call, Route

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from cluster.timings import percentile_us
+from cluster.machine.timings import percentile_us
 
 SAMPLE_S: Final = 2
 RANGES: Final = {"5m": (SAMPLE_S, 150), "1h": (20, 180), "24h": (480, 180)}
@@ -30,7 +30,7 @@ class Measurement(NamedTuple):
     counts: Mapping[str, float] = {}
     """How often something happened."""
     durations: Mapping[str, Mapping[int, int]] = {}
-    """How many durations fell into each bucket of cluster.timings."""
+    """How many durations fell into each bucket of cluster.machine.timings."""
     levels: Mapping[str, float] = {}
     """Values at the end. A step keeps the highest."""
     is_estimate: bool = False

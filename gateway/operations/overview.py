@@ -16,13 +16,13 @@ from typing import Any, Final
 
 import msgspec
 
-from cluster import system
+from cluster.machine import system
 from cluster.replica import Action
 from cluster.server.http_library import aiohttp
 from cluster.settings import Address
 from cluster.spares import IS_READY, WAITS
-from cluster.topology import LAG_S_MAX, topology
-from cluster.topology import problems as member_problems
+from cluster.tools.topology import LAG_S_MAX, topology
+from cluster.tools.topology import problems as member_problems
 from gateway.dates import Dates
 from gateway.http.errors import ApiError, Code
 from gateway.operations.audiences import audiences_of, proposals_for

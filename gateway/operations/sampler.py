@@ -11,9 +11,9 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from cluster import system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.gaps import distance
+from cluster.machine import system
 from cluster.reader import Position
 from gateway.operations.health import leader_of
 from gateway.operations.history import SAMPLE_S, History, Measurement

@@ -17,9 +17,10 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
-from cluster import process_metrics, system
+from cluster import process_metrics
 from cluster.client import ClientRefused, ClusterClient, ConnectionState
 from cluster.codec import Refusal
+from cluster.machine import system
 from cluster.reader import EventReader
 from cluster.server.admission.password_checks import CheckThreads, PasswordChecks
 from cluster.server.admission.tls import client_listener

@@ -24,7 +24,7 @@ import native
 from cluster.client import EventBatch
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.folders import make_folder
+from cluster.machine.folders import make_folder
 from cluster.server.connection_slots import eviction_candidate
 from gateway.audience import Numbered, events_by_reader
 from gateway.control import Refused

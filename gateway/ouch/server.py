@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from cluster import system
 from cluster.client import ClusterClient
+from cluster.machine import system
 from gateway.metrics import Gauge
 from gateway.ouch.connection import Connection
 from gateway.ouch.order_entry import OuchOrderEntry

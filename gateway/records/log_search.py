@@ -1,6 +1,6 @@
 """Finds trades and the histories of orders in the events that the nodes keep.
 
-A follower sends the events in small pieces (cluster/clients/readers.py), so no search delays
+A follower sends the events in small pieces (cluster/client_port/readers.py), so no search delays
 matching. A search holds one window of matching events, whatever the length of the log.
 """
 
@@ -10,8 +10,8 @@ from collections.abc import AsyncGenerator, Callable, Collection
 from contextlib import aclosing
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cluster import system
 from cluster.gaps import Gaps
+from cluster.machine import system
 from cluster.reader import EventReader, Position
 from gateway.records.rows import (
     NEVER_NS,

@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
-from cluster import system
 from cluster.client import ClusterClient, ConnectionState, EventBatch
 from cluster.errors import ClientRefused
+from cluster.machine import system
 from cluster.waits import wait_at_most
 from oms.commands import Command, CommandKind, TakeMessages
 from oms.events import OF_THE_RELAY

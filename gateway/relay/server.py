@@ -11,11 +11,12 @@ from typing import Final
 
 from prometheus_client import generate_latest
 
-from cluster import process_metrics, system
+from cluster import process_metrics
 from cluster.client import ClusterClient, ConnectionState, EventBatch
 from cluster.codec import Refusal
 from cluster.errors import Superseded
-from cluster.metrics import CONTENT_TYPE
+from cluster.machine import system
+from cluster.node.metrics import CONTENT_TYPE
 from cluster.server.failures import handle_failures, report_failure
 from cluster.server.http_library import web
 from cluster.server.http_server import HttpServer

@@ -9,10 +9,11 @@ from typing import Any, Final
 
 from prometheus_client import generate_latest
 
-from cluster import process_metrics, system
+from cluster import process_metrics
 from cluster.client import ClusterClient, ConnectionState, EventBatch
-from cluster.folders import make_folder
-from cluster.metrics import CONTENT_TYPE
+from cluster.machine import system
+from cluster.machine.folders import make_folder
+from cluster.node.metrics import CONTENT_TYPE
 from cluster.server.failures import handle_failures, report_failure, reports_disk_errors
 from cluster.server.http_library import web
 from cluster.server.http_server import HttpServer

@@ -15,7 +15,7 @@ import contextlib
 from collections.abc import Callable
 from typing import Final
 
-from cluster import system
+from cluster.machine import system
 from cluster.reader import Position
 from cluster.server.failures import report_failure
 from gateway.http.user_directory import UserDirectory

@@ -10,10 +10,10 @@ import logging
 from contextlib import aclosing
 from typing import Final
 
-from cluster import system
 from cluster.client import ClusterClient
 from cluster.codec import Position, Refusal
 from cluster.errors import ClientRefused
+from cluster.machine import system
 from cluster.reader import EventReader
 from gateway.web.journal import Journal
 from oms.events.table import Category

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import aiohttp, web
 from gateway.http.endpoint import Call
 from gateway.http.errors import ApiError, Code

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection
 from typing import Final
 
-from cluster import system
+from cluster.machine import system
 from gateway.http.errors import ApiError, Code
 from oms.queries.instrument_names import InstrumentNames
 from oms.state.reference_data import Instrument

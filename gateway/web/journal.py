@@ -17,9 +17,9 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from cluster import system
 from cluster.codec import Position
 from cluster.gaps import Gap, Gaps
+from cluster.machine import system
 from cluster.server import bugs
 from cluster.storage.database import (
     DamagedDatabase,

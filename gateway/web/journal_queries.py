@@ -11,7 +11,7 @@ from typing import Final, Generic, NamedTuple, TypeVar
 
 from msgspec import Struct
 
-from cluster import system
+from cluster.machine import system
 from gateway.web.journal_statements import read_head
 from gateway.web.journal_tables import (
     ALL_SYMBOLS,

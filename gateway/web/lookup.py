@@ -13,7 +13,7 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from cluster import system
+from cluster.machine import system
 from gateway.http.errors import ApiError, Code
 from gateway.web import journal_queries as queries
 from gateway.web.accounts import Accounts

@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from cluster import system
+from cluster.machine import system
 from cluster.server import bugs
 from cluster.server.failures import report_failure
 from cluster.server.http_library import aiohttp

@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
-from cluster import system
+from cluster.machine import system
 from gateway.http.endpoint import Answer
 from gateway.http.errors import ApiError, Code
 from gateway.web import journal_queries as queries

@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterator
 from typing import Final
 from weakref import WeakKeyDictionary
 
-from cluster import system
 from cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
+from cluster.machine import system
 from gateway.http.counters import Counters
 from gateway.http.errors import ApiError, Code
 from gateway.outage import OutageMonitor, expire_stale

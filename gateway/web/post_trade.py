@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import aiohttp
 from cluster.server.limited_log import LimitedLog
 from cluster.settings import Address

@@ -9,9 +9,9 @@ from datetime import UTC
 from functools import partial
 from typing import Any, Final
 
-from cluster import system
 from cluster.client import ClusterClient
-from cluster.folders import make_folder
+from cluster.machine import system
+from cluster.machine.folders import make_folder
 from cluster.server.admission.password_checks import CheckThreads, PasswordChecks
 from cluster.server.failures import report_failure
 from cluster.server.http_library import aiohttp, web

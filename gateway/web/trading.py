@@ -11,7 +11,7 @@ import contextlib
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
-from cluster import system
+from cluster.machine import system
 from gateway.http.errors import ApiError, Code
 from gateway.web import order_entry
 from gateway.web.linked_orders import Exits

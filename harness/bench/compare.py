@@ -12,7 +12,7 @@ from pathlib import Path
 from statistics import median
 from typing import Final
 
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from exchange.output import say
 from harness.bench.figures import Facts, host_facts
 from harness.bench.suite import problems_of

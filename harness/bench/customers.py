@@ -17,11 +17,11 @@ from pathlib import Path
 from statistics import median
 from typing import Any, Final
 
-from cluster.admin import take_snapshot
 from cluster.codec import pack_commands
 from cluster.replica import Replica
 from cluster.snapshots.store import SnapshotStore
 from cluster.storage.disk import RealDisk
+from cluster.tools.admin import take_snapshot
 from exchange.config.process_table import Process
 from exchange.config.settings import has_https
 from exchange.http_client import get_json, is_ready

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Protocol
 
-from cluster import system
+from cluster.machine import system
 from cluster.settings import Address
 from exchange.config import file as configuration
 from exchange.config.process_table import FIX

@@ -16,7 +16,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.config.process_table import NODE, Process
 from exchange.config.settings import node_addresses
 from exchange.http_client import get_json, get_text, is_ready

@@ -10,7 +10,7 @@ import io
 from importlib import import_module
 from typing import Any, Final
 
-from cluster.extras import missing_extra
+from cluster.machine.extras import missing_extra
 from harness.bench.figures import Facts
 from harness.bench.stages import STAGES
 from harness.bench.suite import PARTS_OF_PEAK, WINDOWS, figure, summary

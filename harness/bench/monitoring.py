@@ -11,7 +11,7 @@ import asyncio
 import time
 from typing import Final, NamedTuple
 
-from cluster.http import CONDITION_S
+from cluster.node.http import CONDITION_S
 from cluster.settings import Address
 from exchange.http_client import get_json, get_text
 from exchange.output import say

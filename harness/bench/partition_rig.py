@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.config import file as configuration
 from exchange.config.file import Config
 from exchange.config.partitions import table_text, usual_ports

@@ -10,7 +10,7 @@ from functools import partial
 from itertools import count
 from typing import Any, Final
 
-from cluster import system
+from cluster.machine import system
 from cluster.settings import Address
 from exchange.output import say
 from harness.bench.figures import NS_PER_US, Facts, percentiles

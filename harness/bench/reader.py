@@ -13,8 +13,8 @@ from typing import Final
 
 import uvloop
 
-from cluster.build import run_module
 from cluster.client import ClusterClient
+from cluster.machine.build import run_module
 from cluster.reader import EventReader
 from exchange.config import file as configuration
 from exchange.config.file import Config

@@ -13,12 +13,12 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster.admin import take_snapshot
 from cluster.client import ClusterClient, EventBatch
-from cluster.http import CONDITION_S
+from cluster.node.http import CONDITION_S
 from cluster.replica import Replica
 from cluster.snapshots.store import SnapshotStore
 from cluster.storage.disk import RealDisk
+from cluster.tools.admin import take_snapshot
 from exchange.config.members import DEFAULT_SYMBOLS
 from exchange.config.settings import client_tls, node_addresses
 from exchange.output import say

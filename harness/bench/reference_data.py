@@ -15,7 +15,7 @@ from collections.abc import Awaitable
 from pathlib import Path
 from typing import Final
 
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from exchange.config.file import Config
 from exchange.output import say
 from harness.bench.figures import Facts, host_facts

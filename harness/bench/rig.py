@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Any
 
-from cluster.admin import query
+from cluster.tools.admin import query
 from exchange.config.keys import toml_text
 from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import get_json

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final, NamedTuple
 
-from cluster.http import CONDITION_S
+from cluster.node.http import CONDITION_S
 from exchange.http_client import get_text
 from harness.bench.figures import Facts
 from harness.deadlines import scaled

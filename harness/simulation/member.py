@@ -9,20 +9,20 @@ from functools import partial
 from typing import Any, ClassVar
 
 import native
-from cluster.clients.port import ClientPort
+from cluster.client_port.port import ClientPort
 from cluster.codec import ClientFrame, CodecError, pack
 from cluster.consensus.guard import SafetyViolation
 from cluster.consensus.member import Consensus
 from cluster.consensus.raft import RaftCore
 from cluster.core import NodeCore, SitePart
-from cluster.forks import ChildFailed, Done
 from cluster.identity import Introductions
 from cluster.interface import AppliedBatch
+from cluster.machine.forks import ChildFailed, Done
+from cluster.node.fast_path_parts import add_steady_way
 from cluster.settings import NodeSettings
 from cluster.snapshots.node_storage import NodeStorage
 from cluster.snapshots.replay_process import Replayed, replay
 from cluster.snapshots.store import SnapshotStore, decode_snapshot, encode_snapshot
-from cluster.steady_parts import add_steady_way
 from cluster.storage.day_files import UnsyncedDayFiles
 from cluster.storage.event_store import EventStore, EventStoreError
 from cluster.storage.journal import FlushDone, FlushJob, Journal
@@ -197,7 +197,7 @@ class Member:
         self.world.after(delay_s, self.start)
 
     def _open(self, runtime: MemberRuntime) -> None:
-        """As cluster/node.py does it."""
+        """As cluster/node/node.py does it."""
         was_interrupted, self._was_interrupted = self._was_interrupted, True
         storage = NodeStorage(
             self.service,

@@ -29,7 +29,7 @@ from cluster.consensus.log_feed import LogFeed
 from cluster.consensus.observer import Observer
 from cluster.consensus.raft import RaftCore
 from cluster.identity import Introductions
-from cluster.leadership import Leadership
+from cluster.leader.leadership import Leadership
 from cluster.replica import Replica
 from cluster.sites import automatic, promotion, safety, second_disks, witness
 from cluster.sites import member as site_member

@@ -16,9 +16,9 @@ from typing import Any
 
 from cluster.clock import MESSAGES as CLOCK_MESSAGES
 from cluster.codec import decode_raft_message, frame, pack
+from cluster.fast_path import NO_WAY
 from cluster.identity import Introductions, PeerMismatch, PeerRemoved
 from cluster.settings import Address
-from cluster.steady import NO_WAY
 from cluster.transport import PeerLink
 from harness.simulation.world import Life, Violation, World
 

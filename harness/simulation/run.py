@@ -10,9 +10,9 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Any
 
-from cluster import system
 from cluster.consensus import disk_gate, guard, log_feed, raft
 from cluster.consensus.raft import RaftCore, use_clock
+from cluster.machine import system
 from cluster.snapshots import keeper
 from harness.simulation import epoch_scenarios, fault_scenarios, node_changes
 from harness.simulation.auditor import Auditor

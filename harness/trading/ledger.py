@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Final, NamedTuple
 
-from cluster import system
+from cluster.machine import system
 from oms.price import parse_price
 from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import (

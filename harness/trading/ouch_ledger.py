@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from cluster import system
+from cluster.machine import system
 from harness.trading.ledger import Ledger, Report, Request
 from oms.price import parse_price
 from protocols import ouch50

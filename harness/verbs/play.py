@@ -8,7 +8,7 @@ from typing import Final
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from exchange.commands.dates import clock_option
 from exchange.commands.nodes import by_partition, operator_name, partition_with
 from exchange.commands.options import (

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cluster.extras import how_to_install
+from cluster.machine.extras import how_to_install
 from exchange.commands.options import EXIT_USAGE, FILE, ExitWith, Failed, Function
 from exchange.output import report, say, wants_json
 from oms.price import parse_price

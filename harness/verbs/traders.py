@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cluster import system
+from cluster.machine import system
 from cluster.settings import Address
 from exchange import log, processes
 from exchange.commands.nodes import ask, by_partition, operator_name, partition_with

@@ -9,7 +9,7 @@ from itertools import zip_longest
 from math import inf
 from typing import Any, Final, TypeAlias
 
-from cluster import system
+from cluster.machine import system
 from harness.whole.client import Rows
 from harness.whole.registry import market_view, web_view
 from harness.whole.views import Gateway, MarketData

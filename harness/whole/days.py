@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Final
 
-from cluster import system
+from cluster.machine import system
 from harness.local import wait_for
 from harness.whole.world import BETWEEN_S, PATIENCE_S, World
 

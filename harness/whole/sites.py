@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Any, Final
 from unittest.mock import patch
 
-from cluster import system
+from cluster.machine import system
 from cluster.settings import Address, WaitForDisk
 from cluster.sites.member import SiteMember
 from exchange.config.file import Config

@@ -15,11 +15,12 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final, NamedTuple
 
-from cluster import admin, system
 from cluster.client import ClusterClient, EventBatch
 from cluster.codec import TOOL_PREFIX
 from cluster.errors import Superseded
+from cluster.machine import system
 from cluster.server.http_library import aiohttp
+from cluster.tools import admin
 from exchange.commands.options import EXIT_NO_QUORUM, EXIT_UNREACHABLE
 from exchange.commands.users import ROLES
 from exchange.config.file import Config, load

@@ -15,9 +15,9 @@ from collections.abc import Collection, Coroutine, Sequence
 from functools import partial
 from typing import Final
 
-from cluster import system
 from cluster.client import ClusterClient
 from cluster.gaps import Gap
+from cluster.machine import system
 from cluster.server.failures import report_failure
 from cluster.ticks import next_tick
 from marketdata.activity import LogActivity

@@ -1,4 +1,5 @@
-/* Counts orders and trades: BusinessCounter._count in posttrade/business.py is the reference. */
+/* Counts orders and trades: BusinessCounter._count in posttrade/business_metrics.py is the
+ * reference. */
 #include "records.h"
 #include "wire.h"
 

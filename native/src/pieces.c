@@ -93,7 +93,7 @@ static PyObject *finish_array(Output *items, size_t count)
     return finish_output(&array);
 }
 
-/* cluster.clients.readers.Reading.select */
+/* cluster.client_port.readers.Reading.select */
 PyObject *select_events(PyObject *Py_UNUSED(module), PyObject *args)
 {
     PyObject *packed;

@@ -1,5 +1,5 @@
 /* The object of the steady way, and the calls by which Python enters it. native/core.pyi and
- * cluster/steady.py have their contracts. */
+ * cluster/fast_path.py have their contracts. */
 #include "steady.h"
 
 #include <structmember.h>

@@ -109,7 +109,7 @@
     X(ClientFrame, commands) X(ClientFrame, first_number) X(ClientFrame, incarnation)              \
     X(Hello, client_id) X(Hello, incarnation) X(LogState, commit_index)
 
-/* What cluster/steady_parts.py gives besides the parts. It describes each. */
+/* What cluster/node/fast_path_parts.py gives besides the parts. It describes each. */
 #define GIVEN(X)                                                                                   \
     X(announce_commit) X(apply_packed) X(apply_timings) X(call_later) X(call_soon) X(crc32c)       \
     X(decode_batch) X(egress_timings) X(links) X(loop_time) X(monotonic) X(pack)                   \

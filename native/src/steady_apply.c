@@ -7,7 +7,7 @@
 
 enum { EVENTS_FRAME = 13, RECORD_HEAD = 40, SHAPE_BYTES = 2 };
 
-/* _head_of in cluster/sequencer.py */
+/* _head_of in cluster/leader/sequencer.py */
 size_t count_of_commands(Text commands, Text *shape)
 {
     Reader reader = reader_of(commands);

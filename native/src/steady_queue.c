@@ -1,5 +1,5 @@
-/* On the leader, commands wait and become a batch: cluster/leadership.py and cluster/sequencer.py
- * are the reference. */
+/* On the leader, commands wait and become a batch: cluster/leader/leadership.py and
+ * cluster/leader/sequencer.py are the reference. */
 #include "steady.h"
 
 /* --- the time of the log --- */

@@ -34,7 +34,7 @@ static bool observe_latency_s(Ref metrics, const Ref *values)
 }
 
 const TwinEntry timing_twins[] = {
-    {"cluster.timings.Timings.add", add_timing, 1},
+    {"cluster.machine.timings.Timings.add", add_timing, 1},
     {"gateway.metrics.GatewayMetrics.observe_latency_s", observe_latency_s, 1},
     {0},
 };

@@ -1,8 +1,8 @@
 """Reads whose cost grows with the state, divided into steps.
 
-A node runs the steps between other work (cluster/clients/long_answers.py), so the state may change
-between any two of them. A read must therefore copy a container before it iterates over it. Each row
-of its answer is consistent in itself, but later rows may be from later log entries.
+A node runs the steps between other work (cluster/client_port/long_answers.py), so the state may
+change between any two of them. A read must therefore copy a container before it iterates over it.
+Each row of its answer is consistent in itself, but later rows may be from later log entries.
 """
 
 from __future__ import annotations

@@ -17,11 +17,11 @@ from datetime import tzinfo
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
-from cluster import system
 from cluster.codec import LogFacts, Standing
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.folders import make_folder
 from cluster.gaps import Gap, Gaps
+from cluster.machine import system
+from cluster.machine.folders import make_folder
 from cluster.replica import Action
 from cluster.retention.client import ArchiveClient, Holding, NodeFailure
 from cluster.retention.keeper import Archived
@@ -44,7 +44,7 @@ from posttrade.archive.reading import Archive
 from posttrade.consumer import Unavailable
 from posttrade.dates import changes_at, with_changes
 from posttrade.follower import FIRST_WAIT_S, LONGEST_WAIT_S
-from posttrade.takeover import LaterEvents, Takeover
+from posttrade.restore_confirmation import LaterEvents, Takeover
 
 Supplement: TypeAlias = Callable[[int, int], Awaitable[dict[str, bytes]]]
 """Returns further files for the part with this first and last event. It may raise Unavailable."""

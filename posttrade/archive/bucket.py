@@ -17,8 +17,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from cluster import system
-from cluster.extras import missing_extra
+from cluster.machine import system
+from cluster.machine.extras import missing_extra
 from cluster.server.plain_text import plain
 from posttrade.archive.storage import Conflict, missing, sha256_of
 from posttrade.consumer import OutOfReach, Unavailable

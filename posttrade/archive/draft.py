@@ -16,9 +16,9 @@ from typing import Any, BinaryIO, Final
 
 import zstandard
 
-from cluster import system
 from cluster.codec import embedded, frame, unpack
-from cluster.folders import make_folder
+from cluster.machine import system
+from cluster.machine.folders import make_folder
 from cluster.server.small_files import write_file
 from cluster.storage.event_store import Record
 from native.events import kinds_in

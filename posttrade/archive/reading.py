@@ -10,10 +10,10 @@ from typing import Any, BinaryIO, Final, Protocol
 
 import zstandard
 
-from cluster import system
 from cluster.codec import MAX_FRAME_BYTES, CodecError, FrameReader, Position, Refusal, unpack
 from cluster.errors import ClientRefused
 from cluster.gaps import Gaps
+from cluster.machine import system
 from cluster.reader import ReadBatch
 from cluster.replica import Action
 from cluster.service import Event

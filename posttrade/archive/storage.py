@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Final, Protocol
 
-from cluster import system
+from cluster.machine import system
 from cluster.storage.disk import RealDisk
 from posttrade.archive.manifest import Damaged
 from posttrade.consumer import Unavailable

@@ -17,8 +17,8 @@ from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from typing import Final, NamedTuple, TypeAlias
 
-from cluster import system
 from cluster.codec import pack
+from cluster.machine import system
 from oms.events import Event
 from posttrade.audit.leaves import Tree
 from posttrade.audit.merkle import HASH_BYTES, TILE_HEIGHT, TILE_WIDTH, Tile, tile_of

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
-from cluster import system
+from cluster.machine import system
 from posttrade.audit.merkle import HASH_BYTES
 
 _ED25519: Final = b"\1"

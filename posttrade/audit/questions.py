@@ -20,10 +20,11 @@ from functools import partial
 from ssl import SSLContext
 from typing import Any, Final, NamedTuple
 
-from cluster import admin, system
 from cluster.directory import note_members, voters_among
 from cluster.errors import Unreachable
+from cluster.machine import system
 from cluster.settings import Address
+from cluster.tools import admin
 
 _FIRST_POLL_S: Final = 0.005
 _LONGEST_POLL_S: Final = 0.2

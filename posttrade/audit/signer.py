@@ -18,9 +18,9 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
-from cluster import system
 from cluster.access import EDGE_QUERY
 from cluster.codec import pack, unpack
+from cluster.machine import system
 from cluster.server.small_files import PRIVATE, is_missing_or_empty, write_file
 from cluster.server.tls import TlsError, client_context
 from cluster.settings import Address, TlsSettings

@@ -7,8 +7,8 @@ import socket
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from cluster import system
 from cluster.codec import pack, unpack
+from cluster.machine import system
 from cluster.member_view import configured_membership
 from cluster.membership import with_addresses
 from cluster.settings import NodeSettings

@@ -8,9 +8,9 @@ import logging
 from pathlib import Path
 from typing import Any, Final
 
-from cluster import system
 from cluster.access import EDGE_QUERY, TREE_QUERY
-from cluster.node import Node
+from cluster.machine import system
+from cluster.node.node import Node
 from cluster.server.failures import report_failure
 from cluster.settings import NodeSettings
 from cluster.snapshots.node_storage import NodeFolders

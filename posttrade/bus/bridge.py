@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from cluster import system
-from cluster.extras import missing_extra
 from cluster.gaps import Gap, Gaps
+from cluster.machine import system
+from cluster.machine.extras import missing_extra
 from cluster.reader import Position, ReadBatch
 from posttrade.bus.bookmark import Bookmark, Restore, decode, encode
 from posttrade.bus.formats import Topic
@@ -19,7 +19,7 @@ from posttrade.bus.records import KINDS, Record, Recorder, skipped
 from posttrade.bus.settings import BusSettings
 from posttrade.consumer import Consumer, Unavailable
 from posttrade.fence import Fence
-from posttrade.takeover import LaterEvents, Takeover
+from posttrade.restore_confirmation import LaterEvents, Takeover
 
 if TYPE_CHECKING:
     from posttrade.bus.broker import Broker

@@ -19,10 +19,10 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic, OffsetSpec
 
-from cluster import system
-from cluster.extras import EXTRAS, how_to_install
 from cluster.gaps import SHARD_NUMBERS
-from cluster.versions import is_older, lowest_of
+from cluster.machine import system
+from cluster.machine.extras import EXTRAS, how_to_install
+from cluster.machine.versions import is_older, lowest_of
 from posttrade.bus.formats import VERSION, Topic
 from posttrade.bus.records import SMALLEST_LIMIT_BYTES, Record
 from posttrade.bus.settings import BusSettings

@@ -6,10 +6,10 @@ from collections.abc import Coroutine
 from contextlib import aclosing
 from typing import Any, NamedTuple, TypeVar
 
-from cluster import system
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.gaps import Gaps
+from cluster.machine import system
 from cluster.reader import EventReader, Position
 from oms.queries.public_facts import LOCATES_PER_ANSWER
 from posttrade.consumer import Unavailable

@@ -21,7 +21,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
-from cluster import system
+from cluster.machine import system
 from cluster.storage.database import statement_remedy
 from oms.identifiers import lei_problem
 from posttrade.consumer import Unavailable

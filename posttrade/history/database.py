@@ -28,7 +28,7 @@ from cluster.storage.database import (
 from posttrade.consumer import Unavailable
 from posttrade.history.recorder import Recorded
 from posttrade.history.rows import CROSS_TYPES, WIDTHS, Bust, Day, Series, Trade
-from posttrade.missed import Missed, marks_in
+from posttrade.missed_events import Missed, marks_in
 from protocols.binaryfile import frame
 
 FILE_NAME: Final = "days.db"

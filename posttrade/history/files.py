@@ -15,8 +15,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
-from cluster import system
-from cluster.folders import make_folder
+from cluster.machine import system
+from cluster.machine.folders import make_folder
 from cluster.server.small_files import write_file
 
 TABLES: Final = ("trades", "quotes", "candles")

@@ -15,7 +15,7 @@ from oms.local_time import time_text
 from oms.price import decimal_text
 from posttrade.history.database import Database, Row
 from posttrade.history.rows import Series
-from posttrade.missed import NEVER_NS, Missed
+from posttrade.missed_events import NEVER_NS, Missed
 
 _TOKEN: Final = re.compile(r"(\d{1,18}|[1-8]\d{18}):(\d{1,18}):(.+)", re.ASCII)
 

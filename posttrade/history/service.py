@@ -16,8 +16,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
 
-from cluster import system
-from cluster.cores import move_helper
+from cluster.machine import system
+from cluster.machine.cores import move_helper
 from cluster.server.failures import report_failure
 from cluster.server.http_library import web
 from cluster.server.http_server import in_turn
@@ -33,7 +33,7 @@ from posttrade.history.files import FILE_TYPES, File, Files, FileType, offered_t
 from posttrade.history.pages import Selection, gap_as_json, page
 from posttrade.history.recorder import closing_messages
 from posttrade.history.rows import Day, Series
-from posttrade.missed import Missed
+from posttrade.missed_events import Missed
 
 INTERVAL_S: Final = 2.0
 RETRY_S: Final = 30.0

@@ -15,8 +15,8 @@ from datetime import date
 from pathlib import Path
 from typing import Final
 
-from cluster import system
-from cluster.folders import make_folder
+from cluster.machine import system
+from cluster.machine.folders import make_folder
 from cluster.reader import Position, ReadBatch
 from cluster.storage.database import open_database
 from oms.calendar import Calendar
@@ -25,7 +25,7 @@ from posttrade.dates import changes_in
 from posttrade.history.database import FILE_NAME, MIGRATIONS, Database, explained
 from posttrade.history.files import Files
 from posttrade.history.recorder import KINDS, Recorder
-from posttrade.missed import Missed, prepare_marks
+from posttrade.missed_events import Missed, prepare_marks
 
 CHECKPOINT_S: Final = 10.0
 CHECKPOINT_SHARE: Final = 0.02

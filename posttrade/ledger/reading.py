@@ -15,7 +15,7 @@ from posttrade.clearing.state import LAYOUTS, RECORDS, SKIPPED, Member, State
 from posttrade.consumer import Unavailable
 from posttrade.ledger import schema
 from posttrade.ledger.schema import LedgerPosition
-from posttrade.missed import Missed
+from posttrade.missed_events import Missed
 from posttrade.store.database import Database, Parameters
 from posttrade.store.values import storable
 

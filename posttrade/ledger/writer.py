@@ -26,13 +26,13 @@ from posttrade.ledger import gaps, reading, saving
 from posttrade.ledger.debt_statements import LOAN, NOTHING, Findings, findings
 from posttrade.ledger.receivables import Row, receivable_rows
 from posttrade.ledger.schema import PAGE_TRANSFERS, LedgerPosition, shared_names
-from posttrade.missed import Missed
+from posttrade.missed_events import Missed
+from posttrade.restore_confirmation import LaterEvents, Takeover
 from posttrade.same_history import UNLESS_RESET
 from posttrade.store import lost_rows, union_views, upkeep
 from posttrade.store.connect import connect, read_store
 from posttrade.store.database import WAS_EMPTY, Database, Location, StoreState
 from posttrade.store.zones import calendar_in
-from posttrade.takeover import LaterEvents, Takeover
 
 TRANSFERS_PER_COMMIT: Final = 1 << 16
 """Of a settlement run. The store's writer gets its turn between two commits."""

@@ -14,8 +14,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, TypeVar
 
-from cluster import system
-from cluster.folders import make_folder
+from cluster.machine import system
+from cluster.machine.folders import make_folder
 from cluster.reader import Position
 from cluster.server.small_files import PRIVATE
 from cluster.storage.database import (

@@ -19,8 +19,8 @@ from datetime import UTC
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster import system
 from cluster.errors import ClientRefused
+from cluster.machine import system
 from cluster.server import bugs
 from cluster.server.http_library import web
 from cluster.waits import wait_at_most

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import aiosmtplib
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.plain_text import plain
 from posttrade.notifications.messages import Type, subject_of
 from posttrade.notifications.outbox import Delivery, Outcome, Result

@@ -12,8 +12,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster import system
 from cluster.errors import ClientRefused
+from cluster.machine import system
 from posttrade.consumer import Unavailable
 from posttrade.follower import ConsumerRunner
 from posttrade.notifications import messages

@@ -28,7 +28,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cluster import system
+from cluster.machine import system
 from cluster.reader import Position
 from posttrade.notifications.database import (
     ALL_OTHERS,

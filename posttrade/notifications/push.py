@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from yarl import URL
 
-from cluster import system
+from cluster.machine import system
 from posttrade.notifications.messages import Type, subject_of
 from posttrade.notifications.outbox import Delivery
 from posttrade.notifications.targets import Forbidden

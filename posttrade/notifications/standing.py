@@ -13,9 +13,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster import system
 from cluster.access import EVERYBODY
 from cluster.errors import ClientRefused
+from cluster.machine import system
 from cluster.reader import EventReader
 from oms.queries.standing import NAMES_PER_QUERY
 from posttrade.consumer import Unavailable

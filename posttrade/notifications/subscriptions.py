@@ -12,7 +12,7 @@ import sqlite3
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
-from cluster import system
+from cluster.machine import system
 from oms.local_time import time_text
 from oms.price import format_price
 from posttrade.gateway_port import Refusal

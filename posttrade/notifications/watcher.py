@@ -35,7 +35,7 @@ from posttrade.notifications.database import (
 from posttrade.notifications.messages import Alert, Message, Topic
 from posttrade.notifications.outbox import Outbox
 from posttrade.notifications.settings import NotificationSettings
-from posttrade.takeover import LaterEvents, Takeover
+from posttrade.restore_confirmation import LaterEvents, Takeover
 
 _OF_ACCOUNTS: Final[dict[int, tuple[Topic, Callable[[int, int, Any], Message]]]] = {
     **dict.fromkeys(FILLS, (Topic.FILLS, messages.fill)),

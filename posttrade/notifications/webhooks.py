@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from yarl import URL
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import aiohttp
 from cluster.server.tls import reason
 from posttrade.notifications import push

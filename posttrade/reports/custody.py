@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
-from cluster import system
+from cluster.machine import system
 from oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
 from oms.settlement_dates import date_text
 from posttrade.clearing.ledger import CASH, Code, Kind

@@ -14,7 +14,7 @@ from contextlib import suppress
 from datetime import date, timedelta
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cluster import system
+from cluster.machine import system
 from matching.types import BUY
 from oms.accounts.statement import trade_note
 from oms.events import BookingReason

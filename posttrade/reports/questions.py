@@ -7,7 +7,7 @@ from functools import partial
 from importlib import import_module
 from typing import Any, Final, TypeAlias
 
-from cluster import system
+from cluster.machine import system
 from posttrade.reports import equity, lists, old_rows, search, statements, sums
 from posttrade.reports.selection import Selection, Store
 from posttrade.store.connect import read_store

@@ -11,7 +11,7 @@ from contextlib import closing
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.tls import reason
 from cluster.settings import Address
 from posttrade.consumer import Unavailable

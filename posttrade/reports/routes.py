@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from itertools import islice
 from typing import Any, Final, TypeAlias
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import web
 from posttrade.consumer import Unavailable
 from posttrade.gateway_port import Caller, PortRoute, Refusal

@@ -7,7 +7,7 @@ from functools import cached_property
 from typing import Final, NamedTuple
 
 from matching.types import Side
-from posttrade.missed import Missed, touching
+from posttrade.missed_events import Missed, touching
 from posttrade.store.database import Database, StoreState
 from posttrade.store.schema import Dialect
 from posttrade.store.values import storable

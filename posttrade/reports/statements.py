@@ -15,7 +15,7 @@ from matching.types import BUY
 from oms.accounts.statement import CASH, Line, Statement, trade_note, with_opening
 from oms.events import BookingReason, Event, EventKind, ExecutionBusted, OrderExecuted
 from posttrade.ledger import reading
-from posttrade.missed import Missed
+from posttrade.missed_events import Missed
 from posttrade.reports.selection import NEVER_NS, Store, Where
 from posttrade.store.database import Row
 

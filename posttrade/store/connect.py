@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
-from cluster.extras import missing_extra
+from cluster.machine.extras import missing_extra
 from posttrade.consumer import Unavailable
 from posttrade.same_history import foreign_store
 from posttrade.store.database import Database, Location

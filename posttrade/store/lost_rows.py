@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from datetime import UTC
 from itertools import count
 
-from cluster import system
 from cluster.gaps import Gaps
+from cluster.machine import system
 from posttrade.store.database import Database
 from posttrade.store.schema import BUSTS, TRADES, Table
 

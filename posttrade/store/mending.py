@@ -11,7 +11,7 @@ from datetime import UTC
 
 from oms.calendar import Calendar
 from oms.events import Event
-from posttrade.missed import Missed
+from posttrade.missed_events import Missed
 from posttrade.store import schema as tables
 from posttrade.store.database import Database
 from posttrade.store.mapping import ORDER_CHANGES, Carry, Mapper

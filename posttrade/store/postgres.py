@@ -21,7 +21,7 @@ from psycopg.conninfo import conninfo_to_dict
 from psycopg.pq import TransactionStatus
 
 import native
-from cluster import versions
+from cluster.machine import versions
 from posttrade.consumer import Unavailable
 from posttrade.fence import Fence
 from posttrade.store.database import FENCES, TOO_MANY_DAYS, Database, Location, Parameters, Row

@@ -7,10 +7,10 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, suppress
 from typing import Final, Protocol, runtime_checkable
 
-from cluster import system
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
 from cluster.gaps import Gaps
+from cluster.machine import system
 from cluster.reader import EventReader, Position, ReadBatch
 from posttrade.consumer import EventSource
 from posttrade.dates import ZoneChanges, changes_at

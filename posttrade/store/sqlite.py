@@ -14,7 +14,7 @@ from operator import iadd
 from typing import Final
 
 import native
-from cluster.folders import make_folder
+from cluster.machine.folders import make_folder
 from cluster.storage.database import statement_remedy, usual_syncing
 from posttrade.consumer import Unavailable
 from posttrade.store.database import Database, Location, Parameters, Row

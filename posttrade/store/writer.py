@@ -9,13 +9,14 @@ from dataclasses import asdict
 from datetime import UTC, tzinfo
 from typing import Any, Final
 
-from cluster import system
 from cluster.gaps import Gaps
+from cluster.machine import system
 from cluster.reader import Position, ReadBatch
 from oms.calendar import Calendar
 from posttrade.consumer import SkippingConsumer, Unavailable
 from posttrade.dates import ZoneChanges
-from posttrade.missed import Missed
+from posttrade.missed_events import Missed
+from posttrade.restore_confirmation import LaterEvents, Takeover
 from posttrade.same_history import foreign_store
 from posttrade.store import lost_rows, union_views, upkeep
 from posttrade.store import schema as tables
@@ -24,7 +25,6 @@ from posttrade.store.database import WAS_EMPTY, Database, Location, Row, StoreSt
 from posttrade.store.mapping import KINDS, ORDER_CHANGES, Carry, Mapper, Memory
 from posttrade.store.values import compact_json
 from posttrade.store.zones import calendar_in, save_changes
-from posttrade.takeover import LaterEvents, Takeover
 
 _ALERT_S: Final = 3_600.0
 

@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import Any, Final
 from zoneinfo import ZoneInfo
 
-from cluster import system
+from cluster.machine import system
 from cluster.storage.database import open_to_read, version_of
 from oms.operators.cases import FORMATS, NO_OUTCOME, OUTCOMES, is_plain_text, problem_of
 from oms.operators.surveillance import CLOSE
 from posttrade.consumer import Unavailable
-from posttrade.missed import marks_in
+from posttrade.missed_events import marks_in
 from posttrade.surveillance import case_files, cases
 from posttrade.surveillance.database import MIGRATIONS, explained, prepare_cases
 from posttrade.surveillance.notes import Settings

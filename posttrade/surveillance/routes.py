@@ -11,7 +11,7 @@ import json
 from pathlib import Path
 from typing import Any, Final
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import web
 from posttrade.consumer import Unavailable
 from posttrade.gateway_port import Caller, PortRoute, Refusal

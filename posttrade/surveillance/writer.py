@@ -13,14 +13,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from cluster import system
-from cluster.folders import make_folder
 from cluster.gaps import Gaps
+from cluster.machine import system
+from cluster.machine.folders import make_folder
 from cluster.reader import Position, ReadBatch
 from cluster.storage.database import open_database
 from oms.state.snapshots.snapshot import without_collector
 from posttrade.consumer import SkippingConsumer, Unavailable
-from posttrade.missed import Missed, prepare_marks
+from posttrade.missed_events import Missed, prepare_marks
 from posttrade.surveillance import cases, checkpoints, questions
 from posttrade.surveillance.database import (
     MIGRATIONS,

@@ -7,7 +7,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from cluster.extras import missing_extra
+from cluster.machine.extras import missing_extra
 from replicated_exchange.backtest.result import Result
 from replicated_exchange.backtest.views import clock
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final, Self, TypeVar, Unpack
 from urllib.parse import quote
 
-from cluster import system
+from cluster.machine import system
 from protocols.event_positions import PATTERN, later, reaches
 from replicated_exchange.clients import values
 from replicated_exchange.clients.errors import ExchangeError, Rejected, Unavailable, UpdatesLost

@@ -14,7 +14,7 @@ import ssl
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from cluster import system
+from cluster.machine import system
 from cluster.settings import Address
 from cluster.waits import wait_at_most
 from gateway.fix.connection import Connection

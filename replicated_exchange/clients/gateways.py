@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import aiohttp
 from protocols.event_positions import Position, later, reaches
 from replicated_exchange.clients.errors import ExchangeError, OutcomeUnknown, Rejected, Unavailable

@@ -11,8 +11,8 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
-from cluster import system
 from cluster.identity import new_cluster_id
+from cluster.machine import system
 from cluster.server.small_files import PRIVATE, write_file
 from exchange.config.file import CSV_LISTS, FILE_NAME, LISTS, TABLES, Config, load, resolved
 from exchange.config.keys import ConfigError

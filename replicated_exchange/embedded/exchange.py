@@ -17,7 +17,7 @@ from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Self
 
-from cluster import system
+from cluster.machine import system
 from cluster.settings import Address
 from exchange.config.file import FILE_NAME, Config
 from exchange.config.process_table import FIX, NODE, WEB

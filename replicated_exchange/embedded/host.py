@@ -16,7 +16,7 @@ from importlib import import_module
 from random import Random
 from typing import Any, Final, TypeVar
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.failures import report_failure
 from replicated_exchange.embedded.clock import (
     VirtualClock,

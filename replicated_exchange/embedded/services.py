@@ -10,8 +10,9 @@ from datetime import UTC, time, timedelta
 from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
-from cluster import process_metrics, system
-from cluster.http import CONDITION_S
+from cluster import process_metrics
+from cluster.machine import system
+from cluster.node.http import CONDITION_S
 from cluster.server import bugs
 from cluster.server.http_library import forget_servers
 from exchange import pairs, processes
@@ -38,7 +39,7 @@ from replicated_exchange.embedded.loop import EmbeddedLoop
 from replicated_exchange.embedded.service import RunningService
 
 if TYPE_CHECKING:
-    from cluster.node import Node
+    from cluster.node.node import Node
 
 PATIENCE_S: Final = 60.0
 _FIRST_POLL_S: Final = 0.001

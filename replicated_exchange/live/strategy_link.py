@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 from zoneinfo import ZoneInfo
 
-from cluster import system
+from cluster.machine import system
 from matching.types import BUY, Side, TimeInForce
 from oms.terms import NO_TERMS, Instruction
 from protocols.event_positions import Position, reaches

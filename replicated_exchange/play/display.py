@@ -10,7 +10,7 @@ from typing import Any, Final
 from rich.console import Console
 from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeRemainingColumn
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.plain_text import plain
 from exchange.output import Table, say
 from replicated_exchange.play.fidelity import table_values

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.tls import reason
 from cluster.settings import Address
 from gateway.fix.application.requests import NOT_AVAILABLE

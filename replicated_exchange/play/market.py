@@ -8,7 +8,8 @@ from collections.abc import Awaitable, Callable
 from math import gcd
 from typing import Any, Final, TypeVar
 
-from cluster import admin, system
+from cluster.machine import system
+from cluster.tools import admin
 from exchange.config.file import Config
 from exchange.config.members import InstrumentSection
 from exchange.config.settings import client_tls, node_addresses

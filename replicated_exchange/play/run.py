@@ -7,7 +7,7 @@ import contextlib
 import signal
 from typing import Any, Final, NamedTuple
 
-from cluster.admin import NoQuorum, Unreachable
+from cluster.tools.admin import NoQuorum, Unreachable
 from exchange.output import first_lines, listed, say, warn
 from oms.price import format_price
 from replicated_exchange.play.display import progress

@@ -9,7 +9,7 @@ from typing import Any
 from node_stand_ins import FakeHost, batch
 from snapshot_lab import ManualRuntime, MemoryDisk
 
-from cluster.clients.port import ClientPort
+from cluster.client_port.port import ClientPort
 from cluster.codec import FrameKind, FrameReader, frame, unpack
 from cluster.settings import Address
 from cluster.storage.event_store import EventStore

@@ -15,10 +15,11 @@ import pytest
 from node_process import FAULTS, NODES, fault_path, node_settings
 from support.embedded import new_embedded_exchange
 
-from cluster import admin, system
 from cluster.client import ClusterClient, EventBatch
+from cluster.machine import system
 from cluster.settings import Address
-from cluster.verify import verify
+from cluster.tools import admin
+from cluster.tools.verify import verify
 from exchange.config.settings import node_addresses
 from exchange.service.replicated import ExchangeService
 from harness.deadlines import on_this_loop, scaled

@@ -19,7 +19,7 @@ from typing import Any
 import uvloop
 
 from cluster.codec import pack
-from cluster.node import Node
+from cluster.node.node import Node
 from cluster.settings import Address, NodeSettings
 from cluster.storage import disk
 from cluster.storage.disk import RealDiskFile

@@ -15,7 +15,7 @@ from unittest.mock import patch
 
 import msgpack
 
-from cluster.clients.port import ClientConnection
+from cluster.client_port.port import ClientConnection
 from cluster.codec import MAX_FRAME_BYTES, decode_raft_message
 from cluster.server.limited_log import LimitedLog
 from cluster.transport import _Link

@@ -9,7 +9,7 @@ from pathlib import Path
 from node_stand_ins import FakeHost
 from snapshot_lab import MemoryDisk
 
-from cluster.clients.port import ClientPort
+from cluster.client_port.port import ClientPort
 from cluster.interface import AppliedBatch
 from cluster.reader import EventReader
 from cluster.runtime import LiveRuntime

@@ -7,12 +7,12 @@ from collections.abc import Callable
 
 import pytest
 
-from cluster import admin
-from cluster.admin import Unreachable
 from cluster.codec import FrameKind, FrameReader, Query, decode_client_frame, frame
 from cluster.directory import NodeDirectory
 from cluster.membership import Member, Membership
 from cluster.settings import Address
+from cluster.tools import admin
+from cluster.tools.admin import Unreachable
 
 FACTS = {"node_id": 1, "ready": True, "term": 1, "applied_index": 1}
 ANSWERS = {"status": FACTS, "grants": [("operator", "operator", ())]}

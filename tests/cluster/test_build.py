@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 import native
-from cluster.build import run_module
+from cluster.machine.build import run_module
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -7,8 +7,8 @@ from contextlib import closing
 import pytest
 from local_cluster import Cluster, EmbeddedCluster, Load, until
 
-from cluster import admin
 from cluster.client import ClusterClient, EventBatch
+from cluster.tools import admin
 from oms.accounts.limits import Scope, Status
 from oms.commands import CancelOrders, CommandKind, EnterOrder, SetStatus
 from oms.events import EventKind

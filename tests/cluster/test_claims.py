@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.clients.claims import Claims
+from cluster.client_port.claims import Claims
 from cluster.codec import Claim, CodecError, FrameKind, decode_client_frame, pack
 
 

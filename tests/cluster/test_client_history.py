@@ -9,7 +9,7 @@ from node_stand_ins import FakeHost, FakeTransport, store_with_a_hole
 from snapshot_lab import ManualRuntime, MemoryDisk
 
 from cluster.client import ClientRefused, ClusterClient, EventBatch, NodeLink
-from cluster.clients.port import ClientPort
+from cluster.client_port.port import ClientPort
 from cluster.codec import FROM_OLDEST_EVENT
 from cluster.settings import Address
 from oms.commands import CommandKind

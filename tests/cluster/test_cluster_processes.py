@@ -13,11 +13,11 @@ import pytest
 from local_cluster import ALSO_IN_PROCESSES, Load, LocalCluster, until, verified_cluster
 from node_process import LONG_ENTRY_MARK, LONG_ENTRY_S, NODES
 
-from cluster import admin
 from cluster.client import ClusterClient, ConnectionState
 from cluster.storage.disk import RealDisk
 from cluster.storage.journal import JournalError
 from cluster.storage.marker import read_marker
+from cluster.tools import admin
 from harness.deadlines import scaled
 from oms.commands import CommandKind, SetTradingState
 from oms.events import TradingState

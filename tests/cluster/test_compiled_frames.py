@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 import native
-from cluster.clients import event_frames as frames
+from cluster.client_port import event_frames as frames
 from cluster.codec import CodecError, pack, unpack
 from cluster.interface import AppliedBatch
 from cluster.submissions import reader_of

@@ -11,7 +11,7 @@ from node_twins import compare
 
 import native
 from cluster.client import ClusterClient
-from cluster.node import Node, NodeFailed
+from cluster.node.node import Node, NodeFailed
 from exchange.service.replicated import ExchangeService
 from harness.simulation.mutants import steady_way_without, why_not
 from harness.simulation.run import run_seed, steady_kind

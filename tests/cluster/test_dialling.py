@@ -14,9 +14,10 @@ import uvloop
 from members import member
 from node_process import address
 
-from cluster import admin, client, transport
+from cluster import client, transport
 from cluster.client import ClusterClient, ConnectionState, NodeLink
 from cluster.codec import TEMPORARY, FrameKind, FrameReader, frame, unpack
+from cluster.tools import admin
 from cluster.transport import PeerNetwork
 from harness.deadlines import scaled
 from oms.commands import ClockTick, CommandKind

@@ -17,8 +17,8 @@ from tls_lab import Certificates
 import native
 from cluster import reader as reader_module
 from cluster.access import Grant, Role
-from cluster.clients.readers import PIECE_EVENTS, PIECE_RECORDS
-from cluster.clients.slots import SAME_READER_MAX
+from cluster.client_port.readers import PIECE_EVENTS, PIECE_RECORDS
+from cluster.client_port.slots import SAME_READER_MAX
 from cluster.codec import FrameKind, Refusal
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.reader import Extent, Position

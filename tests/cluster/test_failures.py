@@ -14,7 +14,7 @@ import pytest
 import uvloop
 from node_process import node_settings
 
-from cluster.node import Node
+from cluster.node.node import Node
 from cluster.resolver import Resolver
 from cluster.server.failures import (
     handle_failures,

@@ -18,8 +18,8 @@ import pytest
 import uvloop
 from local_cluster import until
 
-from cluster import forks
-from cluster.forks import ChildFailed
+from cluster.machine import forks
+from cluster.machine.forks import ChildFailed
 from cluster.runtime import LiveRuntime
 from harness.deadlines import scaled
 from replicated_exchange.embedded.ports import free_port
@@ -187,7 +187,7 @@ def test_a_fork_that_the_kernel_refuses_is_a_failure_like_any_other(call, code, 
 
 NODE = """
 import os, signal, sys, time
-from cluster.forks import Forks
+from cluster.machine.forks import Forks
 def work():
     open(sys.argv[1] + ".new", "w").write(str(os.getpid()))
     os.rename(sys.argv[1] + ".new", sys.argv[1])

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster import garbage
-from cluster.garbage import EVENTS_PER_COLLECTION, IncrementalGc, no_collection
+from cluster.machine import garbage
+from cluster.machine.garbage import EVENTS_PER_COLLECTION, IncrementalGc, no_collection
 
 
 @pytest.fixture

@@ -16,11 +16,11 @@ from local_cluster import LocalCluster, until
 from node_process import node_settings
 
 from cluster.consensus.member import Consensus
-from cluster.http import NodeHttp
-from cluster.node import Node
+from cluster.machine.timings import Pauses
+from cluster.node.http import NodeHttp
+from cluster.node.node import Node
 from cluster.settings import Address
 from cluster.status import Condition, Progress, not_ready
-from cluster.timings import Pauses
 from exchange.service.replicated import ExchangeService
 from harness.deadlines import scaled
 from replicated_exchange.embedded.ports import free_base_port, free_port
@@ -259,7 +259,7 @@ def test_a_node_that_replays_its_journal_answers(
 
 def test_the_process_ends_even_if_it_has_no_descriptor_left():
     program = (
-        "import resource; from cluster.pages import _end; "
+        "import resource; from cluster.node.pages import _end; "
         "resource.setrlimit(resource.RLIMIT_NOFILE, (3, 3)); _end()"
     )
     assert (

@@ -7,8 +7,8 @@ from collections import Counter
 import pytest
 from local_cluster import NODES, EmbeddedCluster, Load
 
-from cluster import system
 from cluster.consensus.member import Consensus
+from cluster.machine import system
 
 pytestmark = pytest.mark.embedded
 

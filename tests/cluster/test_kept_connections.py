@@ -11,12 +11,13 @@ import uvloop
 from port_lab import port_lab
 from tls_lab import Certificates
 
-from cluster import admin, kept_connections
+from cluster import kept_connections
 from cluster.codec import TEMPORARY, FrameKind, FrameReader, decode_client_frame, frame
 from cluster.errors import NoQuorum, Unreachable
 from cluster.kept_connections import AGE_S_MAX, IDLE_MAX, IDLE_S, QueryConnection
 from cluster.server.tls import client_context
 from cluster.settings import Address
+from cluster.tools import admin
 
 
 @pytest.fixture

@@ -5,9 +5,9 @@ import asyncio
 import pytest
 from port_lab import port_lab
 
-from cluster import admin
-from cluster.clients.long_answers import SLICE_S, WAITING_MAX, LongAnswers
+from cluster.client_port.long_answers import SLICE_S, WAITING_MAX, LongAnswers
 from cluster.codec import pack, unpack
+from cluster.tools import admin
 from harness.deadlines import scaled
 
 

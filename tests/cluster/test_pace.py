@@ -2,7 +2,7 @@
 
 from snapshot_lab import ManualRuntime
 
-from cluster.pace import Pace
+from cluster.leader.pace import Pace
 from exchange.service.replicated import ExchangeService
 from oms.commands import CommandKind as Kind
 from oms.state.work import JobKind

@@ -7,9 +7,9 @@ import pytest
 import uvloop
 from node_process import node_settings
 
-from cluster import admin
-from cluster.clients.slots import UNIDENTIFIED_MAX
-from cluster.node import Node
+from cluster.client_port.slots import UNIDENTIFIED_MAX
+from cluster.node.node import Node
+from cluster.tools import admin
 from exchange.service.replicated import ExchangeService
 from replicated_exchange.embedded.ports import free_base_port
 

@@ -72,7 +72,7 @@ class LiveNode:
         )
 
     async def start(self) -> None:
-        """Start on what is there, as cluster/node.py does it."""
+        """Start on what is there, as cluster/node/node.py does it."""
         storage = NodeStorage(
             ExchangeService, self.disk, NodeFolders(self.folder, {}), segment_bytes=SEGMENT_BYTES
         )

@@ -8,9 +8,9 @@ import signal
 import pytest
 from local_cluster import EmbeddedCluster, Load, until
 
-from cluster import admin
 from cluster.client import ClusterClient
 from cluster.reader import EventReader
+from cluster.tools import admin
 from harness.deadlines import scaled
 
 pytestmark = pytest.mark.embedded

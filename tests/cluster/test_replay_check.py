@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from keeper_lab import FOLDERS, LENGTH, STORY, Lab
 
-from cluster.forks import ChildFailed
+from cluster.machine.forks import ChildFailed
 from cluster.snapshots.node_storage import NodeFolders
 from cluster.snapshots.replay_check import ReplayCheck, ReplicaDiverged
 from cluster.snapshots.replay_process import ReplayProcess, replay

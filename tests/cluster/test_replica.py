@@ -10,8 +10,8 @@ from cluster.codec import (
     decode_batch,
     opening_frame,
 )
+from cluster.leader.sequencer import Sequencer
 from cluster.replica import CLIENTS_MAX, Replica
-from cluster.sequencer import Sequencer
 from exchange.service.replicated import ExchangeService
 from oms.events import EventKind
 from oms.version import RULES_VERSION

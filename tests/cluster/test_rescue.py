@@ -11,12 +11,12 @@ from click.testing import CliRunner
 from rescue_lab import COMMITTED, DISK, ENTRIES, STORY, TERM, node_folder
 
 from cluster.new_history import TERM_STEP
-from cluster.rescue import RescueError, check_target, inspect, make_member, stopped
 from cluster.snapshots.install import MARKER
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from cluster.storage.journal import Journal
 from cluster.storage.marker import FILE_NAME, counts_as_voter, read_marker
-from cluster.verify import verify
+from cluster.tools.rescue import RescueError, check_target, inspect, make_member, stopped
+from cluster.tools.verify import verify
 from exchange.cli import cli
 from exchange.commands.options import ExitWith
 from exchange.service.replicated import ExchangeService

@@ -29,8 +29,8 @@ from node_process import NODES
 from rescue_lab import node_folder
 from support.embedded import EmbeddedExchange, new_embedded_exchange, started, verb
 
-from cluster import system
 from cluster.client import ClusterClient, EventBatch
+from cluster.machine import system
 from cluster.server.tls import dial_options
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from cluster.storage.disk import RealDisk

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from cluster.codec import ClientFrame, decode_batch, opening_frame, pack_commands, unpack_commands
-from cluster.sequencer import ENTRY_NS, UNKNOWN_COMMAND_NS, Sequencer
+from cluster.leader.sequencer import ENTRY_NS, UNKNOWN_COMMAND_NS, Sequencer
 from exchange.service.replicated import ExchangeService
 from oms.version import RULES_VERSION
 

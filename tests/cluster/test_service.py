@@ -11,13 +11,13 @@ from local_cluster import until
 from node_process import NODES, node_settings
 from register_service import PUT, Register
 
-from cluster import admin
 from cluster.client import ClusterClient, EventBatch
 from cluster.codec import CodecError, pack_commands
-from cluster.node import Node
+from cluster.node.node import Node
 from cluster.settings import NodeSettings
 from cluster.submissions import reader_of
-from cluster.verify import verify
+from cluster.tools import admin
+from cluster.tools.verify import verify
 from replicated_exchange.embedded.ports import free_base_port
 
 

@@ -6,7 +6,7 @@ from random import Random
 from types import SimpleNamespace
 
 from cluster.codec import unpack
-from cluster.service_timer import CLIENTS_AWAITED_S, ServiceTimer
+from cluster.leader.service_timer import CLIENTS_AWAITED_S, ServiceTimer
 
 
 class Leader:

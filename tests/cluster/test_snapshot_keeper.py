@@ -8,7 +8,7 @@ import pytest
 from keeper_lab import AFTER_BYTES, FOLDERS, LENGTH, STORY, Lab
 from snapshot_lab import MemoryDisk, everything
 
-from cluster.forks import ChildFailed
+from cluster.machine.forks import ChildFailed
 from cluster.snapshots import keeper as keeper_module
 from cluster.snapshots.store import SnapshotStore, restore
 from cluster.storage import journal as journal_module

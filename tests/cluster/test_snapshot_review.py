@@ -23,7 +23,7 @@ from node_stand_ins import (
 from snapshot_lab import SNAPSHOTS, ManualRuntime, MemoryDisk, Story
 from support.replayed_snapshots import make_snapshot
 
-from cluster.clients.port import ClientPort
+from cluster.client_port.port import ClientPort
 from cluster.codec import FrameKind, decode_node_frame, frame
 from cluster.consensus import guard
 from cluster.settings import Address
@@ -35,7 +35,7 @@ from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EventStore
 from cluster.storage.journal import Journal
 from cluster.storage.segment import JournalError
-from cluster.verify import verify
+from cluster.tools.verify import verify
 from exchange.service.replicated import ExchangeService
 from harness.simulation.disk import PowerLoss
 from harness.simulation.options import Options

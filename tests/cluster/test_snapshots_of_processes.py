@@ -18,9 +18,10 @@ from local_cluster import (
 )
 from node_process import NODES
 
-from cluster import admin, system
 from cluster.client import ClusterClient, EventBatch
+from cluster.machine import system
 from cluster.snapshots.store import snapshot_index
+from cluster.tools import admin
 from harness.deadlines import scaled
 
 AFTER_BYTES = 64 << 10

@@ -5,8 +5,8 @@ from register_service import Register
 from snapshot_lab import ManualRuntime
 
 from cluster.codec import MARK_STATE, ClientFrame, encode_batch, opening_frame, pack_commands
-from cluster.forks import ChildFailed
 from cluster.hash_points import CHILDREN_MAX, MARKS_MAX, MarkGate, StateHashes
+from cluster.machine.forks import ChildFailed
 from cluster.replica import Replica, StateMark
 
 

@@ -1,6 +1,6 @@
 from cluster.client import ClusterClient
 from cluster.codec import FrameKind
-from cluster.timings import Pauses, Timings
+from cluster.machine.timings import Pauses, Timings
 from oms.commands import CloseSession, CommandKind
 
 

@@ -16,13 +16,14 @@ from members import introduction, member
 from node_process import NODES, node_settings
 from tls_lab import Certificates, answer, free_address
 
-from cluster import admin, transport
+from cluster import transport
 from cluster.client import ClientRefused, ClusterClient, ConnectionState
 from cluster.codec import FrameReader, frame, unpack
-from cluster.node import Node
+from cluster.node.node import Node
 from cluster.server import tls
 from cluster.server.tls import TlsError, client_context, server_context
 from cluster.settings import Address, NodeSettings, TlsSettings
+from cluster.tools import admin
 from cluster.transport import PeerNetwork
 from exchange.service.replicated import ExchangeService
 from harness.deadlines import scaled

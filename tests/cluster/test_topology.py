@@ -6,8 +6,8 @@ import json
 import re
 from typing import Any
 
-from cluster.metrics import _of_observers
-from cluster.topology import is_plain, lines, problems, topology, upgrade_advice
+from cluster.node.metrics import _of_observers
+from cluster.tools.topology import is_plain, lines, problems, topology, upgrade_advice
 from exchange.monitoring.dashboards import dashboards
 from exchange.monitoring.rules import rule_file
 from gateway.operations.health import _of_nodes

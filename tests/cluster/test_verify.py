@@ -14,7 +14,7 @@ from cluster.snapshots.store import SnapshotStore, snapshot_name
 from cluster.storage.disk import RealDisk
 from cluster.storage.journal import Journal, JournalError
 from cluster.storage.segment import MARK_BYTES
-from cluster.verify import VerifyReport, verify
+from cluster.tools.verify import VerifyReport, verify
 from exchange.service.replicated import ExchangeService
 
 SEGMENT_BYTES = 1024

@@ -16,7 +16,7 @@ from node_stand_ins import FakeHost
 from cluster.access import Grant, Role
 from cluster.codec import GRANT, IDENTIFY, MARK_STATE, OPERATE, TEMPORARY, FrameKind, pack
 from cluster.interface import AppliedBatch
-from cluster.node import known_queries
+from cluster.node.node import known_queries
 from cluster.server.tls import PeerRefused
 from exchange.service.replicated import ExchangeService
 from oms import commands as oms_commands

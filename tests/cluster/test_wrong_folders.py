@@ -12,7 +12,8 @@ import pytest
 from local_cluster import Cluster, EmbeddedCluster, Load, until
 from node_process import NODES
 
-from cluster import admin, system
+from cluster.machine import system
+from cluster.tools import admin
 
 pytestmark = pytest.mark.embedded
 

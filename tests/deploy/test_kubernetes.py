@@ -27,7 +27,7 @@ from kubernetes_lab import CHART, ROOT, ControlPlane, run, until
 from services.monitors import program
 from standardwebhooks import Webhook
 
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from cluster.settings import Address
 from exchange.config.file import load
 from exchange.healthcheck import check as fetch

@@ -27,9 +27,9 @@ from containers import (
 )
 from support.guide_reader import GUIDES, ROOT, Reader
 
-from cluster import admin
-from cluster.admin import Unreachable
 from cluster.settings import Address
+from cluster.tools import admin
+from cluster.tools.admin import Unreachable
 from exchange.healthcheck import check
 from exchange.http_client import get_json, is_ready, leader_of, node_statuses
 from exchange.journals import read_journals

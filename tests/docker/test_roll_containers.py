@@ -16,7 +16,7 @@ import pytest
 from containers import NODES, ROOT, Containers, compose_command, engine_is_there, run
 from support.next_release import NEXT_RULES
 
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from cluster.settings import Address
 from exchange.new_folder import SAMPLE_PRICES
 from harness.local import wait_for

@@ -10,7 +10,7 @@ from collections import Counter
 from contextlib import suppress
 from itertools import count
 
-from cluster import system
+from cluster.machine import system
 from protocols.fix import DATA_FIELD_OF_LENGTH, FixDecoder, check_sum, format_utc_timestamp
 
 _WHOLE = ["0", "-1", "1", "007", *map(str, (2**31, 2**32, 2**63 - 1, 2**63, 2**64, -(2**63) - 1))]

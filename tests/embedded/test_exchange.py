@@ -21,7 +21,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster import system
+from cluster.machine import system
 from harness.deadlines import scaled
 from protocols import fix
 from replicated_exchange import CommandFailed, EmbeddedError, Exchange
@@ -311,7 +311,7 @@ def test_the_fixture_is_fresh_reports_events_and_costs_other_runs_no_import(tmp_
         "def pytest_sessionstart():\n"
         "    assert not {'cluster', 'exchange', 'oms', 'asyncio'} & set(sys.modules)\n\n"
         "def pytest_sessionfinish():\n"
-        "    assert '@py_builtins' not in vars(sys.modules['cluster.node'])\n"
+        "    assert '@py_builtins' not in vars(sys.modules['cluster.node.node'])\n"
     )
     others = entry_points(group="pytest11").names - {"replicated_exchange"}  # some import asyncio
     line = [sys.executable, "-m", "pytest", "--strict-markers", *(f"-pno:{x}" for x in others)]

@@ -6,10 +6,10 @@ from collections import Counter
 import pytest
 
 from cluster.client import ClusterClient
-from cluster.clients.port import ClientConnection
+from cluster.client_port.port import ClientConnection
 from cluster.consensus.member import Consensus
-from cluster.http import NodeHttp
-from cluster.timings import Timings
+from cluster.machine.timings import Timings
+from cluster.node.http import NodeHttp
 from gateway.operations.server import OperationsSite
 from gateway.process import GatewayProcess
 from replicated_exchange import Exchange

@@ -29,8 +29,8 @@ from support.signup_lab import Inbox
 from support.web_lab import Key, WebLab
 
 import native
-from cluster import system
 from cluster.codec import batch_payload
+from cluster.machine import system
 from cluster.replica import Replica
 from cluster.server.http_library import aiohttp, web
 from cluster.storage.disk import RealDisk

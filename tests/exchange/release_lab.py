@@ -20,7 +20,7 @@ import pytest
 from support.embedded import EmbeddedExchange
 
 import native
-from cluster import system
+from cluster.machine import system
 from cluster.settings import Address
 from exchange.config.file import Config, load
 from harness.deadlines import scaled

@@ -12,7 +12,7 @@ from typing import Any
 
 from click.testing import CliRunner
 
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from exchange.commands.options import cli
 from harness.drill import Drill, run_drill
 from harness.local import (

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner, Result
 from edited_files import set_key
 
-from cluster import admin
+from cluster.tools import admin
 from exchange import exchange_ids
 from exchange.certificates import certificates_of
 from exchange.cli import cli

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cluster import admin
+from cluster.tools import admin
 from exchange import active_rules
 from exchange.active_rules import OldProgram, RulesCheck
 from exchange.config.file import load

@@ -8,7 +8,7 @@ import pytest
 from release_lab import AT_ANY_DATE, SECOND_NS, ExchangeAtDate, on_free_ports, unpacked
 from support.embedded import EmbeddedExchange, embedded_exchange, new_embedded_exchange, started
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.config.file import load
 from exchange.config.growth import with_new_partition
 from exchange.config.keys import ConfigError

@@ -21,7 +21,7 @@ from support.web_lab import WebLab
 from cluster.server.http_library import aiohttp
 from exchange.config.file import load
 from harness.local import WITH_WEB, wait_for
-from marketdata.candle_store import file_name
+from marketdata.candles.store import file_name
 
 WEB, MARKET_DATA = "gateway-web-1", "marketdata"
 NODES = ("node-1", "node-2", "node-3")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.backups import make
 from exchange.config.file import load
 from exchange.new_folder import write_exchange_folder

@@ -12,7 +12,7 @@ from support.embedded import (
     own_loop,
 )
 
-from cluster import system
+from cluster.machine import system
 from harness.deadlines import scaled
 from harness.local import wait_for
 from protocols.fix import FixDecoder, FixMessage, encode, format_utc_timestamp

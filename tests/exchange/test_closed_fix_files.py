@@ -10,7 +10,7 @@ from support.embedded import (
     embedded_exchange,
 )
 
-from cluster import system
+from cluster.machine import system
 from gateway.fix.session_layer.store import SessionStore
 from harness.local import wait_for
 from harness.report import settle

@@ -41,7 +41,7 @@ from gateway.ouch.client_session import SavedSession
 from gateway.ouch.saved_state import SESSION_FORMAT
 from gateway.ouch.stream import MessageStream
 from harness.deadlines import scaled
-from marketdata.candle_store import CandleStore, file_name
+from marketdata.candles.store import CandleStore, file_name
 from marketdata.trades import Break, Trade, packed
 
 JOURNAL = "gateway-web-1/events.db"

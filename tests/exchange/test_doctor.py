@@ -19,7 +19,7 @@ import pytest
 from click.testing import CliRunner
 from doctor_lab import CORES, CPUS, TUNING, failures, limits_text, machine_in, the_failure
 
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from exchange import certificates
 from exchange.cli import cli
 from exchange.config.file import load

@@ -9,7 +9,7 @@ import pytest
 from doctor_lab import failures, machine_in, the_failure
 from support.markdown import ROOT
 
-from cluster import versions
+from cluster.machine import versions
 from exchange.doctor.machine import Machine
 
 POST_TRADE = '[addresses]\nposttrade = "127.0.0.1:8095"\n'

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 from support.embedded import embedded_exchange
 
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from exchange.processes import pid_path, running_pid
 from harness.local import wait_for
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from support.embedded import EmbeddedExchange, new_embedded_exchange
 
-from cluster import system
+from cluster.machine import system
 from exchange.config.sections import Addresses
 from harness.drill import Drill, Story, run_drill
 from harness.local import wait_for

@@ -11,7 +11,7 @@ import pytest
 from support.typing_operator import Operator, refused
 from support.web_lab import Key, WebLab, web_lab
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.config.differences import differences
 from exchange.config.file import load
 from exchange.config.settings import client_tls, node_addresses

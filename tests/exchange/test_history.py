@@ -13,7 +13,7 @@ import pytest
 from cluster.codec import batch_payload
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from cluster.storage.disk import RealDisk
-from cluster.verify import verify
+from cluster.tools.verify import verify
 from exchange.config.settings import node_settings
 from exchange.service.replicated import ExchangeService
 from harness.bench.history import OrderFlow, write_history

@@ -16,7 +16,7 @@ factory_of(config, next(each for each in config.processes() if each.name == sys.
 print(*sys.modules)
 """
 SERVICES = {
-    "node-1": "cluster.node",
+    "node-1": "cluster.node.node",
     "gateway-fix": "gateway.fix.server",
     "gateway-ouch-1": "gateway.ouch.server",
     "gateway-web-1": "gateway.web.server",

@@ -12,7 +12,7 @@ from click.types import FloatParamType, IntParamType
 from support.all_commands import all_parameters, chosen, parsed
 from support.embedded import embedded_exchange
 
-from cluster import system
+from cluster.machine import system
 from exchange.command_tree import all_commands
 from exchange.commands import dates
 from exchange.commands.accounts import amount_of

@@ -14,7 +14,7 @@ def logged(tmp_path, message, *arguments, error=None):
     path = tmp_path / "node-1.log"
     handler = log.BackgroundHandler(log.LogFile(path), log.JsonFormatter("node-1"))
     info = error and (type(error), error, None)
-    record = logging.LogRecord("cluster.node", logging.ERROR, "", 0, message, arguments, info)
+    record = logging.LogRecord("cluster.node.node", logging.ERROR, "", 0, message, arguments, info)
     record.created, record.msecs = 1_800_000_000.25, 250
     handler.handle(record)
     handler.flush()
@@ -28,7 +28,7 @@ def test_a_line_has_its_fields_and_the_text_of_a_client_stays_text(tmp_path):
         "time": "2027-01-15T08:00:00.250Z",
         "level": "error",
         "process": "node-1",
-        "logger": "cluster.node",
+        "logger": "cluster.node.node",
         "message": f"{name} logs on",
         "exception": "ValueError: two\nlines",
     }

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.limited_log import LimitedLog
 from exchange import log
 from exchange.config.file import load
@@ -104,7 +104,7 @@ def test_strangers_cause_a_line_a_second(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     now_s = [1_000.0]
-    monkeypatch.setattr("cluster.system.monotonic", lambda: now_s[0])
+    monkeypatch.setattr("cluster.machine.system.monotonic", lambda: now_s[0])
     limited = LimitedLog(logging.getLogger("port"))
     for number in range(10_000):
         limited.warning("%d has sent nonsense", number)
@@ -115,7 +115,7 @@ def test_strangers_cause_a_line_a_second(
 
 
 def test_each_embedded_service_has_its_own_limit(monkeypatch, caplog):
-    monkeypatch.setattr("cluster.system.monotonic", lambda: 0.0)
+    monkeypatch.setattr("cluster.machine.system.monotonic", lambda: 0.0)
     limited = LimitedLog(logging.getLogger("port"))
     for _ in range(2):
         context = contextvars.copy_context()

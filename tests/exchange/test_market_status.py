@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.cli import cli
 from exchange.new_folder import write_exchange_folder
 from oms.queries.market_status import market_status

@@ -17,8 +17,8 @@ from support.embedded import (
     verb,
 )
 
-from cluster import admin
 from cluster.reader import EventReader, Position
+from cluster.tools import admin
 from exchange.config.settings import client_tls, node_addresses
 from exchange.doctor import peers
 from exchange.doctor.machine import Machine

@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from cluster.address import Address
+from cluster.machine.address import Address
 from harness.local import wait_for
 from protocols import soupbintcp as soup
 from replicated_exchange.clients.ouch_client import OuchClient

@@ -215,7 +215,7 @@ async def test_nothing_is_lost_or_doubled_between_two_gateways_with_kills_in_the
 
 
 OPEN_ORDERS = 6_000
-"""More than the events of one frame from a node (cluster/clients/port.py)."""
+"""More than the events of one frame from a node (cluster/client_port/port.py)."""
 
 
 async def test_a_mass_cancel_of_thousands_is_told_order_by_order(tmp_path: Path) -> None:

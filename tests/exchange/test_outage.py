@@ -40,7 +40,8 @@ def ns(now: str) -> int:
 
 
 class Exchange:
-    """A state machine whose leader ticks like cluster/leadership.py; 2 March 2026 is a Monday."""
+    """A state machine whose leader ticks like cluster/leader/leadership.py; 2 March 2026 is a
+    Monday."""
 
     def __init__(self, call_s: int = 120) -> None:
         self.machine = ExchangeStateMachine()

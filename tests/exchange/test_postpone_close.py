@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from support.embedded import embedded_exchange
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.config.settings import node_addresses
 
 

@@ -15,7 +15,7 @@ STATE, COMMANDS = "oms.state.exchange_state", "oms.commands.all_names"
         ("exchange.supervisor, marketdata.server", {*OF_A_NODE, STATE, COMMANDS}),
         ("gateway.fix.server, gateway.ouch.server, marketdata.fix.follower", {*OF_A_NODE, STATE}),
         ("exchange.wiring.posttrade_parts, gateway.web.server", OF_A_NODE),
-        ("cluster.node, exchange.service.replicated", {"aiohttp", "urllib.request", "rich"}),
+        ("cluster.node.node, exchange.service.replicated", {"aiohttp", "urllib.request", "rich"}),
     ],
 )
 def test_a_process_imports_only_its_components(modules, unwanted):

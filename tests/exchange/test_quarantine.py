@@ -16,8 +16,8 @@ from support.verb_process import verb
 from support.web_lab import web_lab
 
 import native
-from cluster import system
 from cluster.errors import RUNBOOK, EntryFailed
+from cluster.machine import system
 from exchange.failed_nodes import rehearsal_of
 from exchange.http_client import get_text
 from harness.local import WITH_OBSERVER, WITH_POST_TRADE, new_local_exchange, wait_for

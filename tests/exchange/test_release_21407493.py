@@ -37,7 +37,7 @@ from support.embedded import (
 )
 
 import native
-from cluster import system
+from cluster.machine import system
 from exchange.cli import cli
 from harness.local import wait_for
 from oms.version import RULES_VERSION

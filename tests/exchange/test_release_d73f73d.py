@@ -37,7 +37,7 @@ from support.embedded import (
 )
 from support.web_lab import Key, WebLab
 
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from cluster.reader import EventReader
 from cluster.server.http_library import aiohttp
 from exchange.config.settings import node_addresses

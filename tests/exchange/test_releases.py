@@ -16,8 +16,8 @@ from release_lab import BOTH_BUILDS, on_free_ports, unpacked, use_core
 from support.embedded import verb
 from support.new_members import NEW, reports_of_a_trade
 
-from cluster import system
-from cluster.admin import state_hash
+from cluster.machine import system
+from cluster.tools.admin import state_hash
 from exchange.backups.manifest import damaged_files, load_state, read_manifest
 from exchange.config.differences import differences
 from exchange.config.settings import node_addresses

@@ -24,8 +24,8 @@ from support import next_release
 from support.next_release import NEXT_RULES
 from support.web_lab import WebLab
 
-from cluster.build import run_module
-from cluster.verify import verify
+from cluster.machine.build import run_module
+from cluster.tools.verify import verify
 from exchange.commands import upgrade
 from exchange.commands.options import ExitWith, cli
 from exchange.config.file import Config, load

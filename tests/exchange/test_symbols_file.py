@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.cli import cli
 from exchange.config.file import Config, load
 from exchange.config.keys import ConfigError

@@ -17,7 +17,7 @@ from support.embedded import EmbeddedExchange, embedded_exchange
 from support.terminal_lab import DOWN, Terminal
 
 import native
-from cluster import system
+from cluster.machine import system
 from exchange.commands.options import cli
 from exchange.http_client import get_text
 from exchange.new_folder import write_exchange_folder

@@ -18,7 +18,7 @@ from support.embedded import (
     verb,
 )
 
-from cluster import system
+from cluster.machine import system
 from exchange.config.file import load
 from harness.local import LocalExchange
 from harness.report import check_running, check_stopped, settle

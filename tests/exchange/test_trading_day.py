@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 from support.embedded import EmbeddedExchange, new_embedded_exchange
 
-from cluster import admin, system
-from cluster.admin import state_hash
+from cluster.machine import system
+from cluster.tools import admin
+from cluster.tools.admin import state_hash
 from exchange.config.settings import node_addresses
 from harness.capture import FeedCapture, capture_of
 from harness.local import wait_for

@@ -119,7 +119,7 @@ def test_a_calendar_of_holidays_has_no_trading_day():
 
 class Exchange:
     """A state machine whose leader ticks with the scheduled commands of a calendar, as
-    cluster/leadership.py does."""
+    cluster/leader/leadership.py does."""
 
     def __init__(self) -> None:
         self.machine = ExchangeStateMachine()

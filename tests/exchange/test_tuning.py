@@ -17,9 +17,9 @@ from pathlib import Path
 import pytest
 from doctor_lab import failures
 
-from cluster import cores
-from cluster.build import run_module
-from cluster.forks import Forks
+from cluster.machine import cores
+from cluster.machine.build import run_module
+from cluster.machine.forks import Forks
 from exchange.config.file import load, parse
 from exchange.config.keys import ConfigError
 from exchange.config.tuning import Tuning, ranges_text, read_ranges

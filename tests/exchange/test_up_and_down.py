@@ -15,7 +15,7 @@ import tracemalloc
 import pytest
 from click.testing import CliRunner
 
-from cluster.folders import make_folder, working_in
+from cluster.machine.folders import make_folder, working_in
 from cluster.storage.disk import RealDisk
 from exchange import lifecycle
 from exchange.cli import cli

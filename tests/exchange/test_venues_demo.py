@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from harness.deadlines import scaled
 
 

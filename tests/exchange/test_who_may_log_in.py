@@ -18,8 +18,8 @@ from support.embedded import (
     started,
 )
 
-from cluster import system
 from cluster.codec import FrameKind, frame
+from cluster.machine import system
 from cluster.server.http_library import aiohttp
 from cluster.server.tls import load_pair
 from cluster.settings import Address

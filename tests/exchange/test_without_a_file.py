@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 
-from cluster import admin
+from cluster.tools import admin
 from exchange import exchange_ids, supervisor
 from exchange.cli import cli
 from exchange.commands.options import ExitWith

@@ -15,8 +15,9 @@ from support.embedded import (
     embedded_exchange,
 )
 
-from cluster import admin, system
-from cluster.admin import state_hash
+from cluster.machine import system
+from cluster.tools import admin
+from cluster.tools.admin import state_hash
 from exchange.cli import cli
 from exchange.commands import run
 from exchange.config.settings import node_addresses

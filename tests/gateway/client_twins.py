@@ -21,7 +21,7 @@ from fix_script import ScriptTransport
 import native
 from cluster.client import ClusterClient, NodeLink
 from cluster.codec import CodecError, FrameKind, frame, pack
-from cluster.timings import Timings
+from cluster.machine.timings import Timings
 from native.events import NumberedEvents
 
 

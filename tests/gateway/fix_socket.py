@@ -6,7 +6,7 @@ import asyncio
 import random
 from collections import Counter
 
-from cluster import system
+from cluster.machine import system
 from cluster.settings import Address
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from harness.deadlines import scaled

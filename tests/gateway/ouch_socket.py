@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from ouch_users import ouch_settings
 from support.fake_cluster import FakeCluster
 
-from cluster import system
+from cluster.machine import system
 from gateway.ouch.server import OuchGateway
 from harness.deadlines import scaled
 from protocols import ouch50

@@ -21,7 +21,7 @@ from support.fake_cluster import START_NS
 
 import native
 from cluster.codec import FrameKind, FrameReader, frame, unpack, unpack_commands
-from cluster.timings import Timings
+from cluster.machine.timings import Timings
 from gateway.metrics import GatewayMetrics
 from protocols import ouch50
 from protocols.ouch50_fields import AppendageError

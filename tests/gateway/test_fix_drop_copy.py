@@ -15,7 +15,7 @@ from fix_socket import Trader, burst, kill, settings_for, until
 from support.client_certificates import NAME
 from support.fake_cluster import FakeCluster
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.admission.passwords import hash_password
 from gateway.fix.server import DropCopyGateway, FixGateway
 from gateway.ouch.translate import translate

@@ -10,7 +10,7 @@ from fix_socket import COMP_IDS, DEADLINE_S, kill, settings_for, until
 from support.fake_cluster import FakeCluster
 
 import native
-from cluster import system
+from cluster.machine import system
 from gateway.fix.faults.pending import PENDING_MAX
 from gateway.fix.server import FaultyFixGateway, FixGateway
 from gateway.outage import expire_stale

@@ -25,9 +25,9 @@ from fix_socket import (
 from support.fake_cluster import FakeCluster
 from support.seeds import seeds
 
-from cluster import system
 from cluster.client import ConnectionState
 from cluster.codec import FROM_OLDEST_EVENT
+from cluster.machine import system
 from cluster.settings import Address
 from gateway.fix.server import FixGateway
 from gateway.fix.session_layer.store import SessionStore, StoreError

@@ -8,7 +8,7 @@ import pytest
 from fix_socket import Trader, settings_for, until
 from support.fake_cluster import FakeCluster
 
-from cluster import system
+from cluster.machine import system
 from gateway.fix.server import FixGateway
 
 pytestmark = pytest.mark.embedded

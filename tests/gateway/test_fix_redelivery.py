@@ -11,7 +11,7 @@ from support.embedded import embedded_exchange
 from support.fake_cluster import FakeCluster
 from support.resetting_client import ResettingClient
 
-from cluster import system
+from cluster.machine import system
 from gateway.fix import redelivery
 from gateway.fix.receipts import Receipt, ReceiptFile
 from gateway.fix.restores import mark_as_moved

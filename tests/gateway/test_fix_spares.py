@@ -9,7 +9,7 @@ from crc32c import crc32c
 from support.resetting_client import ResettingClient
 from support.spare_lab import COPIES, GATEWAYS, NODES, Member, spare_lab
 
-from cluster import system
+from cluster.machine import system
 from cluster.spares import IS_READY
 from exchange.config.file import load
 from exchange.config.process_table import DROP_COPY

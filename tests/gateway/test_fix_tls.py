@@ -16,7 +16,7 @@ from support.client_certificates import NAME
 from support.fake_cluster import FakeCluster
 
 import native
-from cluster import system
+from cluster.machine import system
 from cluster.server.admission.tls import ListenerTls
 from cluster.server.tls import TlsError
 from gateway.fix.server import FixGateway

@@ -13,8 +13,8 @@ from ouch_socket import RawClient, logged_in, new_cluster, order, packed, runnin
 from ouch_text import packet_of
 from support.seeds import seeds
 
-from cluster import system
 from cluster.client import EventBatch
+from cluster.machine import system
 from gateway.ouch.connection import Connection, ConnectionState
 from gateway.ouch.outbound import Outbound
 from oms.events import EventKind

@@ -14,7 +14,7 @@ from ouch_socket import RawClient, logged_in, new_cluster, order, packed
 from ouch_users import ouch_settings, stream_of, users_of
 from support.fake_cluster import FakeCluster
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.admission.passwords import hash_password
 from exchange.http_client import reload_gateway
 from gateway.control import Refused

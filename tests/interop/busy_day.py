@@ -34,7 +34,7 @@ from harness.trading.traders import OuchTrader, Trader
 from marketdata.publisher import ItchPublisher, LineSender
 from marketdata.receiver import open_line
 from marketdata.settings import FeedSettings, LineSettings
-from marketdata.tape import CaptureWriter
+from marketdata.tools.tape import CaptureWriter
 from oms.events import EventKind, SystemEvent, SystemEventCode
 from oms.state.exchange_state import ExchangeState
 from protocols import moldudp64

@@ -17,9 +17,9 @@ from contextlib import AsyncExitStack
 import pytest
 
 from bench.peers.jvm import java_line
-from cluster import admin
-from cluster.build import run_module
 from cluster.errors import NoQuorum, Unreachable
+from cluster.machine.build import run_module
+from cluster.tools import admin
 from exchange.config.settings import client_tls, node_addresses
 from exchange.node_queries import read_events
 from harness.local import WITH_FIX_MARKET_DATA, WITH_ROUTER, local_exchange, wait_for

@@ -13,7 +13,7 @@ import pytest
 from fix_quickfix import FixVersion, QuickFixJ
 from support.web_lab import WebLab
 
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from exchange.config.file import load
 from harness.local import LocalExchange, wait_for
 from replicated_exchange.clients.fix_client import new_order_single

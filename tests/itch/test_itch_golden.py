@@ -26,7 +26,7 @@ from support.stories import Story, read_stories
 from cluster.interface import AppliedBatch
 from marketdata.depth import MarketDepth
 from marketdata.feed import ItchFeed
-from marketdata.tape import Tape, format_line
+from marketdata.tools.tape import Tape, format_line
 from matching.types import OrderType, Side, TimeInForce
 from oms import events as e
 from oms.events import EventKind, Liquidity, OrdStatus, SystemEventCode, TradingState

@@ -16,7 +16,7 @@ from exchange.config.settings import ouch_gateway_settings
 from exchange.config.simulated_traders import PASSWORD_FILE, SESSIONS
 from exchange.new_folder import write_exchange_folder
 from exchange.traders_status import guard_of
-from marketdata.candle_store import CandleStore, file_name
+from marketdata.candles.store import CandleStore, file_name
 from marketdata.trades import Trade, packed
 from matching.types import BUY
 from oms.events import TradingState

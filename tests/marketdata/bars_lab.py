@@ -6,8 +6,8 @@ from contextlib import closing
 from datetime import datetime
 from zoneinfo import ZoneInfo
 
-from marketdata.bars import read_bars
-from marketdata.candle_store import CandleStore
+from marketdata.candles.bars import read_bars
+from marketdata.candles.store import CandleStore
 from marketdata.trades import Trade, packed
 
 NS = 1_000_000_000

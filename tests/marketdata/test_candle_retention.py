@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 from bars_lab import FOR_EVER, NEW_YORK, NS, all_pages, second, store_of
 
-from marketdata.bars import BarRequest, BarSize
-from marketdata.candle_retention import expire_once
+from marketdata.candles.bars import BarRequest, BarSize
+from marketdata.candles.retention import expire_once
 from oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
 
 TRADES = [

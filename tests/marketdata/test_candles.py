@@ -11,8 +11,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from marketdata.candle_store import CandleStore
-from marketdata.candles import (
+from marketdata.candles.aggregation import (
     DAY_S,
     INTERVALS,
     Candle,
@@ -20,6 +19,7 @@ from marketdata.candles import (
     candle_of,
     join_all,
 )
+from marketdata.candles.store import CandleStore
 from marketdata.trades import Break, Trade, packed
 from oms.calendar import Calendar
 

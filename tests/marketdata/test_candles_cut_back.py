@@ -10,8 +10,8 @@ from zoneinfo import ZoneInfo
 import pytest
 from support.seeds import seeds
 
-from marketdata.candle_store import CandleStore, check_candles
-from marketdata.candles import DAY_S
+from marketdata.candles.aggregation import DAY_S
+from marketdata.candles.store import CandleStore, check_candles
 from marketdata.trades import Break, Trade, TradeTape, packed
 
 ZONE = ZoneInfo("America/New_York")

@@ -13,7 +13,7 @@ from cluster.interface import AppliedBatch
 from marketdata.depth import MarketDepth
 from marketdata.feed import ItchFeed
 from marketdata.glimpse import snapshot_messages
-from marketdata.validator import StreamValidator
+from marketdata.tools.validator import StreamValidator
 from oms.events import TradingState
 from oms.state_machine import ExchangeStateMachine
 from oms.version import RULES, RULES_VERSION

@@ -24,9 +24,9 @@ from exchange.commands.tape import _over_tcp
 from exchange.config.file import parse
 from marketdata.depth import MarketDepth
 from marketdata.glimpse_client import fetch_snapshot
+from marketdata.http.web import Pages
 from marketdata.server import MarketDataServer
 from marketdata.stream_client import StreamError, read_stream
-from marketdata.web import Pages
 from protocols import soupbintcp
 from protocols.soupbintcp import Direction, Packet, PacketReader
 

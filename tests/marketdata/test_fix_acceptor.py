@@ -10,14 +10,14 @@ from types import SimpleNamespace
 import pytest
 from multicast_lab import a_lab, losing, nothing, until
 
-from cluster import system
 from cluster.client import ConnectionState
 from cluster.gaps import Gap
+from cluster.machine import system
 from cluster.server.admission.passwords import hash_password
 from cluster.settings import Address
+from gateway.fix.market_data.acceptor import Acceptor
+from gateway.fix.market_data.session import UnstoredConnection
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from gateway.fix.unstored.acceptor import Acceptor
-from gateway.fix.unstored.session import UnstoredConnection
 from harness.fix_subscriber import FixSubscriber, subscription
 from marketdata.depth import MarketDepth
 from marketdata.fix import follower

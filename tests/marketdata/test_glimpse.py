@@ -16,7 +16,7 @@ from multicast_lab import a_lab, a_server, run, until
 from order_flow import assert_same_books
 
 from marketdata.depth import MarketDepth
-from marketdata.validator import StreamValidator
+from marketdata.tools.validator import StreamValidator
 from protocols import itch50, soupbintcp
 from protocols import itch50_messages as m
 from protocols.itch50 import ItchError

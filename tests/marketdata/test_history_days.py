@@ -15,10 +15,10 @@ from support.history_lab import BUY, GTC, LOAD, SECOND_NS, SELL, ZONE, History, 
 
 from cluster.gaps import Gap
 from cluster.reader import Position
-from marketdata.candle_store import CandleStore
-from marketdata.candles import INTERVALS
+from marketdata.candles.aggregation import INTERVALS
+from marketdata.candles.store import CandleStore
 from marketdata.depth import MarketDepth
-from marketdata.quotes import candle_as_json
+from marketdata.http.quotes import candle_as_json
 from marketdata.trades import TIME, TradeTape
 from oms.commands import CommandKind
 from oms.events import TradingState

@@ -7,9 +7,9 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from marketdata.candle_store import CandleStore
-from marketdata.candles import DAY_S
-from marketdata.index_candles import Sample
+from marketdata.candles.aggregation import DAY_S
+from marketdata.candles.index_candles import Sample
+from marketdata.candles.store import CandleStore
 from marketdata.indices import LiveIndices
 from oms.queries.indices import IndexFacts, Levels
 

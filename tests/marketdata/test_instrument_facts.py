@@ -157,7 +157,7 @@ def test_an_old_process_answers_as_a_new_one(name, tmp_path, monkeypatch):
 @pytest.mark.parametrize("is_stored", [False, True])
 @pytest.mark.parametrize("name", ["bust in an auction", "bust after a split"])
 def test_recent_trades_follow_busts_and_outlast_the_process(name, is_stored, tmp_path, monkeypatch):
-    monkeypatch.setattr("marketdata.history.INTERVAL_S", 0.01 if is_stored else 60)
+    monkeypatch.setattr("marketdata.candles.history.INTERVAL_S", 0.01 if is_stored else 60)
 
     async def trades(http, server, limit=1_000):
         async with http.get(f"http://{server.http.address}/trades/AAPL?limit={limit}") as response:
@@ -188,7 +188,7 @@ def test_recent_trades_follow_busts_and_outlast_the_process(name, is_stored, tmp
                 wanted.insert(0, (at, price, shares - busted.last_qty, match_number))
             assert await trades(http, old) == wanted
             assert await trades(http, old, 2) == wanted[:2]
-            monkeypatch.setattr("marketdata.history.INTERVAL_S", 0.01)
+            monkeypatch.setattr("marketdata.candles.history.INTERVAL_S", 0.01)
             lab.folder = tmp_path / "new"
             async with a_server(lab) as new:
                 await until(lambda: new.books.history.is_whole, "it has read the old messages")

@@ -20,8 +20,8 @@ from cluster.interface import NodeRole
 from cluster.settings import Address
 from gateway.http.amounts import parse_time
 from marketdata import snapshot_pieces
+from marketdata.candles.history import TradeHistory
 from marketdata.depth import FeedError
-from marketdata.history import TradeHistory
 from marketdata.instrument_facts import FactsPage, facts_page
 from marketdata.rerequest import ReRequestClient
 from marketdata.server import MarketDataServer

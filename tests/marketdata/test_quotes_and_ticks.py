@@ -17,7 +17,8 @@ from order_flow import START_NS, SYMBOLS
 
 from cluster.server.websockets import INTERVAL_MS, TOO_SLOW
 from harness.deadlines import scaled
-from marketdata import history, ticks
+from marketdata.candles import history
+from marketdata.http import ticks
 from marketdata.server import MarketDataServer
 from oms.events import EventKind, Liquidity, OrderExecuted
 from oms.local_time import time_text

@@ -10,13 +10,13 @@ from contextlib import closing
 import pytest
 from support.history_lab import BUY, LOAD, SECOND_NS, SELL, History, Market
 
-from cluster import system
+from cluster.machine import system
 from cluster.settings import Address
 from harness.local import wait_for
 from marketdata.depth import MarketDepth
 from marketdata.receiver import FeedReceiver
-from marketdata.replay import Replay, conflict, excerpt, read_day
 from marketdata.settings import LINE_A, LINE_B, REREQUEST, LineSettings, ServerSettings
+from marketdata.tools.replay import Replay, conflict, excerpt, read_day
 from oms.events import TradingState
 from protocols import itch50
 from replicated_exchange.embedded.ports import free_port

@@ -25,7 +25,7 @@ from marketdata.rerequest import (
     ReRequestServer,
 )
 from marketdata.settings import ServerSettings
-from marketdata.tape import live
+from marketdata.tools.tape import live
 from protocols import moldudp64
 from protocols.moldudp64 import DataPacket
 from replicated_exchange.embedded.ports import free_port

@@ -20,10 +20,10 @@ from exchange.http_client import one_ready
 from gateway.http.errors import ApiError
 from gateway.web.market_data import MarketData
 from marketdata.glimpse_client import GlimpseError, fetch_snapshot
-from marketdata.quotes import top_of_book
+from marketdata.http.quotes import top_of_book
 from marketdata.server import MarketDataServer
 from marketdata.stream_client import read_stream
-from marketdata.tape import live
+from marketdata.tools.tape import live
 
 pytestmark = pytest.mark.embedded
 

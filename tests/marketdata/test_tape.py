@@ -12,7 +12,7 @@ from order_flow import OrderFlow
 
 from marketdata.feed import ItchFeed
 from marketdata.message_store import MessageStore
-from marketdata.tape import CaptureWriter, Tape, format_line, format_time, read_capture
+from marketdata.tools.tape import CaptureWriter, Tape, format_line, format_time, read_capture
 from protocols import itch50
 from protocols import itch50_messages as m
 from protocols.binaryfile import BinaryFileError, frame

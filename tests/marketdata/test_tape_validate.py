@@ -15,7 +15,7 @@ from exchange.cli import cli
 from exchange.commands.tape import _over_lines, _show_live, _Validation
 from exchange.config.file import load
 from marketdata.feed import ItchFeed
-from marketdata.tape import CaptureWriter, read_capture
+from marketdata.tools.tape import CaptureWriter, read_capture
 from protocols import itch50
 from protocols.itch50_messages import SystemEvent
 

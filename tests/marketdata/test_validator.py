@@ -14,7 +14,7 @@ from validation import findings_of
 
 from marketdata.depth import MarketDepth
 from marketdata.feed import ItchFeed
-from marketdata.validator import Check, Finding, StreamValidator
+from marketdata.tools.validator import Check, Finding, StreamValidator
 from protocols import itch50
 from protocols import itch50_messages as m
 from protocols.itch50_messages import Message

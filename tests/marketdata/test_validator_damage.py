@@ -13,7 +13,7 @@ from validation import findings_of
 
 from marketdata.depth import FeedError, MarketDepth
 from marketdata.feed import ItchFeed
-from marketdata.validator import Check, StreamValidator
+from marketdata.tools.validator import Check, StreamValidator
 from protocols import itch50
 from protocols import itch50_messages as m
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from marketdata.validator import Finding, StreamValidator
+from marketdata.tools.validator import Finding, StreamValidator
 from protocols import itch50
 from protocols.itch50_messages import Message
 

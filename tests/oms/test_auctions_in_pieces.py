@@ -9,7 +9,7 @@ from support.seeds import seeds
 
 from cluster.interface import AppliedBatch
 from marketdata.feed import ItchFeed
-from marketdata.validator import StreamValidator
+from marketdata.tools.validator import StreamValidator
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, SystemEventCode
 from oms.events import TradingState as State

@@ -16,7 +16,7 @@ from exchange.quarantine import choose_remedies
 from exchange.service.replicated import ExchangeService
 from gateway.outage import expire_stale
 from marketdata.feed import ItchFeed
-from marketdata.validator import StreamValidator
+from marketdata.tools.validator import StreamValidator
 from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind as Kind
 from oms.credentials import command_without_secrets

@@ -18,7 +18,7 @@ from support.embedded import (
 from support.resetting_client import ResettingClient
 
 import native
-from cluster import system
+from cluster.machine import system
 from exchange.config.file import load
 from gateway.fix.partitions import joins
 from harness.fix_subscriber import FixSubscriber

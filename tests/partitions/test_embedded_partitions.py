@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from support.embedded import embedded_exchange
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.config.settings import client_tls, node_addresses
 from oms.commands import CommandKind as Kind
 

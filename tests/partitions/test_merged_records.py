@@ -12,7 +12,7 @@ import pytest
 from support.embedded import embedded_exchange, entered, own_loop
 from trading_parts import BASE, DAY, comparable, play
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.config.settings import client_tls, node_addresses
 from exchange.records.store_location import store_location
 from harness.local import WITH_POST_TRADE, wait_for

@@ -10,8 +10,8 @@ from support.embedded import EmbeddedExchange, embedded_exchange, started, verb
 from support.resetting_client import ResettingClient
 from support.web_lab import WebLab
 
-from cluster import admin
 from cluster.server.http_library import aiohttp
+from cluster.tools import admin
 from exchange.config.file import load
 from exchange.config.process_table import NODE
 from exchange.config.settings import client_tls, node_addresses

@@ -6,7 +6,7 @@ import pytest
 from support.embedded import embedded_exchange
 from trading_parts import trade
 
-from cluster import system
+from cluster.machine import system
 from harness.local import WITH_POST_TRADE
 
 pytestmark = pytest.mark.embedded(start="2027-03-01T10:00:00-05:00")

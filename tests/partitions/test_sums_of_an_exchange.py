@@ -9,7 +9,7 @@ import aiohttp
 import pytest
 from support.embedded import embedded_exchange
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.config.settings import client_tls, node_addresses
 from harness.local import wait_for
 from oms.commands import CommandKind as Kind

@@ -7,7 +7,7 @@ from itertools import count
 import pytest
 from support.embedded import embedded_exchange
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.config.settings import client_tls, node_addresses
 from oms.commands import CommandKind as Kind
 

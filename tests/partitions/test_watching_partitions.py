@@ -9,7 +9,7 @@ import pytest
 from support.embedded import embedded_exchange, verb
 from support.web_lab import web_lab
 
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from exchange.http_client import get_text
 from gateway.relay.problems import relay_problems
 from harness.deadlines import scaled

@@ -1,6 +1,6 @@
 """A trading day that is the same on an exchange with one partition or with two."""
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.config.settings import client_tls, node_addresses
 from oms.commands import CommandKind as Kind
 

@@ -12,9 +12,9 @@ from urllib.request import urlopen
 from click.testing import CliRunner
 from support.embedded import new_embedded_exchange
 
-from cluster import admin
 from cluster.client import ClusterClient
 from cluster.reader import EventReader
+from cluster.tools import admin
 from exchange.cli import cli
 from exchange.commands.options import ExitWith
 from exchange.config.file import load

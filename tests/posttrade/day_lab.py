@@ -7,8 +7,8 @@ import json
 from contextlib import asynccontextmanager, suppress
 from random import Random
 
-from cluster.build import run_module
 from cluster.client import ClusterClient
+from cluster.machine.build import run_module
 from cluster.reader import EventReader, Position
 from cluster.server.http_library import aiohttp
 from exchange.config.settings import node_addresses

@@ -21,7 +21,7 @@ from support.twins import in_a_log
 
 import native
 from cluster import reader
-from cluster.clients.readers import Reading
+from cluster.client_port.readers import Reading
 from cluster.codec import CodecError, FrameKind, Read, decode_node_frame, pack, unpack
 from cluster.reader import Position, ReadBatch
 from marketdata import feed_orders

@@ -13,7 +13,8 @@ from support.embedded import (
     EmbeddedExchange,
 )
 
-from cluster import admin, system
+from cluster.machine import system
+from cluster.tools import admin
 from exchange.cli import cli
 from exchange.commands.options import ExitWith
 from exchange.config.keys import ConfigError

@@ -79,7 +79,7 @@ def serving(handler):
 @pytest.fixture
 def proxy(s3_server, monkeypatch):
     monkeypatch.setattr("botocore.retries.standard.ExponentialBackoff.delay_amount", lambda *_: 0)
-    monkeypatch.setattr("cluster.system.uniform", lambda *_: 0)
+    monkeypatch.setattr("cluster.machine.system.uniform", lambda *_: 0)
     with serving(Proxy) as server:
         server.behind, server.fault = (s3_server.host, s3_server.port), lambda _: None
         yield server

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cluster.reader import Extent, Position, ReadBatch
 from oms.events import EventKind, OrderExecuted, OrderRejected, RejectReason
-from posttrade.business import BusinessCounter
+from posttrade.business_metrics import BusinessCounter
 
 
 def event(row, kind, **fields):

@@ -12,7 +12,7 @@ from support.compliance_lab import ALERTS, CERTIFICATE
 from support.embedded import entered, own_loop
 from support.operations_lab import operations_lab
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.admission.passwords import hash_password
 from harness.local import WITH_POST_TRADE, wait_for
 from oms.commands import AddUser

@@ -14,7 +14,7 @@ import native
 from cluster.codec import pack
 from native.events import kinds_in, of_kinds
 from oms.calendar import Calendar
-from posttrade.business import BusinessCounter
+from posttrade.business_metrics import BusinessCounter
 from posttrade.consumer import Unavailable
 from posttrade.store import schema, sqlite
 from posttrade.store.connect import connect

@@ -7,8 +7,8 @@ import pytest
 from support.embedded import embedded_exchange
 from support.web_lab import WebLab
 
-from cluster import admin
 from cluster.replica import Action
+from cluster.tools import admin
 from exchange.config.settings import node_addresses
 from exchange.http_client import get_text
 from gateway.operations.described import described

@@ -261,7 +261,7 @@ def test_short_codes_are_resolved_as_of_the_entry_and_can_be_erased(days, tmp_pa
         found, _ = rts24(days, day=day)
         return life(days, found, "GTC", "ClntId/LEI", "ClntId/Prsn/Id", "ExctgPrsn/Clnt")[0][1:]
 
-    monkeypatch.setattr("cluster.system.time_ns", lambda: ns(f"{DAY} 08:00"))
+    monkeypatch.setattr("cluster.machine.system.time_ns", lambda: ns(f"{DAY} 08:00"))
     person, file = "SE197001011233", tmp_path / "codes.csv"
     file.write_text(f"Code;Kind;Identity\r\n4711;national_id;{person}\r\n77;algorithm;VWAP\r\n")
     assert run(days, "short-codes", "import", "FIRM1", file, "--from", DAY)["codes"] == 2

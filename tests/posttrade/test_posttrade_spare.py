@@ -17,7 +17,7 @@ from support.notified_user import Story, webhooks
 from support.store_check import assert_equals_events
 from support.web_lab import WebLab
 
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from cluster.reader import EventReader
 from cluster.server.http_library import aiohttp
 from exchange.config.keys import toml_text

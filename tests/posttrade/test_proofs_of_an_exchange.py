@@ -17,7 +17,7 @@ from click.testing import CliRunner
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from support.web_lab import web_lab
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.cli import cli
 from exchange.commands.options import ExitWith
 from exchange.config.settings import client_tls, node_addresses

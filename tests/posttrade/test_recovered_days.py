@@ -12,7 +12,7 @@ import pytest
 from settled_days import PATIENCE_S, SELLERS, an_exchange, closes_out, gives_shares
 from support.embedded import EmbeddedExchange, new_embedded_exchange
 
-from cluster import system
+from cluster.machine import system
 from exchange.http_client import get_json
 from harness.deadlines import scaled
 from harness.local import new_local_exchange, wait_for

@@ -25,8 +25,8 @@ from support.embedded import (
 )
 from support.web_lab import Key, WebLab
 
-from cluster import system
 from cluster.client import ClusterClient
+from cluster.machine import system
 from cluster.server.http_library import aiohttp
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import stored_records

@@ -8,7 +8,7 @@ import pytest
 from export_lab import register_of_release
 from notification_lab import Office, executed
 
-from cluster.clients.note_board import PIECE_BYTES, NoteBoard
+from cluster.client_port.note_board import PIECE_BYTES, NoteBoard
 from cluster.reader import Position, ReadBatch
 from oms.events import EventKind, ExchangeRestored, UserRevoked
 from posttrade.exports.short_codes import Entry, open_short_codes

@@ -13,10 +13,11 @@ from store_lab import select
 from support.embedded import embedded_exchange
 from support.web_lab import WebLab
 
-from cluster import admin, system
+from cluster.machine import system
 from cluster.reader import EventReader
 from cluster.retention import holds
 from cluster.server.http_library import aiohttp
+from cluster.tools import admin
 from exchange.config.settings import WEB_LOGINS_KEY, node_addresses
 from exchange.http_client import get_json
 from exchange.records.store_location import store_location
@@ -24,7 +25,7 @@ from harness.bench.reader import fill
 from harness.local import WITH_POST_TRADE, WITH_WEB
 from harness.old_events import delete_events, small_event_files
 from oms.commands import CommandKind, Settle
-from posttrade.holding import REPORT_EVERY_S
+from posttrade.retention_holds import REPORT_EVERY_S
 from protocols.binaryfile import unframe
 
 HOLDING = WITH_POST_TRADE | {"store.holds_events": "true", "risk.enabled": "true"}

@@ -16,7 +16,7 @@ from support.markdown import ROOT
 from support.stored_log import StoredLog
 
 from harness.local import wait_for
-from posttrade import caretaker, retention, store_copy
+from posttrade import retention, store_copy, store_upkeep
 from posttrade.consumer import Unavailable
 from posttrade.ledger.writer import LedgerWriter
 from posttrade.reports.selection import Selection
@@ -154,9 +154,9 @@ def test_the_view_of_a_user_keeps_its_day_and_the_server_explains_a_refusal(new_
 
 async def test_the_caretaker_joins_for_a_writer_that_lacks_locks(new_database, monkeypatch):
     location = store_day_by_day(played(new_database(), DAYS)).location
-    monkeypatch.setattr(caretaker, "_POLL_S", 0.01)
+    monkeypatch.setattr(store_upkeep, "_POLL_S", 0.01)
     writer = SimpleNamespace(is_following=False, problem=f"it has failed: {TOO_MANY_DAYS}")
-    part = caretaker.Caretaker(location, writer, None, 0, int)
+    part = store_upkeep.Caretaker(location, writer, None, 0, int)
     task = asyncio.create_task(part.run())
 
     async def is_joined():

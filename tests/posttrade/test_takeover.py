@@ -13,10 +13,10 @@ from archive_lab import NODES, archive_lab, invoke
 from notification_lab import Receiver
 from support.store_check import assert_equals_events
 
-from cluster import admin
 from cluster.confirmed_losses import confirming_reason
 from cluster.gaps import Gap, Gaps
 from cluster.replica import Action
+from cluster.tools import admin
 from exchange.backups.manifest import read_manifest
 from exchange.config.file import load
 from exchange.config.settings import client_tls, node_addresses
@@ -33,8 +33,8 @@ from posttrade.archive.history import history
 from posttrade.consumer import Unavailable
 from posttrade.notifications.database import Database
 from posttrade.notifications.settings import FILE_NAME
+from posttrade.restore_confirmation import LaterEvents, Takeover
 from posttrade.store.connect import read_store
-from posttrade.takeover import LaterEvents, Takeover
 
 embedded = pytest.mark.embedded
 ARCHIVE = {"archive.folder": '"archive"'}

@@ -13,8 +13,8 @@ import pytest
 from support.embedded import new_embedded_exchange
 from support.web_lab import WebLab
 
-from cluster import admin
 from cluster.server.http_library import aiohttp
+from cluster.tools import admin
 from exchange.backups.manifest import read_manifest
 from exchange.config.file import load
 from exchange.config.settings import node_addresses

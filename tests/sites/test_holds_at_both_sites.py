@@ -6,7 +6,7 @@ import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
 
 from harness.local import wait_for
-from posttrade.holding import REPORT_EVERY_S
+from posttrade.retention_holds import REPORT_EVERY_S
 
 
 @pytest.mark.embedded

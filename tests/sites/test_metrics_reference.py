@@ -15,7 +15,8 @@ from embedded_sites import EmbeddedNetwork, embedded_sites
 from support.embedded import embedded_exchange
 from support.markdown import ROOT
 
-from cluster import metrics, process_metrics
+from cluster import process_metrics
+from cluster.node import metrics
 from exchange.config.process_table import FIX, NODE, OPERATIONS, PROCESSES, RELAY, WEB
 from exchange.http_client import get_json, get_text
 from exchange.monitoring.rules import ALERTS, SUPERSEDED

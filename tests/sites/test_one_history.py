@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import get_json, is_ready, node_statuses
 from harness.local import wait_for

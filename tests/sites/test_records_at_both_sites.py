@@ -33,7 +33,7 @@ PARTS = {"store", "clearing", "surveillance", "history"}
 
 @pytest.fixture(autouse=True)
 def frequent_reports(monkeypatch):
-    monkeypatch.setattr("posttrade.holding.REPORT_EVERY_S", 1.0)
+    monkeypatch.setattr("posttrade.retention_holds.REPORT_EVERY_S", 1.0)
 
 
 @asynccontextmanager

@@ -22,7 +22,7 @@ from typing import Any
 import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import aiohttp
 from exchange.config.keys import toml_text
 from exchange.http_client import get_json, is_ready, node_statuses

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from cluster import system
+from cluster.machine import system
 from harness.deadlines import scaled
 from harness.local import WatchedExchange
 from support.quoted_market import QuotedMarket

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster import system
+from cluster.machine import system
 from protocols.fix import FixMessage, format_utc_timestamp
 from replicated_exchange.clients.fix_client import FixClient
 

@@ -11,7 +11,7 @@ import time
 from contextlib import asynccontextmanager, contextmanager
 from datetime import datetime
 
-from cluster import system
+from cluster.machine import system
 from exchange.processes import started_mark_path
 from harness.local import LocalExchangeError, WatchedExchange, new_local_exchange
 from replicated_exchange.embedded.commands import Command

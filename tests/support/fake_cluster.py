@@ -25,10 +25,10 @@ from cluster.codec import (
 )
 from cluster.errors import ClientRefused
 from cluster.gaps import Gaps
+from cluster.machine.timings import Timings
 from cluster.reader import Extent, Position, ReadBatch
 from cluster.settings import Address
 from cluster.submissions import reader_of
-from cluster.timings import Timings
 from cluster.traces import ClientTrace
 from exchange.service.replicated import ExchangeService
 from gateway.records.trade_history import TradeHistory

@@ -6,7 +6,7 @@ from __future__ import annotations
 import shutil
 from contextlib import asynccontextmanager
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.config.settings import client_tls, node_addresses
 from harness.local import WITH_WEB
 from harness.old_events import delete_events

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.admission.passwords import hash_password
 from cluster.server.http_library import aiohttp
 from exchange.commands.users import ROLES

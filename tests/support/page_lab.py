@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from cluster import system
+from cluster.machine import system
 from gateway.web.v1.stream_orders import ACTIONS
 from harness.local import wait_for
 from support.browser_lab import expect, log_in, moving_market, opened, press

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import web
 from harness.local import wait_for
 from replicated_exchange.embedded.ports import free_port

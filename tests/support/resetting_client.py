@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 
-from cluster import system
+from cluster.machine import system
 from harness.deadlines import scaled
 from protocols.fix import FixDecoder, FixEncoder, encode_body, format_utc_timestamp
 from protocols.fix_dictionary import VERSIONS

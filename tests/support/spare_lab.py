@@ -6,7 +6,7 @@ from collections import Counter
 from contextlib import asynccontextmanager, closing
 from random import Random
 
-from cluster import system
+from cluster.machine import system
 from cluster.reader import EventReader
 from exchange.config.process_table import DROP_COPY, FIX
 from exchange.config.settings import client_tls, node_addresses

@@ -16,7 +16,7 @@ from collections.abc import Mapping
 
 import pyte
 
-from cluster import system
+from cluster.machine import system
 from harness.deadlines import scaled
 
 DOWN = "\x1b[B"

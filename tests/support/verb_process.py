@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from harness.deadlines import scaled
 
 

@@ -11,9 +11,10 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cluster import admin, system
+from cluster.machine import system
 from cluster.server.admission.passwords import hash_password
 from cluster.server.http_library import aiohttp
+from cluster.tools import admin
 from exchange.commands.users import ROLES
 from exchange.config.process_table import WEB
 from exchange.config.settings import client_tls, node_addresses
@@ -180,7 +181,7 @@ class Site:
     """An exchange with two web gateways, two traders and a viewer, driven from plain functions."""
 
     def __init__(self, runner: Any, lab: WebLab, keys: list[Key]) -> None:
-        """`runner` is an asyncio.Runner, or `cluster.system` in an embedded test."""
+        """`runner` is an asyncio.Runner, or `cluster.machine.system` in an embedded test."""
         self._runner = runner
         self.lab = lab
         self.ann, self.bob, self.eve = keys

@@ -11,7 +11,7 @@ from functools import cache
 
 import pytest
 
-from cluster.build import run_module
+from cluster.machine.build import run_module
 from harness.whole.campaign import describe
 from harness.whole.draw import GROUP, Draw
 from harness.whole.run import run_seed

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from cluster import admin
 from cluster.client import EventBatch
+from cluster.tools import admin
 from exchange.config.process_table import PROCESSES, RELAY, WITNESS
 from exchange.config.settings import node_addresses
 from exchange.data_files import kind_of, unknown_files

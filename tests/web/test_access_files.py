@@ -12,7 +12,7 @@ from random import Random
 import msgspec
 import pytest
 
-from cluster import system
+from cluster.machine import system
 from exchange.data_files import Backup, kind_of
 from gateway.http import access_files, access_log
 from gateway.http.access_files import OTHERS, USERS, AccessLogSettings, Series, moment, read

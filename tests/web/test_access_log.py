@@ -10,7 +10,7 @@ from support.embedded import entered
 from support.operations_lab import operations_lab
 from support.web_lab import close_code, log_in, page
 
-from cluster import system
+from cluster.machine import system
 from exchange.data_files import unknown_files
 from gateway.http.access_files import moment, read
 from gateway.web.v1.orders import OrderHandlers

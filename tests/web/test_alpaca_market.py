@@ -11,14 +11,14 @@ import pytest
 from support.alpaca_lab import NEW_YORK, Desk
 from support.web_lab import Site, web_lab
 
-from cluster import system
+from cluster.machine import system
 from gateway.dates import Dates
 from gateway.web.alpaca.hours import next_open_and_close
 from gateway.web.alpaca.ids import named_uuid
 from gateway.web.alpaca.stream_bars import StreamBars
 from gateway.web.market_data import MarketData
 from harness.deadlines import scaled
-from marketdata.candle_store import CandleStore
+from marketdata.candles.store import CandleStore
 from marketdata.trades import Trade, packed
 from oms.calendar import Calendar
 from oms.queries.public_facts import Hours, WeeklyHours

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from support.web_lab import Reply, Site, next_answer
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import aiohttp
 from harness.deadlines import strict
 

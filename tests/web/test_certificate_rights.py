@@ -12,10 +12,10 @@ import pytest
 from support.embedded import entered
 from support.operations_lab import OperationsLab, operations_lab
 
-from cluster import admin
 from cluster.client import ClientRefused, ClusterClient
 from cluster.codec import FROM_OLDEST_EVENT, GRANT
 from cluster.reader import EventReader
+from cluster.tools import admin
 from exchange.config.settings import client_tls, node_addresses
 from harness.local import wait_for
 from oms.commands import AddUser, CommandKind, EnterOrder, QueryUsers, RevokeUser, SetTradingState

@@ -9,7 +9,7 @@ from support.customer import WITH_PASSKEYS, Customer
 from support.push_service import PushService
 from support.signup_lab import PASSWORD, signup_lab
 
-from cluster import system
+from cluster.machine import system
 from gateway.login.codes import code_at
 
 pytestmark = pytest.mark.embedded

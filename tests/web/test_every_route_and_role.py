@@ -14,9 +14,9 @@ import pytest
 from support.embedded import entered
 from support.operations_lab import PEOPLE, operations_lab
 
-from cluster import system
 from cluster.client import ClusterClient
 from cluster.codec import FROM_OLDEST_EVENT, TOOL_PREFIX
+from cluster.machine import system
 from cluster.server.http_library import aiohttp
 from cluster.server.http_server import HttpServer
 from exchange.config.settings import client_tls, node_addresses

@@ -9,7 +9,7 @@ import pytest
 from support.browser_lab import expect, log_in, opened, overflowing
 from support.web_lab import OrderStream, web_lab
 
-from cluster import system
+from cluster.machine import system
 from harness.fix_subscriber import FixSubscriber, subscription
 from harness.local import WITH_FIX_MARKET_DATA, wait_for
 

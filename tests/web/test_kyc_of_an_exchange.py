@@ -18,7 +18,7 @@ from standardwebhooks import Webhook
 from support.embedded import entered, verb
 from support.web_lab import TWO_GATEWAYS, Key, Reply, WebLab, web_lab
 
-from cluster import system
+from cluster.machine import system
 from exchange.cli import cli
 from exchange.personal_data import KEYS, RECORDS, PersonalData, PersonalDataError
 from gateway.http.errors import Code

@@ -7,7 +7,7 @@ import pytest
 from support.embedded import embedded_exchange
 from support.web_lab import WebLab
 
-from cluster import system
+from cluster.machine import system
 from exchange.config import settings
 from protocols.fix import FixDecoder, encode, format_utc_timestamp
 

@@ -7,8 +7,8 @@ import copy
 import pytest
 
 from cluster.errors import NoQuorum
+from cluster.machine.timings import Timings
 from cluster.reader import Position, ReadBatch
-from cluster.timings import Timings
 from gateway.operations import sampler
 from gateway.operations.health import count_instruments, overall_state
 from gateway.operations.history import RANGES, History, Measurement

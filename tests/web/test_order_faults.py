@@ -8,7 +8,7 @@ import signal
 from support.old_exchange import delete_events, next_day
 from support.web_lab import Site
 
-from cluster import system
+from cluster.machine import system
 from exchange.http_client import is_ready
 from harness.deadlines import strict
 from harness.local import wait_for

@@ -12,8 +12,8 @@ from support.embedded import entered
 from support.operations_lab import ADDRESS, OperationsLab
 from support.web_lab import TWO_GATEWAYS, web_lab
 
-from cluster import system
 from cluster.client import ClusterClient
+from cluster.machine import system
 from gateway.http.errors import Code
 from gateway.login.codes import code_at
 from gateway.login.settings import suits_passkeys

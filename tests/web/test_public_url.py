@@ -4,7 +4,7 @@ import pytest
 from support.embedded import entered
 from support.operations_lab import operations_lab
 
-from cluster import system
+from cluster.machine import system
 from exchange.announcements import as_sentences
 from exchange.config.keys import PUBLIC_URL, ConfigError
 from gateway.login.provider import Provider

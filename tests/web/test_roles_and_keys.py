@@ -9,7 +9,7 @@ import pytest
 from support.embedded import entered
 from support.web_lab import TWO_GATEWAYS, Key, close_code, log_in, page, web_lab
 
-from cluster import system
+from cluster.machine import system
 from exchange.config.warnings import exchange_warnings
 from exchange.new_folder import new_config
 from gateway.http.api_keys import new_key

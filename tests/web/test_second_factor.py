@@ -12,7 +12,7 @@ from support.embedded import entered
 from support.operations_lab import ADDRESS, OperationsLab
 from support.web_lab import TWO_GATEWAYS, web_lab
 
-from cluster import system
+from cluster.machine import system
 from gateway.http.errors import Code
 from gateway.login.codes import code_at
 from harness.local import wait_for

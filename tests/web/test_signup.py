@@ -12,7 +12,7 @@ from support.embedded import entered
 from support.signup_lab import PASSWORD, signup_lab
 from support.web_lab import TWO_GATEWAYS
 
-from cluster import system
+from cluster.machine import system
 from exchange.config.differences import differences
 from exchange.config.file import parse
 from exchange.config.keys import ConfigError

@@ -11,7 +11,7 @@ import pytest
 from support.embedded import entered
 from support.web_lab import TWO_GATEWAYS, close_code, log_in, next_answer, page, web_lab
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import aiohttp
 from gateway.http.access_files import moment, read
 from gateway.login import logins
@@ -75,7 +75,7 @@ async def no_majority(lab):
 
 
 async def test_a_connection_that_has_ended_is_freed_without_the_collector(lab):
-    """cluster/garbage.py relies on this."""
+    """cluster/machine/garbage.py relies on this."""
     ida = await lab.add_user("ida")
     gc.collect()
     gc.set_debug(gc.DEBUG_SAVEALL)

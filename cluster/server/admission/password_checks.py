@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.admission.addresses import origin
 from cluster.server.admission.delays import NS_PER_SECOND, Delays, bound
 from cluster.server.admission.passwords import MAX_PASSWORD_LENGTH, NOBODYS_HASH, PasswordHash

@@ -9,13 +9,13 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, Protocol
 
-from cluster import system
 from cluster.client import ClusterClient, ConnectionState, EventBatch
 from cluster.codec import FROM_OLDEST_EVENT, Refusal
 from cluster.errors import ClientRefused
 from cluster.gaps import SHARD_NUMBERS
+from cluster.machine import system
+from cluster.machine.timings import Timings
 from cluster.server.failures import report_failure
-from cluster.timings import Timings
 from cluster.traces import ClientTrace
 from gateway.fix.session_layer.store import ProgressFile
 from gateway.order_entry import PastEvent

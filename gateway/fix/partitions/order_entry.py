@@ -16,7 +16,7 @@ from collections.abc import Hashable, Sequence
 from itertools import count
 from typing import Any, Final, cast
 
-from cluster import system
+from cluster.machine import system
 from cluster.server import bugs
 from gateway.audience import Numbered
 from gateway.fix.application.allocations import Rejection, rejected

@@ -57,8 +57,8 @@ from urllib.parse import quote
 from crc32c import crc32c
 
 import native
-from cluster import system
 from cluster.gaps import SHARD_NUMBERS
+from cluster.machine import system
 from cluster.server.disk_reserve import RESERVE, new_file
 from cluster.server.small_files import is_missing_or_empty, write_file
 from gateway.fix.session_layer import closed_files

@@ -15,10 +15,10 @@ from contextlib import aclosing
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster import system
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
-from cluster.folders import make_folder
+from cluster.machine import system
+from cluster.machine.folders import make_folder
 from cluster.reader import EventReader, Position, ReadBatch
 from gateway.audience import audience_of, events_by_reader
 from gateway.fix.receipts import ReceiptFile

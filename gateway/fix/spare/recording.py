@@ -12,8 +12,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cluster import system
 from cluster.client import EventBatch
+from cluster.machine import system
 from gateway.fix.application.open_requests import NOTED_KINDS
 from gateway.fix.application.texts import news
 from gateway.fix.client_session import ClientSession, Times

@@ -9,10 +9,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from cluster import admin
 from cluster.client import ClusterClient, ConnectionState
 from cluster.errors import ClientRefused, NoQuorum
 from cluster.settings import Address
+from cluster.tools import admin
 from gateway.all_partitions import answers
 from gateway.all_partitions.nodes import AWAY, Partitions
 from gateway.http.errors import ApiError, Code

@@ -8,7 +8,7 @@ from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
 
-from cluster import system
+from cluster.machine import system
 from gateway.dates import Dates
 from gateway.http.endpoint import Access, Call, Route
 from gateway.web.alpaca.facts import Facts

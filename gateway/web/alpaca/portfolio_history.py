@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
-from cluster import system
+from cluster.machine import system
 from gateway.dates import Dates
 from gateway.http.amounts import NS_PER_S
 from gateway.http.endpoint import Access, Call, Route

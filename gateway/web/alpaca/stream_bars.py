@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from cluster import system
+from cluster.machine import system
 from cluster.server import bugs
 from gateway.dates import Dates
 from gateway.http.amounts import NS_PER_S

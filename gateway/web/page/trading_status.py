@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
-from cluster import system
+from cluster.machine import system
 from gateway.http.amounts import price_text
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code

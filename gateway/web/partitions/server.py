@@ -15,7 +15,7 @@ from msgspec import Meta
 
 from cluster.client import ClientRefused, ClusterClient, ConnectionState
 from cluster.codec import Refusal
-from cluster.folders import make_folder
+from cluster.machine.folders import make_folder
 from cluster.server.admission.password_checks import CheckThreads
 from cluster.server.failures import report_failure
 from cluster.storage.segment import JournalError

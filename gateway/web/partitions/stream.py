@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import Meta
 
-from cluster import system
+from cluster.machine import system
 from gateway.web.partitions.links import PartitionEntry
 from gateway.web.v1.calls import MarginCall
 from gateway.web.v1.stream import (

@@ -9,7 +9,7 @@ from base64 import b32encode
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.small_files import is_missing_or_empty
 from gateway.http.tokens import read_or_make_key
 from oms.state.signups import DIGEST_BYTES

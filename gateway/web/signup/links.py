@@ -15,7 +15,7 @@ from typing import Annotated, Any, Final
 
 from msgspec import Meta, Struct
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.admission.addresses import origin
 from cluster.server.admission.passwords import hash_password
 from gateway.http.authentication import Authentication

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.admission.addresses import origin
 from cluster.server.limited_log import LimitedLog
 from gateway.http.errors import ApiError, Code

@@ -10,7 +10,7 @@ from typing import Annotated, Final, NamedTuple
 
 from msgspec import Meta, Struct
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import web
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code

@@ -7,7 +7,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from cluster import system
+from cluster.machine import system
 from gateway.http.amounts import average_text, price_text
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.fields import time_parameter

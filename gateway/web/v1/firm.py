@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec import UNSET
 
-from cluster import system
+from cluster.machine import system
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.web.order_entry import WebOrderEntry, new_name

@@ -17,8 +17,8 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct
 
-from cluster import system
 from cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
+from cluster.machine import system
 from gateway.http.amounts import parse_time
 from gateway.http.decoding import json_decoder
 from gateway.http.endpoint import Access, Call, Route

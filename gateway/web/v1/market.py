@@ -6,7 +6,7 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Raw, Struct
 
-from cluster import system
+from cluster.machine import system
 from gateway.dates import Dates
 from gateway.http.amounts import price_text
 from gateway.http.endpoint import Access, Call, Handler, Route

@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from cluster import system
+from cluster.machine import system
 from gateway.dates import Dates
 from gateway.http.amounts import parse_time, price_text
 from gateway.http.endpoint import Access, Call, Route

@@ -19,7 +19,7 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from msgspec import Meta, Struct
 
-from cluster import system
+from cluster.machine import system
 from cluster.server import bugs
 from cluster.server.http_library import aiohttp, web
 from cluster.server.websockets import INTERVAL_MS, INTERVAL_MS_MAX, Pacer, SharedState, new_socket

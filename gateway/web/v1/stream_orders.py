@@ -15,7 +15,7 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from msgspec import Meta, Raw, Struct
 
-from cluster import system
+from cluster.machine import system
 from cluster.server import bugs
 from cluster.server.http_library import web
 from gateway.http.access_log import record_answer, record_message

@@ -13,10 +13,10 @@ from contextlib import asynccontextmanager
 from itertools import count, islice
 from typing import Any, Final
 
-from cluster.admin import tool_name
-from cluster.build import run_module
 from cluster.client import ClusterClient, EventBatch
 from cluster.codec import OPERATE
+from cluster.machine.build import run_module
+from cluster.tools.admin import tool_name
 from exchange.config.settings import node_addresses
 from harness.local import LocalExchange, LocalExchangeError, wait_for
 from matching.types import OrderType, Side, TimeInForce

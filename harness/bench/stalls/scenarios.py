@@ -10,7 +10,7 @@ from functools import partial
 from random import Random
 from typing import Any, Final, Protocol, TypeAlias
 
-from cluster import admin
+from cluster.tools import admin
 from harness.bench.reference_data import write_larger_files
 from harness.bench.stalls.market import (
     BUY,

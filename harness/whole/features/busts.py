@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
-from cluster import system
+from cluster.machine import system
 from harness.local import wait_for
 from harness.whole.registry import operation, tally
 from harness.whole.world import PATIENCE_S, World

@@ -8,7 +8,7 @@ from contextlib import suppress
 from random import Random
 from typing import Any, Final
 
-from cluster import system
+from cluster.machine import system
 from harness.whole.client import Rows
 from harness.whole.draw import Draw
 from harness.whole.registry import files, operation, settings, view

@@ -8,7 +8,7 @@ from random import Random
 from types import SimpleNamespace
 from typing import Any
 
-from cluster.node import Node
+from cluster.node.node import Node
 from harness.whole.broker import Broker, Member
 from harness.whole.client import Client, Rows
 from harness.whole.draw import Draw

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from cluster import admin, system
+from cluster.machine import system
 from cluster.server.admission.passwords import NOBODYS_HASH
+from cluster.tools import admin
 from exchange.config.settings import node_addresses
 from exchange.records.store_location import store_location
 from harness.local import wait_for

@@ -9,7 +9,7 @@ from operator import contains
 from random import Random
 from typing import Any, NamedTuple
 
-from cluster import system
+from cluster.machine import system
 from harness.local import wait_for
 from harness.whole.client import Client, Rows
 from harness.whole.features.routing import route_a_bracket

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from random import Random
 from typing import Final
 
-from cluster import admin
+from cluster.tools import admin
 from exchange.config.process_table import WEB
 from exchange.config.settings import node_addresses
 from harness.whole.broker import Objection

@@ -10,10 +10,10 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontext
 from pathlib import Path
 from typing import Any, Final
 
-from cluster import admin
 from cluster.client import ClusterClient, EventBatch
 from cluster.codec import TOOL_PREFIX
 from cluster.gaps import Gap
+from cluster.tools import admin
 from exchange.config.file import Config
 from exchange.config.settings import node_addresses
 from harness.local import wait_for

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from itertools import cycle
 from typing import Final
 
-from cluster import system
+from cluster.machine import system
 from harness.whole.slips.places import Place
 from harness.whole.slips.promises import Promises
 from protocols.fix import FixMessage

@@ -13,7 +13,7 @@ from exchange.backups import make
 from harness.simulation.mutations import Mutation, always, edited
 from harness.whole.mutations import search
 from harness.whole.slips.run import run_seed
-from posttrade.takeover import Takeover
+from posttrade.restore_confirmation import Takeover
 
 MISTAKES: Final = (
     Mutation(

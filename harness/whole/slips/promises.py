@@ -15,9 +15,9 @@ from weakref import WeakKeyDictionary
 
 import zstandard
 
-from cluster import system
 from cluster.gaps import Gaps
-from cluster.node import Node
+from cluster.machine import system
+from cluster.node.node import Node
 
 _ORDER_NAME: Final = re.compile(rb"slip-\d+\.")
 

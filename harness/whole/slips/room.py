@@ -14,15 +14,15 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final
 
-from cluster import system
-from cluster.node import Node
+from cluster.machine import system
+from cluster.node.node import Node
 from cluster.storage.disk import RealDisk
 from cluster.storage.marker import find_marker, write_marker
 from exchange.config.file import Config
 from harness.local import LocalExchangeError, wait_for
 from harness.whole.slips.places import SMALL_BYTES, WITNESS, Links, Place
 from harness.whole.slips.promises import Broken, Promises
-from posttrade.holding import REPORT_EVERY_S
+from posttrade.retention_holds import REPORT_EVERY_S
 from replicated_exchange.embedded.commands import Outcome
 from replicated_exchange.embedded.loop import EmbeddedLoop
 

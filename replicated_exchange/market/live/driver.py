@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import CLIENT_ERRORS, aiohttp
 from cluster.settings import Address
 from cluster.waits import wait_at_most

@@ -8,7 +8,7 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from cluster.admin import NoQuorum, Unreachable
+from cluster.tools.admin import NoQuorum, Unreachable
 from exchange.config.file import Config
 from exchange.output import listed
 from oms.events import TradingState

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import closing
 
-from cluster import system
+from cluster.machine import system
 from exchange.config.file import Config, reference_data
 from exchange.config.process_table import MARKET_DATA
-from marketdata.candle_store import CandleStore, Minute, file_name
-from marketdata.candles import MINUTE_S, Candle, join
+from marketdata.candles.aggregation import MINUTE_S, Candle, join
+from marketdata.candles.store import CandleStore, Minute, file_name
 from replicated_exchange.market.history import history
 from replicated_exchange.market.messages import SECOND_NS, Trade
 from replicated_exchange.market.population import REALISTIC_PACE

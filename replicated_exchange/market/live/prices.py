@@ -9,11 +9,11 @@ from collections.abc import Callable, Collection, Sequence
 from itertools import cycle
 from typing import Any, Final
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import CLIENT_ERRORS, aiohttp
 from cluster.settings import Address
-from marketdata.quotes import MAX_SYMBOLS
-from marketdata.ticks import HEARTBEAT_S
+from marketdata.http.quotes import MAX_SYMBOLS
+from marketdata.http.ticks import HEARTBEAT_S
 from replicated_exchange.market.live.desk import Listing, Tick
 
 _AGAIN_S: Final = 0.25

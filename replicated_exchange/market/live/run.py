@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
-from cluster import system
+from cluster.machine import system
 from cluster.server.http_library import aiohttp
 from cluster.server.small_files import write_file
 from exchange import log

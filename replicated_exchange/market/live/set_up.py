@@ -11,9 +11,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, TypeVar
 
-from cluster import admin, system
 from cluster.access import EVERYBODY, Role
 from cluster.codec import GRANT
+from cluster.machine import system
+from cluster.tools import admin
 from exchange.commands.nodes import (
     act,
     act_in_parts,

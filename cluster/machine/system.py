@@ -1,0 +1,262 @@
+"""What a service takes from its machine: clocks, chance, threads, helper processes and disk syncs.
+
+No other module of a service asks the operating system for these (tests/test_layers.py). The
+functions below ask the System of the current context. That is the real one, unless the service
+runs in an embedded exchange, which gives each service its own (replicated_exchange/embedded).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import subprocess
+import threading
+import time as real
+from base64 import urlsafe_b64encode
+from collections.abc import Callable, Coroutine, Sequence
+from concurrent.futures import Executor, ThreadPoolExecutor
+from contextvars import ContextVar
+from datetime import datetime, tzinfo
+from functools import partial
+from pathlib import Path
+from random import Random, SystemRandom
+from typing import Any, Final, Protocol, TypeVar
+
+from cluster.machine.build import run_module
+from cluster.machine.cores import move_helper
+
+_STEADY: Final[int] = getattr(real, "CLOCK_BOOTTIME", real.CLOCK_MONOTONIC)
+
+T = TypeVar("T")
+
+
+class Helper(Protocol):
+    """A helper process."""
+
+    @property
+    def pid(self) -> int: ...
+    def kill(self) -> None: ...
+    def wait(self) -> object: ...
+
+
+class System:
+    """The operating system, for a service that has a process to itself."""
+
+    owns_process = has_lasting_files = True
+    is_killed = False
+    """Only an embedded service runs on after its kill."""
+
+    def __init__(self) -> None:
+        self.machine_time_ns: Callable[[], int] = real.time_ns
+        self.time_ns: Callable[[], int] = real.time_ns
+        self.monotonic: Callable[[], float] = real.monotonic
+        self.monotonic_ns: Callable[[], int] = real.monotonic_ns
+        self.steady_ns: Callable[[], int] = partial(real.clock_gettime_ns, _STEADY)
+        self.thread_time_ns: Callable[[], int] = real.thread_time_ns
+        self.chance: Random = SystemRandom()
+
+    def boot_id(self) -> str:
+        """Changes whenever the steady clock starts again; empty if it is not known."""
+        try:
+            return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+        except OSError:
+            return ""
+
+    def run(self, work: Coroutine[Any, Any, T], is_busy: bool = False) -> T:
+        if is_busy:
+            import uvloop  # noqa: PLC0415  most commands do without
+
+            return uvloop.run(work)
+        try:
+            asyncio.get_running_loop()
+        except RuntimeError:
+            pass
+        else:
+            with ThreadPoolExecutor(1) as thread:
+                return thread.submit(asyncio.run, work).result()
+        return asyncio.run(work)
+
+    def sleep(self, seconds: float) -> None:
+        real.sleep(seconds)
+
+    def blocking(self, work: Callable[[], T]) -> T:
+        return work()
+
+    def receive(self, link: socket.socket, size: int) -> bytes:
+        return link.recv(size)
+
+    def executor(self, threads: int, name: str) -> Executor:
+        return ThreadPoolExecutor(threads, name)
+
+    def start_thread(self, work: Callable[[], object], name: str, is_daemon: bool) -> None:
+        threading.Thread(target=work, name=name, daemon=is_daemon).start()
+
+    def start_helper(
+        self, module: str, link: socket.socket, arguments: Sequence[str], shared: Sequence[int]
+    ) -> Helper:
+        # Popen uses vfork. The loop's own method would copy the page tables of the node.
+        process = subprocess.Popen(
+            [*run_module(module), *arguments],
+            stdin=link.fileno(),
+            stdout=subprocess.DEVNULL,
+            pass_fds=shared,
+        )
+        move_helper(process.pid)
+        return process
+
+    def sync(self, descriptor: int, call: Callable[[int], object]) -> None:
+        call(descriptor)
+
+
+CURRENT: Final = ContextVar("system", default=System())  # noqa: B039
+_current: Final = CURRENT.get
+
+
+def current() -> System:
+    """The System of this context. Code that reads a clock for each order keeps that clock."""
+    return _current()
+
+
+def owns_process() -> bool:
+    """Whether the service may fork, and change settings of the whole process."""
+    return _current().owns_process
+
+
+# --- clocks ---
+
+
+def direct(clock: Callable[[], T]) -> Callable[[], T]:
+    """Return a clock of this module as the function that it calls, if the service owns its
+    process. The compiled core then reads it without a detour through the context."""
+    is_here = getattr(clock, "__module__", None) == __name__
+    return getattr(_current(), clock.__name__) if is_here and owns_process() else clock
+
+
+def time_ns() -> int:
+    """The wall clock. In a service it ignores a jump that has not lasted (guarded_clock.py)."""
+    return _current().time_ns()
+
+
+def time() -> float:
+    """The wall clock in seconds."""
+    return _current().time_ns() / 1e9
+
+
+def now(zone: tzinfo) -> datetime:
+    """The wall clock in a time zone."""
+    return datetime.fromtimestamp(time(), zone)
+
+
+def monotonic() -> float:
+    """A clock in seconds that cannot be set. It stops while the machine sleeps."""
+    return _current().monotonic()
+
+
+def monotonic_ns() -> int:
+    """The same clock in ns."""
+    return _current().monotonic_ns()
+
+
+def steady_ns() -> int:
+    """A clock that cannot be set, and that continues while the machine sleeps."""
+    return _current().steady_ns()
+
+
+def thread_time_ns() -> int:
+    """The CPU time of this thread."""
+    return _current().thread_time_ns()
+
+
+def thread_time() -> float:
+    """The same in seconds."""
+    return _current().thread_time_ns() / 1e9
+
+
+# --- chance, which is fit for secrets unless an embedded exchange has a seed ---
+
+
+def chance() -> Random:
+    """The source of all random values."""
+    return _current().chance
+
+
+def token_bytes(size: int) -> bytes:
+    """So many random bytes."""
+    return chance().randbytes(size)
+
+
+def token_hex(size: int) -> str:
+    """So many random bytes, as hexadecimal digits."""
+    return token_bytes(size).hex()
+
+
+def token_urlsafe(size: int) -> str:
+    """So many random bytes, in Base64 for URLs."""
+    return urlsafe_b64encode(token_bytes(size)).rstrip(b"=").decode()
+
+
+def uniform(low: float, high: float) -> float:
+    """A random number between two others."""
+    return chance().uniform(low, high)
+
+
+# --- code that blocks ---
+
+
+def run(work: Coroutine[Any, Any, T], *, is_busy: bool = False) -> T:
+    """Run a coroutine to its end, also in a thread that has an event loop. One that `is_busy` gets
+    a faster loop, which takes longer to load."""
+    return _current().run(work, is_busy)
+
+
+def sleep(seconds: float) -> None:
+    """Block for this time."""
+    _current().sleep(seconds)
+
+
+def blocking(work: Callable[[], T]) -> T:
+    """Call a function that waits for another service without an event loop."""
+    return _current().blocking(work)
+
+
+def receive(link: socket.socket, size: int) -> bytes:
+    """Block until a socket has bytes, and return at most `size` of them."""
+    return _current().receive(link, size)
+
+
+def executor(threads: int, name: str) -> Executor:
+    """A pool of threads."""
+    return _current().executor(threads, name)
+
+
+def start_thread(work: Callable[[], object], name: str, *, is_daemon: bool = True) -> None:
+    """Run `work` beside the event loop. The process does not wait for a daemon before it ends."""
+    _current().start_thread(work, name, is_daemon)
+
+
+def start_helper(
+    module: str, link: socket.socket, *arguments: str, shared: Sequence[int] = ()
+) -> Helper:
+    """Run `serve(link, *arguments)` of a module in a process of its own, which gets `link` as its
+    stdin and inherits the `shared` descriptors. The caller may close `link` afterwards."""
+    return _current().start_helper(module, link, arguments, shared)
+
+
+def sync(descriptor: int, call: Callable[[int], object] | None = None) -> None:
+    """Return when a file or a folder would survive a power failure. `call` replaces os.fsync."""
+    _current().sync(descriptor, call or os.fsync)
+
+
+def sync_data(descriptor: int) -> None:
+    """The same for the content of a file alone."""
+    sync(descriptor, getattr(os, "fdatasync", os.fsync))
+
+
+def sync_path(path: Path) -> None:
+    """`sync` for a file or a folder that is not open."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        sync(descriptor)
+    finally:
+        os.close(descriptor)

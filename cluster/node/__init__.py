@@ -1,0 +1,1 @@
+"""The process of a node: its disk, its ports, its HTTP pages and its metrics."""

@@ -1,0 +1,132 @@
+"""Gives the compiled core the parts of a node, and the constants of their rules.
+
+native/src/steady.h lists what it needs.
+"""
+
+from __future__ import annotations
+
+import functools
+from typing import Any, Final
+
+from crc32c import crc32c
+
+import native
+from cluster import clock, codec
+from cluster.access import EventFilter
+from cluster.applier import Applier
+from cluster.client_port import event_frames
+from cluster.client_port.event_stream import EventStream, Subscriptions
+from cluster.client_port.port import ClientConnection, ClientPort
+from cluster.client_port.slots import ClientSlots
+from cluster.consensus import disk_gate, election, member, raft
+from cluster.consensus.epochs import Epochs
+from cluster.consensus.log_feed import LogFeed
+from cluster.consensus.voter_links import VoterLinks
+from cluster.core import NodeCore
+from cluster.interface import AppliedBatch
+from cluster.leader import sequencer
+from cluster.leader.leadership import Leadership
+from cluster.leader.service_timer import ServiceTimer
+from cluster.machine import system, timings
+from cluster.replica import ClientRecord, Replica
+from cluster.runtime import Runtime
+from cluster.settings import Durability
+from cluster.storage import event_store, journal, segment
+from cluster.storage.disk import RealDiskFile
+from cluster.traces import NodeTrace
+from cluster.transport import PeerLink, _Link
+from cluster.upgrades import Upgrades
+from native.events import NumberedEvents, PackedEvents
+
+_CLASSES: Final = (
+    *(Applier, AppliedBatch, ClientConnection, ClientPort, ClientRecord, ClientSlots, Epochs),
+    *(EventFilter, EventStream, Leadership, LogFeed, NodeTrace, NumberedEvents, PackedEvents),
+    *(PeerLink, RealDiskFile, Replica, ServiceTimer, Subscriptions, Upgrades, VoterLinks, _Link),
+    *(clock.NodeClock, codec.ClientFrame, codec.FrameReader, codec.Hello, disk_gate.DiskGate),
+    *(election.ElectionTimer, event_store.EventStore, journal.FlushJob, journal.Journal),
+    *(member.Consensus, raft.RaftCore, segment.LogState, segment.SegmentFile),
+    *(segment.SegmentWriter, sequencer.Sequencer, sequencer._Client, sequencer._Waiting),
+    timings.Timings,
+)
+_CONSTANTS: Final = {
+    "announce_after_s": member._ANNOUNCE_AFTER_S,
+    "announcing_bytes_max": raft._ANNOUNCING_BYTES_MAX,
+    "batch_version": codec.BATCH_VERSION,
+    "cheapest_command_ns": sequencer._CHEAPEST_COMMAND_NS,
+    "entry_ns": sequencer.ENTRY_NS,
+    "events_per_frame": event_frames.EVENTS_PER_FRAME,
+    "events_per_record": event_store._EVENTS_PER_RECORD,
+    "few_bytes": journal.FEW_BYTES,
+    "fixed_ns": sequencer._FIXED_NS,
+    "frame_overhead_bytes": sequencer._FRAME_OVERHEAD_BYTES,
+    "pause_memory_s": election._PAUSE_MEMORY_S,
+    "quick_bytes": sequencer._QUICK_BYTES,
+    "remembered_ns": sequencer._REMEMBERED_NS,
+    "slower": clock._SLOWER,
+    "stagger_s": election.STAGGER_S,
+    "stall_s": election.STALL_S,
+    "timeout_pauses": election._TIMEOUT_PAUSES,
+    "timing_edges_s": timings._EDGES_S,
+    "tool_prefix": codec.TOOL_PREFIX,
+    "unknown_command_ns": sequencer.UNKNOWN_COMMAND_NS,
+    "weight_of_the_past": sequencer._WEIGHT_OF_THE_PAST,
+}
+
+
+def add_steady_way(
+    core: NodeCore,
+    port: ClientPort,
+    runtime: Runtime,
+    *,
+    is_live: bool = False,
+    watch: object = None,
+    kind: Any = None,
+) -> None:
+    """Let the compiled core take the normal case of a node that has not started, if there is one.
+
+    With `is_live` it writes and syncs the journal itself, and proposes at the end of a read instead
+    of in the next turn of the loop. The simulation gives a `watch` for the steps that pass no
+    Python code, and the `kind` of a build that lacks a rule."""
+    if not native.IS_COMPILED:
+        return
+    consensus, stages = core.raft, core.leadership.timings
+    parts = (
+        *(consensus, consensus._core, consensus._gate, consensus._timer, consensus.epochs),
+        *(consensus.feed, consensus.network, consensus.journal, consensus.journal._writer),
+        *(core.applier, core.clock, core.events, core.replica, core.sequencer, core.upgrades),
+        *(core.leadership, core.leadership._timer, port, port.slots, port.subscriptions),
+    )
+    way = _with_classes(kind or native.core.Steady)(
+        **{type(part).__name__: part for part in map(native.with_all_slots, parts)},
+        **_CONSTANTS,
+        node_id=core.node_id,
+        in_memory=core.settings.durability is Durability.MEMORY,
+        is_live=is_live,
+        slow_s=disk_gate._SLOW_S,
+        watch=watch,
+        links=consensus.links.by_peer,
+        service=core.service,
+        apply_packed=core.service.apply_packed,
+        announce_commit=consensus._announce_commit,
+        call_soon=runtime.call_soon,
+        call_later=runtime.call_later,
+        loop_time=runtime.time,
+        monotonic=system.direct(system.monotonic),
+        raft_time=system.direct(raft.clock_in_use()),
+        wait_timings=stages["batch_wait"],
+        replicate_timings=stages["replicate"],
+        apply_timings=stages["apply"],
+        egress_timings=stages["egress"],
+        crc32c=crc32c,
+        pack=codec._encode,
+        decode_batch=codec._decode_batch,
+        submitted_sessions=native.core.submitted_sessions,
+        shapes=port.read_commands._shapes,
+    )
+    consensus.steady = consensus.links.steady = consensus._gate.steady = port.steady = way
+
+
+@functools.cache
+def _with_classes(kind: Any) -> Any:
+    kind.learn_classes({each.__name__: each for each in _CLASSES})
+    return kind

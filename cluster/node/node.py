@@ -1,0 +1,500 @@
+"""One node: the core, with a journal on disk, an event store, a client port and HTTP around it."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Generator, Iterator, Mapping
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import native
+from cluster import process_metrics
+from cluster.access import ARCHIVE_QUERY, HOLD_QUERY, operators_among, recorders_among
+from cluster.client_port.long_answers import Steps
+from cluster.client_port.port import ClientPort
+from cluster.codec import safe_repr
+from cluster.confirmed_losses import losses_of
+from cluster.core import NodeCore, SitePart
+from cluster.directory import Learned, keep_in_background
+from cluster.disk_space import DiskSpace
+from cluster.errors import EntryFailed, NodeRemoved, Superseded
+from cluster.failed_entry import OF_THE_MACHINE, cause_of, failed_entry
+from cluster.guarded_clock import current_guard
+from cluster.interface import EventSink, LeaderTask, NodeRole
+from cluster.machine import system
+from cluster.machine.garbage import IncrementalGc, no_collection
+from cluster.node.fast_path_parts import add_steady_way
+from cluster.node.http import NodeHttp
+from cluster.node.observer_status import observer_facts
+from cluster.node.shared_runtime import SharedRuntime
+from cluster.retention.feed import Feed
+from cluster.retention.holds import Holds
+from cluster.runtime import LiveRuntime
+from cluster.server.failures import handle_failures
+from cluster.server.limited_log import LimitedLog
+from cluster.service import Service
+from cluster.settings import NodeSettings
+from cluster.snapshots.node_storage import NodeFolders, NodeStorage
+from cluster.snapshots.replay_process import ReplayProcess
+from cluster.status import Condition, Progress, status_of
+from cluster.storage.disk import RealDisk
+from cluster.storage.event_store import EventStore
+from cluster.traces import TRACES_QUERY, NodeTrace
+
+if TYPE_CHECKING:
+    from cluster.retention.keeper import Keeper
+    from cluster.retention.source import ArchiveSource
+
+logger = logging.getLogger(__name__)
+_of_queries = LimitedLog(logger)
+
+
+class NodeFailed(Exception):
+    """The node had to stop. The text names the log index and where the journal is."""
+
+
+class Node:
+    """One member of the cluster, with the consumers of its events.
+
+    It replicates a `service`. `sinks` get every batch, and answer queries under their names ("itch"
+    ...). `scheduled_commands` is asked at each tick of the leader's clock. `queries` replace the
+    service's queries of the same names, for answers that depend on this node's configuration.
+    A node with an archive needs `feed`, which is one of the sinks.
+    """
+
+    def __init__(
+        self,
+        settings: NodeSettings,
+        service: type[Service],
+        sinks: dict[str, EventSink],
+        scheduled_commands: LeaderTask | None = None,
+        queries: Mapping[str, Callable[..., Any]] | None = None,
+        feed: Feed | None = None,
+        trace: NodeTrace | None = None,
+    ) -> None:
+        self._trace = trace
+        self._feed = feed
+        self._keeper: Keeper | None = None
+        self._archive_source: ArchiveSource | None = None
+        self.settings = settings
+        self.node_id = settings.node_id
+        self.core: NodeCore
+        self.events: EventStore
+        self._service = service
+        self._sinks = sinks
+        self._scheduled_commands = scheduled_commands
+        self._queries = {**service.queries, **service.operator_queries, **(queries or {})}
+        self._started_s = system.monotonic()
+        self._start_facts = {"load_s": 0.0, "replay_s": 0.0, "replayed_commands": 0}
+        self._has_replayed = False
+        self._stopped: asyncio.Future[None]
+
+    # --- life ---
+
+    async def start(self) -> None:
+        """Open the journal, replay, listen. Raises JournalError, OSError (port taken),
+        TlsError."""
+        loop = asyncio.get_running_loop()
+        handle_failures(loop, self._fatal)
+        self._stopped = loop.create_future()
+        with no_collection():
+            await self._open_and_replay()
+        await self._port.start()
+        logger.info("node %d is up, data in %s", self.node_id, self.settings.data_dir)
+        if not native.IS_COMPILED:
+            logger.info("orders are matched in plain Python, which is slower: %s", native.WHY_NOT)
+
+    async def _open_and_replay(self) -> None:
+        begun_s = system.monotonic()
+        folders = NodeFolders(
+            self.settings.data_dir,
+            {name: sink.day_files()[0] for name, sink in self._sinks.items()},
+        )
+        storage = NodeStorage(
+            self._service,
+            RealDisk(),
+            folders,
+            segment_bytes=self.settings.segment_bytes,
+            day_files_bytes=self.settings.day_files_bytes,
+            has_archive=self.settings.archive_warn_after_s is not None,
+            has_readers=bool(self.settings.holding_readers),
+            node_id=self.node_id,
+            configured=self.settings.identity,
+            shard=self.settings.shard,
+        )
+        self._start_facts["load_s"] = round(system.monotonic() - begun_s, 3)
+        self.events = storage.events
+        for name, sink in self._sinks.items():
+            sink.restore(None if storage.base is None else storage.base.derived[name])
+        self._replay = ReplayProcess(self._service, folders)
+        runtime = LiveRuntime() if system.owns_process() else SharedRuntime()
+        self._forks = runtime.forks
+        self._holds = Holds(self.events, runtime, self.settings.holding_readers)
+        self._keeper = self._make_keeper(storage, runtime)
+        self.core = NodeCore(
+            self.settings,
+            self._sinks,
+            storage,
+            runtime,
+            replay=self._replay.run,
+            on_snapshot_received=self._snapshot_received,
+            on_fatal=self._fatal,
+            on_removed=self._removed,
+            scheduled_commands=self._scheduled_commands,
+            collect_garbage=IncrementalGc().collect,
+            wall_clock_ns=system.direct(system.time_ns),
+            steady_clock_ns=system.direct(system.steady_ns),
+            cpu_clock_ns=system.direct(system.thread_time_ns),
+            keeper=self._keeper,
+            trace=self._trace,
+            make_site=partial(_site_member, storage, runtime),
+        )
+        self.core.members.listen(lambda before, now: self._keep_members())
+        self._space = DiskSpace(self.core, storage, runtime)
+        self._port = ClientPort(
+            self.core,
+            self.events,
+            self.answer,
+            self.settings.client_bind,
+            runtime,
+            self.settings.tls,
+        )
+        add_steady_way(self.core, self._port, runtime, is_live=system.owns_process())
+        self._http = NodeHttp(self, self.settings.http_bind, self.settings.http_names)
+        for sink in self._sinks.values():
+            await sink.start()
+        await self._http.start()
+        begun_s, loaded_commands = system.monotonic(), storage.replica.applied_commands
+        try:
+            await self.core.start(self._port)
+        except Exception as error:
+            if failure := self._entry_failure(error):
+                raise failure from error
+            raise
+        self._has_replayed = True
+        self._keep_members()
+        self._space.start()
+        self._holds.start(self._space)
+        if self._keeper is not None:
+            from cluster.retention.source import ArchiveSource  # noqa: PLC0415
+
+            self._keeper.start(self._space.reserve)
+            self._archive_source = ArchiveSource(self.core, storage, self._keeper, runtime)
+        self._start_facts["replay_s"] = round(system.monotonic() - begun_s, 3)
+        replayed = storage.replica.applied_commands - loaded_commands
+        self._start_facts["replayed_commands"] = replayed
+        self._http.tell_condition()
+
+    def _make_keeper(self, storage: NodeStorage, runtime: LiveRuntime) -> Keeper | None:
+        if (warn_after_s := self.settings.archive_warn_after_s) is None:
+            storage.drop_files_for_archive()
+            return None
+        from cluster.retention.keeper import Keeper  # noqa: PLC0415
+
+        assert self._feed is not None, "an archive includes the feed"
+        return Keeper(storage, self._holds, self._feed, runtime, warn_after_s)
+
+    @property
+    def role(self) -> NodeRole:
+        """Leader, standby or follower."""
+        return self.core.role
+
+    async def run(self) -> None:
+        """Serve until stop() is called, or until the node must be recreated on a snapshot that it
+        received. Raises EntryFailed or NodeFailed on a fatal error."""
+        await asyncio.shield(self._stopped)
+
+    def stop(self) -> None:
+        """End run()."""
+        if not self._stopped.done():
+            self._stopped.set_result(None)
+
+    async def close(self) -> None:
+        """Close everything that start() opened."""
+        self._replay.stop()
+        self._space.close()
+        self._holds.close()
+        await self._port.close()
+        await self.core.close()
+        self._forks.kill_all()
+        if self._keeper is not None:
+            self._keeper.close()
+        for sink in self._sinks.values():
+            await sink.close()
+        self._http.close()
+        self.events.close()
+
+    def _snapshot_received(self, index: int) -> None:
+        logger.info("the snapshot after entry %d has arrived: restarting on it", index)
+        self.stop()
+
+    def _keep_members(self) -> None:
+        """Let the other processes of this machine know the nodes at their next start. The copy in
+        this node's folder stands in for a damaged file."""
+        if self._has_replayed and (membership := self.core.replica.membership) is not None:
+            for folder in (self.settings.data_dir.parent, self.settings.data_dir):
+                keep_in_background(folder, Learned(self.core.cluster_id, membership))
+
+    def _removed(self, why: str) -> None:
+        if not self._stopped.done():
+            self._stopped.set_exception(NodeRemoved(why))
+
+    def _entry_failure(self, error: BaseException) -> EntryFailed | None:
+        """Log the trace, and name the entry, if the error has interrupted one."""
+        if isinstance(error, OF_THE_MACHINE) or not hasattr(self, "core"):
+            return None
+        raft, index = self.core.raft, self.core.replica.log_index
+        if index != raft.applied_index + 1:
+            return None
+        logger.critical("log entry %d has failed", index, exc_info=error)
+        failed = failed_entry(self._service, raft.journal.entry(index), cause_of(error))
+        return EntryFailed(failed.with_advice())
+
+    def _fatal(self, error: BaseException) -> None:
+        if isinstance(error, Superseded):
+            if not self._stopped.done():
+                self._stopped.set_exception(error)
+            return
+        if of_entry := self._entry_failure(error):
+            if not self._stopped.done():
+                self._stopped.set_exception(of_entry)
+            self.core.raft.fail(error)  # a second attempt would take its commands for duplicates
+            return
+        index = self.core.raft.applied_index if hasattr(self, "core") else 0
+        wal = Path(self.settings.data_dir) / "wal"
+        text = (
+            f"node {self.node_id} stops at log index {index}: {type(error).__name__}: {error}. "
+            f"The journal is kept in {wal}; check it with: exchange recovery verify {wal.parent}"
+        )
+        logger.critical(text, exc_info=error)
+        if not self._stopped.done():
+            failure = NodeFailed(text)
+            failure.__cause__ = error
+            self._stopped.set_exception(failure)
+
+    # --- reads ---
+
+    def answer(self, sink: str, request: Any) -> Any:
+        """Answer a query. Raises ValueError with the reason for an invalid one.
+
+        A bug in a read changes nothing and does not stop the node: otherwise a client could stop
+        all nodes by asking each in turn."""
+        if sink == "node" and type(request) is tuple and request[:1] in _REQUESTS:
+            return self._carry_out(request)
+        with _bugs_as_refusals(sink):
+            answer = self._read(sink, request)
+        return _guarded(answer) if isinstance(answer, Generator) else answer
+
+    def _carry_out(self, request: tuple[Any, ...]) -> int | str:
+        if request == ("bootstrap",):
+            return self.core.founding.waive()
+        if request == ("accept_clock",):
+            return 0 if (guard := current_guard()) is None else guard.accept()
+        if request == ("snapshot",):
+            return self.core.snapshots.take()
+        if request == ("check",):
+            return self.core.raft.snapshots.check.begin()
+        if request[0] != "transfer" or len(request) != 2:
+            raise ValueError(f"unknown node query {request[0]!r} with {len(request) - 1} values")
+        if request[1] is not None and type(request[1]) is not int:
+            raise ValueError("a transfer takes a node number or no value")
+        return self.core.transfer(request[1])
+
+    def _read(self, sink: str, request: Any) -> Any:
+        if sink != "node":
+            if sink not in self._sinks:
+                raise ValueError(f"no sink {sink!r}; this node has {sorted(self._sinks)}")
+            return self._sinks[sink].query(request, self.state)
+        if not (type(request) is tuple and request and type(request[0]) is str):
+            known = known_queries(self._service)
+            raise ValueError(f"a node query is an array that starts with one of {known}")
+        kind, *values = request
+        if kind == "mark" and len(values) == 1 and type(values[0]) is str:
+            mark = self.core.hashes.get(values[0])
+            return None if mark is None else (mark.event_seq, mark.log_index, mark.state_hash)
+        if kind == ARCHIVE_QUERY:
+            if self._archive_source is None:
+                raise ValueError(
+                    f"node {self.node_id} keeps nothing for an archive: give it the table "
+                    "[archive] of exchange.toml, and restart it"
+                )
+            return self._archive_source.answer(tuple(values))
+        if kind == HOLD_QUERY and values == ["restate"]:
+            return self.core.restate()
+        if kind == HOLD_QUERY and [*map(type, values)] == [str, int]:
+            return self._holds.hear(values[0], values[1], self.core.gaps)
+        if kind == "change_nodes":
+            return self.core.changes.answer(tuple(values))
+        if kind == TRACES_QUERY and len(values) == 1:
+            return None if self._trace is None else self._trace.page(values[0])
+        if not values and kind in _READS:
+            return _READS[kind](self)
+        if kind in self._queries and all(type(value) in (int, str) for value in values):
+            query = self._queries[kind]
+            return getattr(query, "steps", query)(self.state, *values)
+        raise ValueError(
+            f"unknown node query {safe_repr(kind)} with {len(values)} values; the known queries "
+            f"are {known_queries(self._service)}"
+        )
+
+    @property
+    def state(self) -> Any:
+        """The service's state after the last applied entry. Read only."""
+        return self.core.service.state
+
+    def status(self) -> dict[str, Any]:
+        """Facts for `exchange status` and /status."""
+        return status_of(
+            Progress(*self.progress()), self.condition(), self.core.timings, self.core.raft.pauses
+        )
+
+    def progress(self) -> tuple[Any, ...]:
+        """Return the values of a Progress; a plain tuple is quicker to build."""
+        core = self.core
+        raft, journal, replica = core.raft, core.raft.journal, core.replica
+        return (
+            str(core.role),
+            raft.is_ready,
+            raft.observer is None and raft.elections.may_vote,
+            raft.term,
+            raft.leader_id,
+            raft.commit_index,
+            raft.applied_index,
+            raft.behind_leader,
+            journal.last_index,
+            journal.durable_index,
+            replica.next_event_seq - 1,
+            replica.applied_commands,
+            raft.network.connected,
+        )
+
+    def condition(self) -> Condition:
+        """Collect the slowly changing part of the status."""
+        core, raft, journal = self.core, self.core.raft, self.core.raft.journal
+        replica, clock, peers = core.replica, core.clock, raft.network.connected
+        mark, keeper, guard = core.hashes.latest, self._keeper, current_guard()
+        jump_ns, wait_ns = (0, None) if guard is None else guard.report()
+        status = {
+            "node_id": self.node_id,
+            "journal_bytes": journal.bytes_on_disk,
+            "first_log_index": journal.first_index,
+            "fsyncs": journal.fsync_count,
+            **core.snapshots.status(),
+            **raft.snapshots.check.status(),
+            "hashes_running": core.hashes.running,
+            "forks": self._forks.count,
+            "longest_fork_ms": round(1000 * self._forks.longest_pause_s, 1),
+            "replaying": not self._has_replayed,
+            "cpu_of_snapshots_s": round(self._forks.cpu_s["snapshot"], 3),
+            "cpu_of_hashes_s": round(self._forks.cpu_s["hash"], 3),
+            "executed_commands": replica.executed_commands,
+            "python_commands": replica.python_commands,
+            "steady_entry_count": raft.steady.entries,
+            "service_metrics": replica.service.metrics(),
+            "duplicate_commands": replica.duplicate_commands,
+            "fenced_frames": replica.fenced_frames,
+            "event_gaps": replica.gaps.rows(),
+            "state_hash": None if mark is None else mark.state_hash,
+            "state_hash_event_seq": None if mark is None else mark.event_seq,
+            "state_hash_log_index": None if mark is None else mark.log_index,
+            "cluster_id": core.membership.cluster_id,
+            **({} if core.site is None else core.site.status()),
+            "durability": str(self.settings.durability),
+            **core.upgrades.status(),
+            "elections": raft.elections.campaigns,
+            "compiled": native.IS_COMPILED,
+            "leader_changes": raft.leader_changes,
+            "disk_free_bytes": self._space.free_bytes,
+            "disk_reserve_bytes": self._space.reserve.bytes,
+            "disk_warning": self._space.warning,
+            **({} if keeper is None else {"archive": keeper.status()}),
+            "holds": self._holds.status(),
+            "first_event_seq": self.events.first_event_seq,
+            **observer_facts(core),
+            "short_disks": list(core.service.short_disks()),
+            **core.service.status(),
+            "clients": self._port.clients,
+            "clients_with_spare": self._port.claims.names_with_spare,
+            "batches": core.sequencer.batches,
+            "clock_error_ms": clock.error_ms,
+            "cluster_time_ns": clock.cluster_time_ns,
+            "clock_jump_ns": jump_ns,
+            "clock_wait_ns": wait_ns,
+            "clock_warning": "" if guard is None else guard.warning,
+            "monitoring_answers": self._http.answers,
+            "monitoring_s": round(self._http.used_s, 6),
+            "waits_for": core.waits_for,
+            "can_bootstrap": core.founding.can_be_waived,
+            "warnings": [
+                *filter(None, [core.waits_for, self._space.refusal, keeper and keeper.warning]),
+                *self._holds.warnings,
+                *clock.warnings,
+                *(() if core.site is None else core.site.warnings()),
+                *core.membership.warnings,
+                *core.service.warnings(system.time_ns()),
+            ],
+            **self._start_facts,
+        }
+        return Condition(
+            status=status,
+            started_s=self._started_s,
+            lags=[(peer, raft.lag(peer)) for peer in peers] if raft.is_leader else [],
+            clock_offsets_ns=[*clock.offsets_ns.items()],
+            refusals=[*raft.links.refusals.items()],
+            stages={name: timings.counted for name, timings in core.timings.items()},
+            pauses=raft.pauses.counted,
+            process_metrics=process_metrics.page(),
+        )
+
+
+def _site_member(storage: NodeStorage, runtime: LiveRuntime, core: NodeCore) -> SitePart:
+    from cluster.sites.member import SiteMember, links_of  # noqa: PLC0415
+
+    return SiteMember(core, storage, runtime, links_of(core))
+
+
+_REQUESTS: Final = (("snapshot",), ("check",), ("transfer",), ("bootstrap",), ("accept_clock",))
+"""Queries that start something."""
+
+
+@contextmanager
+def _bugs_as_refusals(sink: str) -> Iterator[None]:
+    try:
+        yield
+    except ValueError:
+        raise
+    except Exception as error:
+        _of_queries.warning("a query of %r failed", sink, exc_info=error)
+        text = f"the query failed: {type(error).__name__}; the node's log has the traceback"
+        raise ValueError(text) from error
+
+
+def _guarded(steps: Steps) -> Steps:
+    with _bugs_as_refusals("node"):
+        return (yield from steps)
+
+
+_READS: Final[dict[str, Callable[[Node], Any]]] = {
+    "ping": lambda node: "pong",
+    "exchange": lambda node: node.core.cluster_id,
+    "status": lambda node: node.status(),
+    "nodes": lambda node: node.core.changes.describe(),
+    "grants": lambda node: [(name, *grant) for name, grant in node.core.grants.items()],
+    "operators": lambda node: operators_among(node.core.grants),
+    "recorders": lambda node: recorders_among(node.core.grants),
+    "audit": lambda node: node.core.replica.audit(),
+    "losses": lambda node: losses_of(node.core.replica.membership, node.core.replica.actions),
+    "timings": lambda node: {name: each.counted[1] for name, each in node.core.timings.items()},
+    "commits": lambda node: list(node.core.applier.recent_commits),
+    "cpu": lambda node: list(node.core.leadership.recent_cpu),
+}
+"""Queries without values; cluster/access.py says who may ask them."""
+
+
+def known_queries(service: type[Service]) -> list[str]:
+    """Return the names of all queries to a node."""
+    of_service = (*service.queries, *service.operator_queries)
+    return [*_READS, *of_service, "mark", "change_nodes", *(name for (name,) in _REQUESTS)]

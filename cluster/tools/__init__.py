@@ -1,0 +1,1 @@
+"""The operator's side of a cluster: status, verification of journals, and rescue."""

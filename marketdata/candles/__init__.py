@@ -1,0 +1,1 @@
+"""Candles and bars: their aggregation from trades, their storage and their retention."""

@@ -1,0 +1,1 @@
+"""The HTTP routes and the WebSocket of the market-data process."""

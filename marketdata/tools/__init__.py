@@ -1,0 +1,1 @@
+"""Tools that decode, validate and replay a feed."""

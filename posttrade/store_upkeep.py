@@ -1,0 +1,190 @@
+"""The part that looks after the store beside its writer. It corrects the orders after a gap, joins
+old days into months, and removes old days."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Generator
+from contextlib import closing, suppress
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from cluster.access import ORDERS_QUERY
+from cluster.errors import ClientRefused
+from cluster.machine import system
+from cluster.reader import EventReader
+from oms.events import OrderListed
+from oms.settlement_dates import plus_days
+from posttrade import retention
+from posttrade.consumer import Unavailable
+from posttrade.follower import ConsumerRunner
+from posttrade.missed_events import Missed
+from posttrade.reports.selection import Store
+from posttrade.store import mending, months
+from posttrade.store.connect import connect, read_store
+from posttrade.store.database import TOO_MANY_DAYS, Database, Location
+
+_POLL_S: Final = 2.0
+_RETRY_S: Final = 30.0
+_FIRST_REMOVAL_S: Final = 30.0
+_REMOVAL_EVERY_S: Final = 600.0
+_END: Final = object()
+_ORDERS_PER_PAGE: Final = 2_000
+_OWNER, _ORDER_ID = map(OrderListed._fields.index, ("owner", "order_id"))
+_Result = TypeVar("_Result")
+
+logger = logging.getLogger(__name__)
+
+
+class Caretaker:
+    """A Part of posttrade/server.py. It works only while the `writer` follows the nodes.
+
+    The days stay for `kept_days`, or with 0 for ever, and until `archived_seq` has passed them. A
+    removal or a joining that fails stops nothing else, so it is only an alert.
+    """
+
+    name = "store_upkeep"
+
+    def __init__(
+        self,
+        location: Location,
+        writer: ConsumerRunner,
+        nodes: EventReader,
+        kept_days: int,
+        archived_seq: Callable[[], int],
+    ) -> None:
+        self.problem = self._alert = ""
+        self._location, self._writer, self._nodes = location, writer, nodes
+        self._kept_days, self._archived_seq = kept_days, archived_seq
+        self._thread = system.executor(1, self.name)
+        self._failures = self._removed_before = 0
+        self._joining_alert, self._joining_due_s = "", 0.0
+
+    def facts(self) -> dict[str, Any]:
+        alert = self._joining_alert or self._alert
+        return {"failures": self._failures} | ({"alert": alert} if alert else {})
+
+    async def run(self) -> None:
+        mended_at, due_s = 0, system.time() + _FIRST_REMOVAL_S
+        while True:
+            await asyncio.sleep(_RETRY_S if self.problem else _POLL_S)
+            # The writer of an earlier release's store may be waiting for just this.
+            may_join = self._writer.is_following or TOO_MANY_DAYS in self._writer.problem
+            if self._location.postgres and may_join and system.time() >= self._joining_due_s:
+                await self._join_months()
+            if not self._writer.is_following:
+                continue
+            try:
+                if (openings := self._writer.openings) != mended_at:
+                    if (gap := await self._change(mending.unmended)) is not None:
+                        await self._mend(gap)
+                    mended_at = openings
+                self.problem = ""
+            except (Unavailable, OSError, ClientRefused, ValueError) as error:
+                if str(error) != self.problem:
+                    logger.error("%s waits: %s", self.name, error)
+                self.problem, self._failures = str(error), self._failures + 1
+            if self._kept_days and system.time() >= due_s:
+                try:
+                    await self._remove_old_days()
+                    self._alert = ""
+                except (Unavailable, OSError) as error:
+                    self._alert = (
+                        f"the removal of old days from the store has not finished: {error}"
+                    )
+                    self._failures += 1
+                    logger.warning("%s", self._alert)
+                due_s = system.time() + _REMOVAL_EVERY_S
+
+    async def _take(self, steps: Generator[None, None, None]) -> None:
+        """The writers get at least half of the time."""
+        try:
+            started_s = system.monotonic()
+            while await self._call(next, steps, _END) is not _END:
+                await asyncio.sleep(max(system.monotonic() - started_s, retention.PAUSE_S))
+                started_s = system.monotonic()
+        finally:
+            self._thread.submit(steps.close)
+
+    async def _join_months(self) -> None:
+        try:
+            database = await self._call(partial(connect, self._location, writes=True))
+            try:
+                await self._take(months.joining(database))
+            except asyncio.CancelledError:
+                with suppress(Unavailable):
+                    database.interrupt()  # the copy of a large month takes minutes
+                raise
+            finally:
+                self._thread.submit(database.close)
+            self._joining_alert = ""
+        except Unavailable as error:
+            alert = f"the old days of the store are not yet joined into months: {error}"
+            if alert != self._joining_alert:
+                logger.warning("%s", alert)
+            self._joining_alert, self._failures = alert, self._failures + 1
+        self._joining_due_s = system.time() + _RETRY_S
+
+    async def _remove_old_days(self) -> None:
+        """Once a day, and again while old days wait for the ledger or the archive."""
+        before, found = await self._call(self._reach)
+        if found is None:
+            return
+        await self._take(retention.removal(self._location, found.first_kept))
+        self._removed_before = 0 if found.later else before
+        if found.days:
+            logger.info("the days up to %d were removed because of store.kept_days", found.days[-1])
+
+    def _reach(self) -> tuple[int, retention.Reach | None]:
+        """The first day that is not due, and None if there is nothing to do."""
+        with read_store(self._location) as database:
+            store = Store(database)
+            today = store.day_of(min(system.time_ns(), store.state.time_ns))
+            before = plus_days(today, -self._kept_days)
+            if before == self._removed_before:
+                return before, None
+            found = retention.reach(store, before, self._archived_seq())
+            has_work = found.first_kept and (found.days or store.last_removed_day())
+            return before, found if has_work else None
+
+    async def _call(self, work: Callable[..., _Result], *arguments: Any) -> _Result:
+        return await asyncio.wrap_future(self._thread.submit(work, *arguments))
+
+    async def close(self) -> None:
+        await asyncio.to_thread(self._thread.shutdown)
+
+    async def _change(self, work: Callable[..., _Result], *arguments: Any) -> _Result:
+        """Call `work` with a database, in a transaction of its own."""
+
+        def transaction() -> _Result:
+            database: Database = connect(self._location, writes=True)
+            with closing(database):
+                database.begin()
+                result = work(database, *arguments)
+                database.commit()
+                return result
+
+        return await self._call(transaction)
+
+    async def _mend(self, gap: Missed) -> None:
+        after, has_more = ("", 0), True
+        while has_more:
+            of_all = "", "", "", "", 0
+            position, page = await self._nodes.ask(ORDERS_QUERY, *of_all, *after, _ORDERS_PER_PAGE)
+            await self._until_stored(position.number)
+            if orders := page["orders"]:
+                await self._change(mending.note_open, gap, orders)
+                after = orders[-1][_OWNER], orders[-1][_ORDER_ID]
+            has_more = page["has_more"]
+        await self._until_stored((await self._nodes.extent()).end.number)
+        await self._change(mending.end_others, gap)
+        logger.info("the open orders of the store agree with the nodes again")
+
+    async def _until_stored(self, event_seq: int) -> None:
+        while self._writer.number < event_seq:
+            if self._writer.problem:
+                raise Unavailable(
+                    "the open orders will be corrected when the store is written again"
+                )
+            await asyncio.sleep(_POLL_S / 10)
