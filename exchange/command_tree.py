@@ -23,9 +23,15 @@ from exchange.loading import loading
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
-_OF_THE_HARNESS: Final = ("demo", "bench", "simulate", "play", "backtest", "strategy", "traders")
-"""These test an exchange from outside. They are imported by name, because no module of the program
-may depend on the harness."""
+_OF_HIGHER_LAYERS: Final = (
+    *(f"harness.commands.{name}" for name in ("demo", "bench", "simulate")),
+    *(
+        f"replicated_exchange.commands.{name}"
+        for name in ("play", "backtest", "strategy", "traders")
+    ),
+)
+"""These use an exchange from outside. They are imported by name, because no module of the program
+may depend on them."""
 _HELP_OPTIONS: Final = ["-h", "--help"]
 
 _in_other_groups: Final[dict[str, click.Command]] = {}
@@ -129,18 +135,19 @@ def _import(module: str) -> None:
     system = sys.modules.get("cluster.machine.system")  # no exchange is embedded without it
     with loading() if system is None or system.owns_process() else contextlib.nullcontext():
         imported = import_module(module)
-    if module.startswith("harness."):
+    if module in _OF_HIGHER_LAYERS:
         imported.register(cli)
 
 
 @cache
 def _import_all() -> None:
-    from pkgutil import iter_modules
+    from pkgutil import walk_packages
 
-    for part in iter_modules(import_module("exchange.commands").__path__):
-        _import(f"exchange.commands.{part.name}")
-    for name in _OF_THE_HARNESS:
-        _import(f"harness.verbs.{name}")
+    package = import_module("exchange.commands")
+    for each in walk_packages(package.__path__, f"{package.__name__}."):
+        _import(each.name)
+    for name in _OF_HIGHER_LAYERS:
+        _import(name)
     for name, command in _in_other_groups.items():
         group = cli.commands[name.partition(" ")[0]]
         assert isinstance(group, click.Group), f"{name} is in no group"

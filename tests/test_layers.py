@@ -102,7 +102,12 @@ WITH_THE_REAL_SYSTEM = (
     *("cluster.machine.forks.", "cluster.snapshots.replay_process.", "exchange.wiring.running."),
     *("cluster.storage.disk.", "cluster.storage.journal.", "exchange.log."),
     # Commands about the real machine, its processes and its terminal:
-    *("exchange.doctor.", "exchange.healthcheck.", "exchange.supervisor.", "exchange.processes."),
+    *(
+        "exchange.doctor.",
+        "exchange.healthcheck.",
+        "exchange.supervision.supervisor.",
+        "exchange.processes.",
+    ),
     *("exchange.console.", "exchange.commands.top.", "replicated_exchange.clients.loop_thread."),
     "exchange.certificates.",  # OpenSSL checks them by the real clock
     "exchange.backups.encryption.",  # its thread only feeds a pipe

@@ -20,8 +20,8 @@ from exchange.commands.options import (
 from exchange.config.file import Config
 from exchange.config.keys import HIGHEST_PORT
 from exchange.doctor.check import Check
-from exchange.lifecycle import chosen_partitions
 from exchange.output import counted, joined, report
+from exchange.supervision.lifecycle import chosen_partitions
 
 _NTP_PORT: Final = 123
 _WIDTH: Final = 100

@@ -8,13 +8,13 @@ import click
 
 from cluster.machine import system
 from cluster.server.tls import is_node_name
-from exchange import lifecycle
 from exchange.commands import options
 from exchange.commands.options import Failed, cli, config_verb
 from exchange.config.file import Config
 from exchange.output import config_words, joined, program, report
 from exchange.processes import embedding_pid
 from exchange.roll.control import SupervisorLink
+from exchange.supervision import lifecycle
 from gateway.control import Refused
 
 _POLL_S = 0.05

@@ -16,9 +16,9 @@ from exchange.commands.options import COUNT, Failed, cli, config_option, named_p
 from exchange.commands.parameters import selection_argument
 from exchange.config.file import Config
 from exchange.config.partitions import FOLDER_PREFIX
-from exchange.lifecycle import chosen_partitions
 from exchange.log_reader import LogReader, merged
 from exchange.output import config_words, joined, program
+from exchange.supervision.lifecycle import chosen_partitions
 
 _POLL_S: Final = 0.2
 

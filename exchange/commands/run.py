@@ -93,9 +93,9 @@ def up(
     With [sites] it runs the processes of sites.here. While the other site takes the orders, it
     reports "standby" and waits.
     """
-    from exchange import announcements, lifecycle
-    from exchange.joint_supervisor import JointSupervisor
-    from exchange.supervisor import Supervisor
+    from exchange.supervision import announcements, lifecycle
+    from exchange.supervision.partitions import JointSupervisor
+    from exchange.supervision.supervisor import Supervisor
 
     if supervised is not None:
         end_with_parent(supervised)
@@ -200,7 +200,7 @@ def _check_ports(config: Config) -> None:
 
 
 def _start_detached(config: Config, flags: list[str], timeout_s: int) -> dict[str, Any]:
-    from exchange import detached
+    from exchange.supervision import detached
 
     logs, down = (f"`{program()} {word}{config_words(config)}`" for word in ("logs", "down"))
     try:

@@ -25,7 +25,6 @@ from exchange.config.partitions import check_against_node
 from exchange.config.settings import client_tls, node_addresses
 from exchange.failed_nodes import IF_ALL_STOP, failure_lines
 from exchange.http_client import aliases_in, leader_of, node_statuses, without_aliases
-from exchange.lifecycle import chosen_partitions
 from exchange.output import Table, joined, report
 from exchange.pair_status import pair_lines, pair_statuses
 from exchange.partition_remedies import with_partition
@@ -36,6 +35,7 @@ from exchange.records.posttrade_status import (
     post_trade_status,
 )
 from exchange.relay_status import relay_statuses
+from exchange.supervision.lifecycle import chosen_partitions
 from exchange.traders_status import read_status, status_line
 from gateway.relay.problems import relay_problems
 from oms.commands.partitions import HOME

@@ -31,12 +31,12 @@ from exchange.commands.options import (
     named_partition,
 )
 from exchange.config.file import Config
-from exchange.lifecycle import chosen_partitions
 from exchange.output import print_json, wants_json
+from exchange.supervision.lifecycle import chosen_partitions
 
 if TYPE_CHECKING:
-    from exchange.top.joint_monitor import JointMonitor
     from exchange.top.monitor import Monitor
+    from exchange.top.partitions import JointMonitor
 
 _DEPTH = 10
 _WIDTH = 100
@@ -71,8 +71,8 @@ def top(config: Config, symbol: str | None, interval: float, once: bool) -> int:
 
 
 def _monitor(config: Config) -> Monitor | JointMonitor:
-    from exchange.top.joint_monitor import JointMonitor
     from exchange.top.monitor import Monitor
+    from exchange.top.partitions import JointMonitor
 
     partitions = chosen_partitions(config, named_partition())
     return JointMonitor(partitions) if config.partitions else Monitor(config)

@@ -18,8 +18,8 @@ from textual.widgets import Footer, Input
 from cluster.machine import system
 from cluster.waits import wait_at_most
 from exchange.top import panels
-from exchange.top.joint_monitor import JointMonitor
 from exchange.top.monitor import LATENCY_WINDOW_S, Facts, Monitor
+from exchange.top.partitions import JointMonitor
 
 _HISTORY: Final = 300
 _DEPTH_MAX: Final = 50

@@ -114,7 +114,7 @@ def factory_of(config: Config, process: Process) -> Factory:
     make = factory_for(config)
     if not waits:
         return make
-    from exchange.wiring.waiting import AtActiveSite
+    from exchange.wiring.failover.waiting import AtActiveSite
 
     check_here(config.sites)
     return partial(

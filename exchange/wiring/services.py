@@ -104,7 +104,7 @@ def drop_copy_gateway(config: Config, process: Process) -> Factory:
 
 
 def _with_stores(config: Config, process: Process, gateway: Callable[..., Service]) -> Factory:
-    from exchange.wiring.fix_spare import GatewayWithSpare, uses_the_log, watch_file
+    from exchange.wiring.failover.fix_spare import GatewayWithSpare, uses_the_log, watch_file
     from exchange.wiring.notes import notes_of
 
     read = partial(settings.session_gateway_settings, process=process)
@@ -258,7 +258,7 @@ def post_trade(config: Config, process: Process) -> Factory:
 
     if config.spare_of(process) is None:
         return partial(server, config, process)
-    from exchange.wiring.posttrade_spare import PostTradeWithSpare
+    from exchange.wiring.failover.posttrade_spare import PostTradeWithSpare
 
     return partial(PostTradeWithSpare, config, process)
 

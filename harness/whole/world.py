@@ -22,7 +22,7 @@ from cluster.machine import system
 from cluster.server.http_library import aiohttp
 from cluster.tools import admin
 from exchange.commands.options import EXIT_NO_QUORUM, EXIT_UNREACHABLE
-from exchange.commands.users import ROLES
+from exchange.commands.users.users import ROLES
 from exchange.config.file import Config, load
 from exchange.config.process_table import MARKET_DATA, NODE, WITNESS
 from exchange.config.settings import node_addresses

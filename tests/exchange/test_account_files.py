@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from exchange.commands.accounts import read_positions
-from exchange.commands.instruments import read_securities
+from exchange.commands.accounts.accounts import read_positions
+from exchange.commands.market.instruments import read_securities
 from exchange.config.csv_file import read_csv_members
 from exchange.config.file import read_table
 from exchange.config.keys import ConfigError

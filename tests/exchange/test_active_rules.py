@@ -15,7 +15,7 @@ from exchange.config.file import load
 from exchange.config.process_table import FIX
 from exchange.new_folder import write_exchange_folder
 from exchange.wiring import running as wiring
-from exchange.wiring.waiting import AtActiveSite
+from exchange.wiring.failover.waiting import AtActiveSite
 from oms.version import RULES_VERSION
 
 REFUSAL = f"under rules {RULES_VERSION + 1}, and this program knows rules up to {RULES_VERSION}"

@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from cluster.errors import Unreachable
 from exchange.cli import cli
-from exchange.commands import alerts
+from exchange.commands.compliance import alerts
 from exchange.commands.options import ExitWith
 from gateway.http.errors import ApiError
 from gateway.operations.compliance import AlertsQuery, Compliance, StoredOrdersQuery

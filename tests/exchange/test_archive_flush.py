@@ -4,8 +4,8 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from exchange.commands import archive
 from exchange.commands.options import ExitWith
+from exchange.commands.records import archive
 
 
 async def test_only_a_flush_with_a_timeout_waits_for_a_silent_process(monkeypatch):

@@ -6,7 +6,7 @@ import io
 import pytest
 from support.embedded import embedded_exchange
 
-from exchange.commands.audit import paragraphs
+from exchange.commands.audit.audit import paragraphs
 from exchange.table_style import styled
 
 

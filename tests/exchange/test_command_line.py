@@ -31,7 +31,7 @@ from cluster.storage.journal import Journal
 from exchange import healthcheck
 from exchange.cli import cli
 from exchange.command_index import with_new_name
-from exchange.commands import tape
+from exchange.commands.market import tape
 from exchange.commands.options import ExitWith
 from exchange.config.file import load, reference_data
 from exchange.config.settings import feed_settings
@@ -116,7 +116,7 @@ def test_a_node_loads_neither_other_verbs_nor_their_libraries(tmp_path: Path) ->
             if "node 1 is up" in said:
                 node.kill()
     assert "cluster.consensus.member" in loaded
-    assert not loaded & {"aiohttp", "rich", "harness", "exchange.commands.market"}
+    assert not loaded & {"aiohttp", "rich", "harness", "exchange.commands.market.market"}
 
 
 def test_the_verbs_of_the_contract_are_there() -> None:

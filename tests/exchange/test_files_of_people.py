@@ -17,8 +17,8 @@ from click.testing import CliRunner
 from cluster.server.admission.passwords import PasswordHash
 from exchange import installation
 from exchange.cli import cli
-from exchange.commands.accounts import read_positions
-from exchange.commands.instruments import read_securities
+from exchange.commands.accounts.accounts import read_positions
+from exchange.commands.market.instruments import read_securities
 from exchange.config.file import load, parse, reference_data
 from exchange.config.keys import ConfigError
 from exchange.config.risk import ledger_command, margin_commands

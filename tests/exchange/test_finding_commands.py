@@ -177,7 +177,7 @@ def test_status_loads_little(tmp_path):
     slow = {"oms.commands.all_names", "oms.events.all_names", "oms.accounts.ledger", "crc32c"}
     loaded = loaded_by("status", folder=tmp_path)
     assert "exchange.commands.status" in loaded
-    assert not among(loaded, {*_HEAVY, *slow, "exchange.commands.market"})
+    assert not among(loaded, {*_HEAVY, *slow, "exchange.commands.market.market"})
 
 
 def test_a_module_of_commands_or_events_can_be_imported_first():

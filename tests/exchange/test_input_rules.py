@@ -15,12 +15,11 @@ from support.embedded import embedded_exchange
 from cluster.machine import system
 from exchange.command_tree import all_commands
 from exchange.commands import dates
-from exchange.commands.accounts import amount_of
-from exchange.commands.instruments import price_of
+from exchange.commands.amounts import amount_of, price_of
 from exchange.commands.parameters import takes_separators
 from exchange.console import language
-from harness.verbs.strategy_files import symbols_of
 from oms.calendar import Calendar
+from replicated_exchange.commands.strategy_files import symbols_of
 
 ROOT = Path(__file__).parents[2]
 NO_RANGES = {
@@ -91,7 +90,7 @@ def test_each_count_takes_separators_and_no_identifier_does():
 
 
 def test_no_command_reads_a_price_past_the_rule():
-    for path in [*ROOT.glob("exchange/commands/*.py"), *ROOT.glob("harness/verbs/*.py")]:
+    for path in [*ROOT.glob("exchange/commands/*.py"), *ROOT.glob("harness/commands/*.py")]:
         if path.name != "strategy_files.py":  # there a comma divides a list
             assert not re.search(r"parse_price\((?!plain_price\()", path.read_text()), path
     with pytest.raises(click.BadParameter, match="not understood"):

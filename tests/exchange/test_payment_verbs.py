@@ -8,7 +8,8 @@ import io
 import pytest
 from support.embedded import embedded_exchange
 
-from exchange.commands import accounts, payments
+from exchange.commands import payments
+from exchange.commands.accounts import accounts
 
 pytestmark = pytest.mark.embedded
 

@@ -12,7 +12,7 @@ STATE, COMMANDS = "oms.state.exchange_state", "oms.commands.all_names"
 @pytest.mark.parametrize(
     ("modules", "unwanted"),
     [
-        ("exchange.supervisor, marketdata.server", {*OF_A_NODE, STATE, COMMANDS}),
+        ("exchange.supervision.supervisor, marketdata.server", {*OF_A_NODE, STATE, COMMANDS}),
         ("gateway.fix.server, gateway.ouch.server, marketdata.fix.follower", {*OF_A_NODE, STATE}),
         ("exchange.wiring.posttrade_parts, gateway.web.server", OF_A_NODE),
         ("cluster.node.node, exchange.service.replicated", {"aiohttp", "urllib.request", "rich"}),

@@ -26,7 +26,7 @@ from support.web_lab import WebLab
 
 from cluster.machine.build import run_module
 from cluster.tools.verify import verify
-from exchange.commands import upgrade
+from exchange.commands.cluster import upgrade
 from exchange.commands.options import ExitWith, cli
 from exchange.config.file import Config, load
 from exchange.config.process_table import NODE

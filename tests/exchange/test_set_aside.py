@@ -28,7 +28,7 @@ _SAYS_WHAT_IS_LOST = re.compile("loses nothing")
 _NOT_ABOUT_DATA = (
     "exchange/config/",
     "exchange/doctor/",
-    "exchange/commands/monitoring.py",
+    "exchange/commands/cluster/monitoring.py",
     "exchange/command_list.py",
 )
 """These speak of lines of the configuration, of other programs and of generated files. The last is

@@ -2,7 +2,7 @@
 
 import pytest
 
-from exchange.commands.settlement import doubt_about_run
+from exchange.commands.clearing.settlement import doubt_about_run
 from exchange.config.clearing import HolidayRow, InstrumentRow
 from exchange.config.file import read_table
 from exchange.config.keys import ConfigError

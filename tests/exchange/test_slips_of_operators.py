@@ -4,7 +4,8 @@ import click
 import pytest
 from support.embedded import embedded_exchange
 
-from exchange.commands import accounts, options, payments
+from exchange.commands import options, payments
+from exchange.commands.accounts import accounts
 from exchange.commands.rates import BasisPoints
 from exchange.config.clearing import read_penalty
 from replicated_exchange import Exchange

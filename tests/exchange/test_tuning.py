@@ -27,7 +27,7 @@ from exchange.doctor.examination import examine
 from exchange.doctor.machine import Machine
 from exchange.new_folder import write_exchange_folder
 from exchange.processes import find_process, has_started
-from exchange.supervisor import next_pause_s
+from exchange.supervision.supervisor import next_pause_s
 from exchange.tuning import environment_of, use_cores
 from harness.deadlines import scaled
 from harness.local import new_local_exchange, wait_for

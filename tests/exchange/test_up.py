@@ -13,11 +13,11 @@ import pytest
 from support.embedded import embedded_exchange
 
 from cluster.settings import Address
-from exchange import supervisor
 from exchange.config.file import Config, load
 from exchange.http_client import get_json, is_ready
 from exchange.new_folder import write_exchange_folder
 from exchange.processes import running_pid
+from exchange.supervision import supervisor
 from harness.deadlines import scaled
 from harness.local import LocalExchange, local_exchange, wait_for
 from harness.report import settle

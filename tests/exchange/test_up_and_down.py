@@ -17,7 +17,6 @@ from click.testing import CliRunner
 
 from cluster.machine.folders import make_folder, working_in
 from cluster.storage.disk import RealDisk
-from exchange import lifecycle
 from exchange.cli import cli
 from exchange.config.file import load
 from exchange.exit_codes import exit_code_of
@@ -25,6 +24,7 @@ from exchange.log import LogFile
 from exchange.log_reader import LogReader
 from exchange.new_folder import write_exchange_folder
 from exchange.processes import pid_path, running_pid
+from exchange.supervision import lifecycle
 from harness.deadlines import scaled
 from replicated_exchange.embedded.ports import free_base_port
 

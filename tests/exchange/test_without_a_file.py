@@ -12,10 +12,11 @@ import pytest
 from click.testing import CliRunner, Result
 
 from cluster.tools import admin
-from exchange import exchange_ids, supervisor
+from exchange import exchange_ids
 from exchange.cli import cli
 from exchange.commands.options import ExitWith
 from exchange.new_folder import write_exchange_folder
+from exchange.supervision import supervisor
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from support.client_certificates import NAME, ClientCertificates
 
 from cluster.gaps import Gap
 from cluster.server.admission.passwords import hash_password
-from exchange.commands.tape import _over_tcp
+from exchange.commands.market.tape import _over_tcp
 from exchange.config.file import parse
 from marketdata.depth import MarketDepth
 from marketdata.glimpse_client import fetch_snapshot

@@ -12,7 +12,7 @@ from multicast_lab import a_lab, a_server, run
 from order_flow import OrderFlow
 
 from exchange.cli import cli
-from exchange.commands.tape import _over_lines, _show_live, _Validation
+from exchange.commands.market.tape import _over_lines, _show_live, _Validation
 from exchange.config.file import load
 from marketdata.feed import ItchFeed
 from marketdata.tools.tape import CaptureWriter, read_capture

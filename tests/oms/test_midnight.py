@@ -9,7 +9,7 @@ import pytest
 from settlement_lab import FRI, MON, THU, TUE, WED, Settlement, money, refusal
 from support.driver import Check, of_kind
 
-from exchange.commands.settlement import doubt_about_run
+from exchange.commands.clearing.settlement import doubt_about_run
 from exchange.service.replicated import ExchangeService
 from matching.types import BUY, SELL
 from oms.calendar import Calendar

@@ -121,7 +121,7 @@ async def test_pages_and_numbers_cover_both_partitions(both, monkeypatch):
     two = both[1]
     whole = [await two.verb(verb) for verb in ("trades", "orders")]
     assert [row["symbol"] for row in whole[1]["orders"]] == ["AAPL", "TSLA", "NVDA"]
-    monkeypatch.setattr("exchange.commands.records._PAGE", 1)
+    monkeypatch.setattr("exchange.commands.records.orders_and_trades._PAGE", 1)
     assert [await two.verb(verb) for verb in ("trades", "orders")] == whole
     assert (await two.verb("orders", BASE + 1))["orders"][0]["name"] == "S0"
     assert "there is no instrument" in await two.refusal("trades", "--symbol", "NONE")

@@ -17,7 +17,7 @@ from test_notifications_of_an_exchange import ask
 from exchange import erasure
 from exchange.backups.manifest import read_manifest
 from exchange.cli import cli
-from exchange.commands import person_search
+from exchange.commands.compliance import person_search
 from exchange.commands.options import ExitWith
 from gateway.login.subjects import forms_of
 from harness.local import WITH_POST_TRADE

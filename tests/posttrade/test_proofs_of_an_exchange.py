@@ -120,7 +120,7 @@ async def test_a_trade_is_proved_and_checked_offline(tmp_path, monkeypatch):
         with pytest.raises(ExitWith, match="the last event is"):
             await verb("audit", "prove", "--event", 10**9, *config)
 
-        monkeypatch.setattr("exchange.commands.proofs._event_on_exchange", lambda *_: 1)
+        monkeypatch.setattr("exchange.commands.audit.proofs._event_on_exchange", lambda *_: 1)
         with pytest.raises(ExitWith, match="does not match the log of the nodes"):
             await verb("audit", "prove", "--order", 1, *config)
 

@@ -10,7 +10,8 @@ from clearing_lab import CASH_ACCOUNT, HOUSE, Lab, money, write_ledger
 from click.testing import CliRunner
 
 from exchange.cli import cli
-from exchange.commands import clearing_reader, options, reconcile
+from exchange.commands import clearing_reader, options
+from exchange.commands.clearing import reconcile
 from exchange.commands.nodes import proposals_in
 from exchange.commands.options import ExitWith
 from exchange.config import file as configuration

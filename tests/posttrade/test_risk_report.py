@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from support.stored_log import StoredLog
 
 from exchange.cli import cli
-from exchange.commands import value_at_risk
+from exchange.commands.clearing import value_at_risk
 from exchange.commands.options import ExitWith
 from exchange.config import file as configuration
 from exchange.config.keys import ConfigError
@@ -154,7 +154,7 @@ def run(year, monkeypatch):
     path, log, *_ = year
     monkeypatch.setattr(value_at_risk, "ask_all", lambda *_: instruments_page(log.machine.state, 0))
     first_seq = log.batches[0].events[0][0]
-    monkeypatch.setattr("exchange.commands.report._Part._ask_nodes", lambda *_: first_seq)
+    monkeypatch.setattr("exchange.commands.records.report._Part._ask_nodes", lambda *_: first_seq)
 
     def run(*words):
         line = ["clearing", "risk", *words, "--config", str(path)]

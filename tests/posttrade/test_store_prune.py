@@ -14,7 +14,8 @@ from papers_lab import FAILED, MONDAY, THURSDAY, TUESDAY, WEDNESDAY, Papers, ask
 from support.seeds import seeds
 
 from exchange.cli import cli
-from exchange.commands import options, store
+from exchange.commands import options
+from exchange.commands.records import store
 from oms.settlement_dates import date_text
 from posttrade import retention
 from posttrade.reports.selection import Store

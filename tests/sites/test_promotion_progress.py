@@ -9,7 +9,7 @@ import pytest
 from cluster.errors import Unreachable
 from cluster.sites import promotion
 from cluster.sites.messages import Facts, Look
-from exchange.commands import sites
+from exchange.commands.cluster import sites
 
 SITES = {node: "east" if node < 4 else "west" for node in range(1, 7)}
 

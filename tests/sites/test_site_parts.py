@@ -32,7 +32,7 @@ from exchange.commands.options import ExitWith, cli
 from exchange.config.file import load, parse
 from exchange.config.keys import ConfigError
 from exchange.http_client import get_json
-from exchange.supervisor import Supervisor
+from exchange.supervision.supervisor import Supervisor
 from gateway.fix.restores import is_acceptable, mark_as_moved, must_reset, restore_news
 from gateway.fix.session_layer.store import SessionStore
 from harness.deadlines import scaled

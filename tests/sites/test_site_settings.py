@@ -7,7 +7,7 @@ import shutil
 import pytest
 from site_nodes import ISOLATED, LEASE_S, Site, site_nodes
 
-from exchange.commands import sites
+from exchange.commands.cluster import sites
 from exchange.config.file import load
 
 pytestmark = pytest.mark.embedded

@@ -10,7 +10,7 @@ from typing import Any
 from cluster.machine import system
 from cluster.server.admission.passwords import hash_password
 from cluster.server.http_library import aiohttp
-from exchange.commands.users import ROLES
+from exchange.commands.users.users import ROLES
 from harness.local import wait_for
 from oms.commands import AddUser, CommandKind
 from support.web_lab import Reply, WebLab, web_lab

@@ -15,7 +15,7 @@ from cluster.machine import system
 from cluster.server.admission.passwords import hash_password
 from cluster.server.http_library import aiohttp
 from cluster.tools import admin
-from exchange.commands.users import ROLES
+from exchange.commands.users.users import ROLES
 from exchange.config.process_table import WEB
 from exchange.config.settings import client_tls, node_addresses
 from gateway.http.api_keys import new_key

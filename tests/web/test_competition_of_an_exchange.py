@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from support.web_lab import Key, web_lab
 
 from exchange.cli import cli
-from exchange.commands import competition
+from exchange.commands.accounts import competition
 from exchange.commands.options import ExitWith
 from exchange.config.keys import ConfigError
 from exchange.teams import account_for, read_teams

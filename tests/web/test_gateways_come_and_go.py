@@ -20,7 +20,7 @@ from exchange.config.file import load
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import WEB
 from exchange.http_client import readiness
-from exchange.lifecycle import own_pids
+from exchange.supervision.lifecycle import own_pids
 from harness.deadlines import scaled
 from harness.local import WITH_POST_TRADE, new_local_exchange, wait_for
 from replicated_exchange import AsyncTrader

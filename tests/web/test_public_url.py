@@ -5,8 +5,8 @@ from support.embedded import entered
 from support.operations_lab import operations_lab
 
 from cluster.machine import system
-from exchange.announcements import as_sentences
 from exchange.config.keys import PUBLIC_URL, ConfigError
+from exchange.supervision.announcements import as_sentences
 from gateway.login.provider import Provider
 
 pytestmark = pytest.mark.embedded

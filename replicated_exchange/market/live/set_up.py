@@ -26,7 +26,7 @@ from exchange.commands.nodes import (
     proposals_in,
 )
 from exchange.commands.payments import payment_limit_of
-from exchange.commands.sessions import reload_lines
+from exchange.commands.users.sessions import reload_lines
 from exchange.config import simulated_traders
 from exchange.config.file import Config
 from exchange.config.members import LARGEST_QUANTITY, LARGEST_VALUE

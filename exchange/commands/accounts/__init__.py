@@ -1,0 +1,1 @@
+"""The commands for accounts, their statements and fees, and competitions."""

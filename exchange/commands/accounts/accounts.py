@@ -1,0 +1,412 @@
+"""accounts: cash and positions of members, and what may come or go by hand."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Sequence
+from itertools import count
+from operator import itemgetter
+from pathlib import Path
+from typing import Any, Final, TypeAlias
+
+import click
+
+from exchange.commands import options
+from exchange.commands.amounts import amount_of
+from exchange.commands.breaches import reporting_calls
+from exchange.commands.nodes import (
+    act,
+    act_in_parts,
+    act_or_fail,
+    ask,
+    ask_all,
+    by_partition,
+    end_if_waiting,
+    held_configuration,
+    proposals_in,
+)
+from exchange.commands.options import COUNT, FILE, Failed, acting_verb, cli, config_verb
+from exchange.commands.payments import (
+    ask_about,
+    pay,
+    payment_facts,
+    payment_options,
+    repetition_in,
+    takes_force,
+)
+from exchange.config.csv_file import read_csv_members
+from exchange.config.differences import OLD_IN_FILE
+from exchange.config.file import Config, read_table
+from exchange.config.keys import ConfigError, keys_of
+from exchange.config.members import LARGEST_QUANTITY, AccountSection
+from exchange.config.risk import PositionRow
+from exchange.output import Table, counted, report, say, warn
+from oms import commands
+from oms.accounts.limits import AccountType, Scope
+from oms.commands import Command, CommandKind
+from oms.events import CashAdjusted, Event, EventKind
+from oms.handlers.accounts import HIGHEST_TRANSFER, NOT_COUNTED, no_such
+from oms.price import (
+    PAYMENT_DECIMALS,
+    format_amount,
+    format_cents,
+    format_due,
+    format_exactly,
+)
+from oms.trading.payments import DELIVERIES_TOGETHER, digest_of
+
+Position: TypeAlias = tuple[str, str, int, int]
+"""Account, symbol, quantity, cost."""
+
+_TOGETHER: Final = DELIVERIES_TOGETHER
+_FORMATS: Final = {
+    "available": format_amount,
+    "buying_power": format_amount,
+    "withdrawable": format_exactly,
+    "settled_cash": format_exactly,
+    "margin": format_due,
+    "maintenance": format_due,
+}
+"""The amounts that are not rounded to the nearest cent."""
+TYPES: Final = [each.name.lower() for each in AccountType]
+
+
+@cli.group(epilog="Example: exchange accounts list")
+def accounts() -> None:
+    """Show and change cash and positions of members.
+
+    The exchange tracks cash and positions if exchange.toml has risk.enabled = true.
+    """
+
+
+@config_verb(accounts, "list", "exchange accounts list")
+@click.option("--find", default="", help="Only accounts with this text in their name or firm.")
+def list_accounts(config: Config, find: str) -> None:
+    """Show each account: cash, equity, daily P&L, status."""
+    if find:
+        facts = ask_all(config, "found_accounts", find, key="accounts", count="found")
+        facts["total"] = facts.pop("found")
+    else:
+        facts = ask_all(config, "accounts")
+    title, keys = "accounts; cash and positions are not tracked", ["account", "firm"]
+    if facts["is_counted"]:
+        title = "accounts"
+        keys += ["type", "cash", "available", "equity", "day_result"]
+    rows = (
+        {key.removesuffix("_result"): _text(key, one[key]) for key in keys}
+        | {"status": one["status"].lower()}
+        for one in facts["accounts"]
+    )
+    report(facts, Table(title, rows))
+
+
+@config_verb(accounts, "show", "exchange accounts show ACC1")
+@click.argument("account")
+def show(config: Config, account: str) -> None:
+    """Show an account with its positions and P&L."""
+    found = _account(config, account)
+    positions = ask_all(config, "positions", account)["positions"]
+    money = ("average_cost", "cost", "value", "realized", "unrealized")
+    counts = ("open_buys", "open_sales", "located")
+    rows = [
+        {"symbol": one["symbol"], "shares": f"{one['quantity']:,}"}
+        | {name.replace("_", " "): format_cents(one[name]) for name in money}
+        | {name.replace("_", " "): f"{one[name]:,}" for name in counts}
+        for one in positions
+    ]
+    shown = {name: _text(name, value) for name, value in found.items() if name != "raised_from"}
+    tables = Table.of_values(account, shown), Table("positions", rows)
+    report(found | {"positions": positions}, *tables)
+
+
+_quantity_option = click.option(
+    "--max-order-quantity",
+    type=click.IntRange(1, LARGEST_QUANTITY),
+    help="Largest quantity of one order.",
+)
+_value_option = click.option(
+    "--max-order-value", help="Largest value (price times quantity) of one order."
+)
+
+
+@acting_verb(accounts, "add", "exchange accounts add ACC77 --firm FIRM7 --type cash --cash 50000")
+@click.argument("account")
+@click.option("--firm", required=True, help="The account's firm. A new name creates the firm.")
+@click.option("--type", "kind", type=click.Choice(TYPES), default="cash", show_default=True)
+@click.option("--cash", default="0", help="First deposit.")
+@_quantity_option
+@_value_option
+def add(
+    config: Config,
+    account: str,
+    firm: str,
+    kind: str,
+    cash: str,
+    max_order_quantity: int | None,
+    max_order_value: str | None,
+) -> None:
+    """Open an account while the exchange trades.
+
+    `exchange users add` adds a user for REST and the trading page. FIX and OUCH sessions, and many
+    accounts at once, come from exchange.toml: `exchange config apply`.
+    """
+    section = read_table("accounts add", AccountSection, {"account": account, "firm": firm})
+    units = amount_of(cash, may_be_zero=True, decimals=PAYMENT_DECIMALS)
+    value = amount_of(max_order_value) if max_order_value else section.max_order_value
+    # Other partitions keep an account that a restore of home has lost.
+    if ask(config, "account", account, only=commands.HOME) is not None:
+        raise Failed(f"there is an account {account} already: exchange accounts show {account}")
+    if units:
+        check_counted(config)
+    row = (account, firm, max_order_quantity or section.max_order_quantity, value)
+    funds = ((account, int(AccountType[kind.upper()]), units),)
+    command = commands.AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (), (row,), ())
+    act_or_fail(config, (*command, funds))
+    report(_account(config, account), f"{account} is open")
+
+
+@acting_verb(accounts, "change", "exchange accounts change ACC1 --max-order-quantity 5000")
+@click.argument("account")
+@_quantity_option
+@_value_option
+def change(
+    config: Config, account: str, max_order_quantity: int | None, max_order_value: str | None
+) -> None:
+    """Change how large one order of an account may be.
+
+    Open orders stay. All other limits: `exchange risk set`.
+    """
+    if max_order_quantity is None and max_order_value is None:
+        raise click.UsageError("name --max-order-quantity, --max-order-value or both")
+    value = None if max_order_value is None else amount_of(max_order_value)
+    row = (account, max_order_quantity, value)
+    before = _account(config, account)
+    if max_order_quantity in (None, before["max_order_quantity"]) and value in (
+        None,
+        before["max_order_value"],
+    ):
+        sentence = f"{account} has these limits already: nothing is changed"
+    else:
+        sentence = f"{account} has its new limits"
+        sentence += OLD_IN_FILE if account in config.by_name("accounts") else ""
+    act_or_fail(config, commands.ChangeAccounts(CommandKind.CHANGE_ACCOUNTS, (row,)))
+    report(_account(config, account), sentence)
+
+
+@acting_verb(accounts, "type", "exchange accounts type ACC1 margin")
+@click.argument("account")
+@click.argument("kind", type=click.Choice(TYPES))
+def set_type(config: Config, account: str, kind: str) -> None:
+    """Set the type of an account: cash, margin or house."""
+    rows = ((account, int(AccountType[kind.upper()])),)
+    command = commands.SetAccountTypes(CommandKind.SET_ACCOUNT_TYPES, rows)
+    with reporting_calls(config) as waiting:
+        waiting.extend(proposals_in(act(config, command)))
+    end_if_waiting(waiting)
+    report({"account": account, "type": kind}, f"{account} is a {kind} account")
+
+
+@acting_verb(accounts, "locate", "exchange accounts locate ACC1 AAPL 500")
+@click.argument("account")
+@click.argument("symbol")
+@click.argument("shares", type=COUNT)
+def locate(config: Config, account: str, symbol: str, shares: int) -> None:
+    """Set an account's locate: the total of hard-to-borrow shares it may sell short today."""
+    act_or_fail(config, commands.LocateShares(CommandKind.LOCATE_SHARES, account, symbol, shares))
+    facts = {"account": account, "symbol": symbol, "located": shares}
+    report(facts, f"{account} has {shares:,} shares of {symbol} located")
+
+
+@acting_verb(accounts, "import-positions", "exchange accounts import-positions positions.csv")
+@click.argument("file", type=FILE)
+@options.column_option
+@payment_options
+def import_positions(
+    config: Config, file: Path, columns: tuple[str, ...], reference: str, force: bool, yes: bool
+) -> None:
+    """Book shares that accounts bring from elsewhere.
+
+    FILE is CSV as spreadsheets save it, with the columns account, symbol, quantity and price
+    (what a share has cost on average). Cash stays as it is. Without --reference, the command
+    asks before it books a row a second time. A row above the payment limit needs --force. After the
+    exchange's first trade, so does a short position that its account cannot cover.
+    """
+    check_counted(config)
+    rows = known_positions(config, file, columns)
+    _check_guards(config, rows, reference, force=force, yes=yes)
+    if not (yes or reference):
+        _ask_about_repeats(config, file, rows)
+    booked = book_positions(config, rows, reference, force=force)
+    report({"positions": booked}, f"{counted(booked, 'position', 'is', 'are')} booked")
+
+
+def _parts_of(config: Config, rows: list[Position]) -> list[tuple[Position, ...]]:
+    """The rows of each command. One partition books it, and knows its reference."""
+    return [
+        tuple(own[first : first + _TOGETHER])
+        for own in by_partition(config, rows, itemgetter(1))
+        for first in range(0, len(own), _TOGETHER)
+    ]
+
+
+def _check_guards(
+    config: Config, rows: list[Position], reference: str, *, force: bool, yes: bool
+) -> None:
+    """Ask about all rows before the first is booked, so that the limit never divides a file. Raises
+    ExitWith."""
+    warnings: dict[str, None] = {}
+    for part in _parts_of(config, rows):
+        cells = (cell for row in part for cell in row[:3])
+        facts = payment_facts(config, (CommandKind.ADJUST_POSITIONS, *cells), reference)
+        if facts["by_limit"] and not force:
+            raise Failed(f"{facts['by_limit']}. Nothing was booked")
+        warnings |= dict.fromkeys(facts["warnings"])
+    question = "Book the file anyway?"
+    ask_about(list(warnings), question, "nothing was booked", yes=yes or force)
+
+
+def _ask_about_repeats(config: Config, file: Path, rows: list[Position]) -> None:
+    """Raise ExitWith unless the rows are new, or the operator wants them twice. The nodes remember
+    the rows, so it does not matter under which name, or by whom, the file was imported."""
+    earlier = {tuple(row) for row in ask_all(config, "deliveries")["deliveries"]}
+    repeated = [row for row in rows if row in earlier]
+    if not repeated:
+        return
+    account, symbol, quantity, _ = repeated[0]
+    found = (
+        f"{len(repeated):,} of the {counted(len(rows), 'row')} of {file.name} "
+        f"{'was' if len(repeated) == 1 else 'were'} booked or proposed before, such as "
+        f"{quantity:,} {symbol} for {account}"
+    )
+    refusal = "nothing was booked; --yes books all rows again"
+    try:
+        options.confirm(False, f"{found}. Book the whole file again?", refusal)
+    except click.Abort:  # a script has no answer
+        raise Failed(refusal) from None
+
+
+def _add_payment(name: str, sign: int, help_text: str) -> None:
+    @acting_verb(accounts, name, f"exchange accounts {name} ACC1 250000.00", help_text)
+    @click.argument("account")
+    @click.argument("amount")
+    @payment_options
+    def move_cash(config: Config, account: str, amount: str, **guards: Any) -> None:
+        units = sign * amount_of(amount, decimals=PAYMENT_DECIMALS)
+        events = pay(config, commands.AdjustCash(CommandKind.ADJUST_CASH, account, units), **guards)
+        adjusted = (CashAdjusted(*e).cash for e in events if e[0] == EventKind.CASH_ADJUSTED)
+        is_whole = events and not config.partitions  # the event has the cash of one part
+        cash = next(adjusted) if is_whole else _account(config, account)["cash"]
+        facts = {"account": account, "amount": units, "cash": cash}
+        if guards["reference"]:
+            facts |= {"reference": guards["reference"], "is_repeated": not events}
+        report(facts, f"{account} has {format_exactly(cash)} in cash")
+
+
+_add_payment("deposit", 1, "Add cash to an account.")
+_add_payment("withdraw", -1, "Withdraw cash that no open order or position needs.")
+
+
+@acting_verb(accounts, "payment-limit", "exchange accounts payment-limit 5000000")
+@click.argument("amount", required=False)
+def payment_limit(config: Config, amount: str | None) -> None:
+    """Show or set the value above which a payment needs --force.
+
+    It applies to deposits, withdrawals, transfers and each row of an import. 0 removes the limit.
+    """
+    if amount is not None:
+        units = amount_of(amount, may_be_zero=True)
+        act_or_fail(config, commands.SetPaymentLimit(CommandKind.SET_PAYMENT_LIMIT, units))
+    limit = ask(config, "payment_limit")
+    rule = f"a payment above {format_exactly(limit)} needs --force"
+    report({"payment_limit": limit}, rule if limit else "payments have no limit")
+
+
+def is_counted(config: Config) -> bool:
+    """Whether the exchange counts cash and positions."""
+    return bool(ask(config, "limits", int(Scope.ACCOUNT), "")["is_counted"])
+
+
+def check_counted(config: Config) -> None:
+    """Raise ExitWith unless it does."""
+    if not is_counted(config):
+        raise Failed(NOT_COUNTED)
+
+
+def check_known(place: str, what: str, name: str, known: Container[str]) -> None:
+    """Raise ExitWith for an unknown name at this place of a file."""
+    if name not in known:
+        problem = f"{place}: {no_such(what, name)}. Nothing was changed"
+        raise options.ExitWith(options.EXIT_USAGE, problem)
+
+
+def read_positions(file: Path, columns: Sequence[str] = ()) -> dict[str, Position]:
+    """The position of each line, by its place. Raises ConfigError."""
+    rows = {}
+    for place, table in read_csv_members(file, PositionRow, "symbol", columns, warn):
+        for column, key in keys_of(PositionRow).items():
+            if column not in table:
+                problem = "is missing: each line needs account, symbol, quantity and price"
+                raise ConfigError(f"{place}.{column}", problem, key.kind.example)
+        row = read_table(place, PositionRow, table)
+        if abs(row.cost) > HIGHEST_TRANSFER:
+            problem = f"the shares cost more than {format_amount(HIGHEST_TRANSFER)}"
+            raise ConfigError(place, problem, "ACC1,AAPL,100,187.25")
+        rows[place] = (row.account, row.symbol, row.quantity, row.cost)
+    return rows
+
+
+def known_positions(config: Config, file: Path, columns: Sequence[str]) -> list[Position]:
+    """The positions of a file, all of which the exchange can book: a file that is booked in part
+    cannot be imported again. Raises ConfigError."""
+    rows = read_positions(file, columns)
+    held = held_configuration(config, {row[0] for row in rows.values()}, of_leader=True)
+    names = {one.account for one in held.accounts} if held else set()
+    symbols = {one["symbol"] for one in ask_all(config, "instruments")["instruments"]}
+    for place, (account, symbol, _, _) in rows.items():
+        check_known(place, "account", account, names)
+        check_known(place, "instrument", symbol, symbols)
+    return list(rows.values())
+
+
+def book_positions(
+    config: Config, rows: list[Position], reference: str = "", *, force: bool = False
+) -> int:
+    """Book positions, and return how many are new. With a reference, a second call books only the
+    parts that the first has not reached. Raises ExitWith, also when they wait for an operator."""
+    whole, parts = digest_of(rows).hex(), count()
+    answers: list[str] = []
+    forced = (True,) if force and rows and takes_force(config) else ()
+
+    def command(some: tuple[Position, ...]) -> Command:
+        plain = commands.AdjustPositions(CommandKind.ADJUST_POSITIONS, some)
+        return (*plain, reference, next(parts), whole, *forced) if reference or forced else plain
+
+    def is_repeated(events: list[Event]) -> bool:
+        answers.append(repetition_in(events))
+        return bool(answers[-1])
+
+    repeated, waiting = [], []
+    for own in by_partition(config, rows, itemgetter(1)):
+        before = len(answers)
+        waiting += act_in_parts(config, own, _TOGETHER, command, is_repeated)
+        repeated += [answers[before + place // _TOGETHER] for place in range(len(own))]
+    end_if_waiting(waiting)
+    if answers and all(answers):
+        say(answers[0])
+    return repeated.count("")
+
+
+def _account(config: Config, name: str) -> dict[str, Any]:
+    found: dict[str, Any] | None = ask(config, "account", name)
+    if found is None:
+        raise Failed(no_such("account", name))
+    return found
+
+
+def _text(name: str, value: Any) -> Any:
+    if name in ("available", "buying_power") and value < 0:
+        return "unlimited"
+    if name == "own_rates":
+        return ", ".join(value) or "none"
+    if type(value) is not int or name.endswith(("_bps", "orders", "quantity")):
+        return value
+    return _FORMATS.get(name, format_cents)(value)

@@ -1,0 +1,1 @@
+"""The commands for the audit trail and its proofs."""

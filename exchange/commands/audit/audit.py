@@ -1,0 +1,183 @@
+"""audit: who did what to the exchange, and why."""
+
+from __future__ import annotations
+
+import csv
+import shutil
+import sys
+import textwrap
+from itertools import starmap
+from typing import Any, Final
+
+import click
+
+from cluster.machine import system
+from cluster.replica import ACTIONS_MAX, Action
+from cluster.server.plain_text import no_formula
+from exchange.commands.dates import local_calendar, time_option
+from exchange.commands.nodes import ask, concerned, of_those_there
+from exchange.commands.options import Failed, cli, config_verb, reraised
+from exchange.commands.records.archive import archive_key_option, opened
+from exchange.config.file import Config
+from exchange.output import Table, report, shown_zone, tell, time_text, wants_json
+from exchange.table_style import Styled, styled
+from gateway.operations.described import described, outcome_text
+
+_LAST: Final = 50
+_ALL: Final = 1 << 63
+_COLUMNS: Final = ("time", "operator", "certificate", "action", "reason", "outcome")
+
+
+@cli.group(epilog="Example: exchange audit list")
+def audit() -> None:
+    """Show who changed the exchange, and prove its events."""
+
+
+@config_verb(audit, "list", "exchange audit list --last 20")
+@click.option(
+    "--last",
+    type=click.IntRange(1),
+    help=f"Number of commands to show.  [default: {_LAST}; with --from, all]",
+)
+@click.option("--all", "wants_all", is_flag=True, help="Show all commands.")
+@click.option("--from", "start", metavar="TIME", help="The first day, or the earliest time.")
+@click.option("--to", "end", metavar="TIME", help="The last day, or the end time (exclusive).")
+@click.option("--archive", metavar="ARCHIVE", help="Read only this archive, and ask no node.")
+@archive_key_option
+@click.option("--csv", "as_csv", is_flag=True, help="Print CSV on stdout, with the details.")
+def list_actions(config: Config, last: int | None, wants_all: bool, **options: Any) -> None:
+    """Show the commands of operators, oldest first.
+
+    Each has the time, the person who gave it, the certificate with which it came, the --reason, and
+    its outcome: carried out, refused or proposed. A command that still waits for its result, as
+    `exchange clearing lend` waits for the ledger, is shown as "under way". An approval names who
+    proposed the change and who approved it. With tls.roles the nodes have checked that the person
+    is the certificate's owner, or a user of the operations page.
+
+    The nodes remember the latest 1,000 commands. Earlier ones come from the archive and from the
+    events that the nodes keep.
+    """
+    if last and wants_all:
+        raise click.UsageError("choose --last or --all")
+    if options["as_csv"] and wants_json():
+        raise click.UsageError("choose --csv or --json")
+    calendar = local_calendar(config)
+    from_ns = time_option("--from", options["start"], calendar) if options["start"] else 0
+    to_ns = time_option("--to", options["end"], calendar) if options["end"] else _ALL
+    count = last or (_ALL if wants_all or from_ns else _LAST)
+    places = [config] if options["archive"] else concerned(config)
+    lists = of_those_there(places, lambda each: _actions(each, count, from_ns, to_ns, options))
+    found = [(one, each) for each, actions in lists for one in actions]
+    if places[1:]:
+        found = sorted(found, key=lambda pair: pair[0].time_ns)[-count:]
+    rows = [
+        {"time": time_text(one.time_ns, calendar.zone), **described(one)}
+        | ({"partition": each.partition} if places[1:] else {})
+        for one, each in found
+    ]
+    if options["as_csv"]:
+        _print_csv(rows, has_partitions=bool(places[1:]))
+    elif wants_json():
+        report(rows)
+    else:
+        _print_list([_table_row(row) for row in rows])
+
+
+def _actions(
+    config: Config, count: int, from_ns: int, to_ns: int, options: dict[str, Any]
+) -> list[Action]:
+    """Those of one partition."""
+    of_nodes = [] if options["archive"] else list(starmap(Action, ask(config, "audit")))
+    actions = [one for one in of_nodes if from_ns <= one.time_ns < to_ns][-count:]
+    # Only the archive has commands that a restore has lost. The latest few need neither.
+    is_whole = len(of_nodes) < ACTIONS_MAX and not config.archive.is_configured
+    is_recent = count <= ACTIONS_MAX and (from_ns, to_ns) == (0, _ALL)
+    if options["archive"] or not (is_whole or is_recent):
+        actions = _reaching_back(config, (count, from_ns, to_ns), of_nodes, options)
+    return actions
+
+
+def _print_csv(rows: list[dict[str, Any]], *, has_partitions: bool) -> None:
+    writer = csv.writer(sys.stdout, lineterminator="\n")
+    writer.writerow((*_COLUMNS, *["partition"] * has_partitions, "details"))
+    for row in rows:
+        cells = (*_table_row(row).values(), "; ".join(row["details"]))
+        writer.writerow(no_formula(cell or "") for cell in cells)
+
+
+def _print_list(rows: list[dict[str, Any]]) -> None:
+    """A table without its empty columns, or paragraphs if the terminal is too narrow for it."""
+    columns = [name for name in (*_COLUMNS, "partition") if any(row.get(name) for row in rows)]
+    if rows and sys.stdout.isatty():
+        cells = [[row[name] for name in columns] for row in rows]
+        shown = styled("operators", columns, cells, shown_zone)
+        width = shutil.get_terminal_size().columns
+        if not shown.plain_lines(width):
+            for line in paragraphs(shown, width):
+                tell(line)
+            return
+    report(rows, Table("operators", rows, columns))
+
+
+def paragraphs(table: Styled, width: int) -> list[str]:
+    """For each row, a line with the time, the person and the outcome, and below it the action."""
+    lines = [table.title]
+    wrapped = textwrap.TextWrapper(
+        max(width, 20), subsequent_indent=" " * 6, break_on_hyphens=False
+    )
+    for cells in table.rows:
+        row = dict.fromkeys(_COLUMNS, "") | dict(zip(table.headings, cells, strict=True))
+        certificate = row["certificate"] and f"certificate {row['certificate']}"
+        place = f"partition {row['partition']}" if "partition" in row else ""
+        facts = row["time"], row["operator"], certificate, row["outcome"], place
+        head = "  ".join(filter(None, facts))
+        reason = row["reason"] and f"    reason: {row['reason']}"
+        for text in (head, f"    {row['action']}", reason):
+            lines += wrapped.wrap(text)
+    return lines
+
+
+def _reaching_back(
+    config: Config, selection: tuple[int, int, int], of_nodes: list[Action], options: dict[str, Any]
+) -> list[Action]:
+    from cluster.errors import ClientRefused
+    from cluster.gaps import Gaps
+    from exchange.commands.records.events import event_reader
+    from exchange.records.audit_list import (
+        KINDS,
+        Selection,
+        archived_actions,
+        end_of,
+        recent_actions,
+    )
+    from exchange.records.own_records import confirm_archive
+    from posttrade.archive.actions import with_details
+
+    wanted, location = Selection(*selection), options["archive"]
+    if location:
+        with opened(config, location, options["key"]) as archive:
+            return wanted.of([one.action for one in archived_actions(archive, wanted, Gaps())])
+    reader, found, after = event_reader(config, None, kinds=KINDS), [], 0
+    with reraised(ClientRefused, Failed):
+        if config.archive.is_configured:
+            gaps = system.run(reader.gaps())
+            with opened(config, "", options["key"]) as archive:
+                confirm_archive(config, archive.location, archive.parts())
+                after = end_of(archive.parts(), gaps)
+                found = archived_actions(archive, wanted, gaps)
+            found = [one for one in found if one.event_seq <= after or gaps.around(one.event_seq)]
+        found += system.run(recent_actions(reader, after))
+    return wanted.of([one.action for one in with_details(found, of_nodes)])
+
+
+def _table_row(row: dict[str, Any]) -> dict[str, Any]:
+    added_by = f" (added by {row['added_by']})" if row["added_by"] else ""
+    return {
+        "time": row["time"],
+        "operator": row["operator"] + added_by,
+        "certificate": row["certificate"],
+        "action": row["summary"],
+        "reason": row["reason"],
+        "outcome": outcome_text(row),
+        **({"partition": str(row["partition"])} if "partition" in row else {}),
+    }

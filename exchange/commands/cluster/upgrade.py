@@ -1,0 +1,142 @@
+"""upgrade: who runs which program, and the switch to the newer rules."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, Final
+
+import click
+
+from cluster.identity import rules_text
+from cluster.machine import system
+from cluster.tools import admin
+from exchange.commands.nodes import operator_name, reason
+from exchange.commands.options import Failed, acting_verb, cli, confirm, named_partition, yes_option
+from exchange.commands.partition_turns import home_last
+from exchange.config.file import Config
+from exchange.config.process_table import NODE, Process
+from exchange.config.settings import client_tls, has_https, node_addresses
+from exchange.http_client import build_of
+from exchange.output import Table, joined, report, warn
+from exchange.roll.steps import active_rules, statuses_of
+
+_FINISH_S: Final = 10.0
+_POLL_S: Final = 0.05
+
+Row = dict[str, Any]
+
+
+@acting_verb(cli, "cluster upgrade", "exchange cluster upgrade --finish")
+@click.option("--finish", is_flag=True, help="Switch to the newest rules. There is no way back.")
+@yes_option
+def upgrade(config: Config, finish: bool, yes: bool) -> None:
+    """Show which program each process runs, or finish an upgrade.
+
+    After `exchange cluster roll` onto a release with new rules, the exchange continues under the
+    old ones, and every process can be rolled back. --finish makes the new rules active while
+    trading continues. It is refused unless all voters and observers, and all other processes that
+    answer, know them.
+    """
+    if finish and config.partitions and named_partition() is not None:
+        raise click.UsageError("--finish switches all partitions: leave out --partition")
+    surveys = [(each, *_survey(each)) for each in home_last(config)]
+    rows = [row for _, _, of_one in surveys for row in of_one]
+    active = min((rules or 0 for _, rules, _ in surveys)) or None
+    newest = max((row["newest_rules"] or 0 for row in rows if row["role"]), default=0)
+    obstacles = _obstacles(rows, newest) if active and newest > active else []
+    was = active
+    if finish and active is None:
+        raise Failed("the nodes run release 0.2 or an earlier one, which has no such step")
+    if finish and obstacles:
+        raise Failed(f"rules {newest} cannot start, because {', and '.join(obstacles)}")
+    if finish and active and newest > active:
+        if unknown := [row["process"] for row in rows if not row["newest_rules"]]:
+            warn(f"the program of {joined(unknown)} is unknown: it must know rules {newest}, too")
+        question = f"Switch from rules {active} to rules {newest}? A rollback is then impossible."
+        confirm(yes, question, f"the exchange stays under rules {active}")
+        for each in (each for each, rules, _ in surveys if rules != newest):
+            active = system.run(_finish(each, newest))
+    facts = {"active_rules": active, "newest_rules": newest or None, "obstacles": obstacles}
+    facts |= {"finished": active != was, "processes": rows}
+    if active != was:
+        report(facts, f"the upgrade is finished: the exchange runs under rules {active}")
+    else:
+        table = [] if finish else [Table("programs", map(_shown, rows))]
+        report(facts, *table, _verdict(active, newest, obstacles))
+
+
+def _survey(config: Config) -> tuple[int | None, list[Row]]:
+    """The active rules, and a row for each process. Only nodes have a role."""
+    statuses, processes = statuses_of(config), config.processes()
+
+    async def labels(process: Process) -> dict[str, str]:
+        if process.kind is NODE and process.number not in statuses:
+            return {}
+        return await build_of(process.http, has_https=has_https(config, process))
+
+    async def builds() -> list[dict[str, str]]:
+        return await asyncio.gather(*map(labels, processes))
+
+    rows = []
+    for process, build in zip(processes, system.run(builds()), strict=True):
+        row: Row = {"process": config.full_name(process.name), "role": ""}
+        row["version"] = build.get("version")
+        rules = build.get("rules", "")
+        known = {"oldest_rules": None, "newest_rules": int(rules) if rules.isdecimal() else None}
+        if process.kind is NODE:
+            status = statuses.get(process.number, {})
+            known = {"role": status.get("role", "down"), **{key: status.get(key) for key in known}}
+        rows.append(row | known)
+    return active_rules(statuses), rows
+
+
+def _shown(row: Row) -> Row:
+    newest = row["newest_rules"]
+    rules = rules_text(row["oldest_rules"] or newest, newest) if newest else "unknown"
+    shown = {"process": row["process"], "role": row["role"]}
+    return shown | {"version": row["version"] or "unknown", "rules": rules}
+
+
+def _obstacles(rows: list[Row], rules: int) -> list[str]:
+    """The leader checks the nodes again. Other processes would get events that they cannot read."""
+    found = []
+    for row in rows:
+        if row["role"] and not row["newest_rules"]:
+            found.append(f"{row['process']} does not report its rules")
+        elif (row["newest_rules"] or rules) < rules:
+            found.append(f"{row['process']} knows rules up to {row['newest_rules']}")
+    return found
+
+
+def _verdict(active: int | None, newest: int, obstacles: list[str]) -> str:
+    if active is None:
+        return "the nodes run release 0.2 or an earlier one: follow the steps in CHANGELOG.md"
+    runs = f"the exchange runs under rules {active}"
+    if newest <= active:
+        return f"{runs}, and no node knows newer ones: there is nothing to finish"
+    if obstacles:
+        return f"{runs}; rules {newest} cannot start yet, because {', and '.join(obstacles)}"
+    return f"{runs}; `exchange cluster upgrade --finish` switches to rules {newest}"
+
+
+async def _finish(config: Config, rules: int) -> int:
+    """Ask until the leader has applied the change: a request is lost with its leader, and gives way
+    to a change of the nodes that comes first."""
+    addresses, tls = node_addresses(config), client_tls(config)
+    values = rules, operator_name(config), reason()
+    deadline_s = system.monotonic() + _FINISH_S
+    while True:
+        problem = "no leader has committed it"
+        try:
+            if await admin.ask_leader(addresses, "upgrade", *values, tls=tls) >= rules:
+                return rules
+        except (admin.Unreachable, admin.NoQuorum) as error:
+            if isinstance(error.__cause__, ValueError) and "not the leader" not in str(error):
+                raise Failed(config.labelled(str(error.__cause__))) from error
+            problem = str(error)
+        if system.monotonic() > deadline_s:
+            raise admin.NoQuorum(
+                f"the finish is not confirmed after {_FINISH_S:g} s ({config.labelled(problem)}); "
+                "`exchange cluster upgrade` shows the active rules"
+            )
+        await asyncio.sleep(_POLL_S)

@@ -1,0 +1,1 @@
+"""The commands for alerts, approvals, KYC, personal data and regulators."""

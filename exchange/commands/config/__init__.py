@@ -1,0 +1,1 @@
+"""The commands for creating and applying a configuration."""

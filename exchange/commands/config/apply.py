@@ -1,0 +1,265 @@
+"""apply: the exchange takes what is new in exchange.toml, and loses the clients that have left."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from operator import attrgetter
+from typing import Any, Final
+
+import click
+
+from cluster.access import EVERYBODY, Role
+from cluster.codec import GRANT
+from cluster.machine import system
+from cluster.tools import admin
+from exchange.commands.accounts.members import move_accounts, remove_clients
+from exchange.commands.compliance.approvals import rule_text, warn_of_one_person
+from exchange.commands.compliance.reference import apply_names
+from exchange.commands.config.web_gateways import make_certificates, start_and_stop
+from exchange.commands.nodes import (
+    act,
+    act_in_parts,
+    act_or_fail,
+    ask,
+    end_if_waiting,
+    held_configuration,
+    on_nodes,
+    proposals_in,
+)
+from exchange.commands.options import Failed, acting_verb, cli, named_partition
+from exchange.commands.users.sessions import (
+    check_reloaded,
+    gateways_of,
+    reload_gateways,
+    reload_lines,
+    waiting_here,
+)
+from exchange.commands.users.signup import apply_signup
+from exchange.config.differences import INSTRUMENT_RULES, ORDER_LIMITS, has_other_routing
+from exchange.config.fair_access import other_rules
+from exchange.config.file import Config, reference_data
+from exchange.config.risk import ledger_command
+from exchange.config.routing import routing_command
+from exchange.config.settings import first_grants
+from exchange.output import listed, report, warn
+from oms.commands import (
+    AddReferenceData,
+    ChangeAccounts,
+    ChangeInstruments,
+    CommandKind,
+    SetAccessRules,
+    SetApprovals,
+    SetKycRules,
+)
+from oms.state.replicated_configuration import ReplicatedConfiguration
+
+_TOGETHER: Final = 20
+"""Instruments in one command: orders of others must not wait for 8,000 of them."""
+_ACCOUNTS_TOGETHER: Final = 100
+_CHANGES: Final = (
+    ("accounts", ORDER_LIMITS, partial(ChangeAccounts, CommandKind.CHANGE_ACCOUNTS)),
+    ("instruments", INSTRUMENT_RULES, partial(ChangeInstruments, CommandKind.CHANGE_INSTRUMENTS)),
+)
+_AGAIN_S: Final = 0.2
+_KYC_TEXTS: Final = (
+    ("new accounts are ACTIVE at once", "new accounts need a KYC approval"),
+    ("only operators set KYC states", "the provider's webhook sets KYC states"),
+)
+"""For each rule of [kyc], while it is off and while it is on."""
+
+
+@acting_verb(cli, "config apply", "exchange config apply --reason 'NEWCO is listed'")
+@click.option(
+    "--changes",
+    is_flag=True,
+    help="Also apply changed values: the firms and order limits of accounts, the rules "
+    "of closed instruments, names, delays, batches and [signup]. Turn off what [kyc] no "
+    "longer has.",
+)
+def apply(config: Config, changes: bool) -> None:
+    """Apply exchange.toml while others trade.
+
+    New instruments, accounts and sessions are added at once. Existing ones keep their
+    values, unless --changes is given. A new instrument is closed until the schedule or `exchange
+    market open SYMBOL` opens it. The gateways of this machine take new clients and changed
+    credentials; on other machines run `exchange sessions --reload` afterwards. New web gateways
+    get their certificate and their role, and `exchange up` starts them and stops removed ones.
+
+    A FIX session or OUCH user that the file no longer has is logged out everywhere, and all its
+    open orders are canceled. If the file is not beside the data folder, as in an operator's folder,
+    it may be an old copy, so this needs --changes.
+    """
+    if config.partitions and named_partition() is not None:
+        raise click.UsageError("the file applies to all partitions: leave out --partition")
+    for sentence in config.file_warnings:
+        warn(sentence)
+    held = _held(config)
+    removal = remove_clients(config, held, is_trusted=changes or config.data_dir.is_dir())
+    file = config.whole or config
+    wanted = dict(zip(("instruments", "accounts", "sessions"), reference_data(file), strict=True))
+    new = _missing(wanted, held)
+    kyc_lines, waiting = _apply_kyc(config, held, is_trusted=changes)  # before new accounts
+    waiting += _add(config, **new)
+    done = {f"new {kind}": rows for kind, rows in new.items()}
+    for kind, fields, command in _CHANGES if changes else ():
+        rows = done[f"changed {kind}"] = _changed(wanted[kind], getattr(held, kind), fields)
+        waiting += act_in_parts(config, rows, _TOGETHER, command)
+    if rules := _access_rules(file, held, is_trusted=changes, can_have_new=not waiting):
+        done["changed fair access"] = rules
+        set_rules = partial(SetAccessRules, CommandKind.SET_ACCESS_RULES)
+        waiting += act_in_parts(config, rules, _TOGETHER, set_rules)
+    for each in config.all_partitions() if changes else ():
+        if has_other_routing(each, _held(each) if each.partition else held):
+            done["changed routing"] = [(venue.name,) for venue in file.venues] or [("off",)]
+            routing = routing_command(each.routing, each.venues)
+            waiting += proposals_in(act(config, routing, only=each.partition))
+    # A name needs its instrument, which may wait for approval.
+    symbols = {str(row[0]) for row in (held.instruments if waiting else wanted["instruments"])}
+    added = {row[0] for row in new["instruments"]}
+    name_lines, proposed = apply_names(config, symbols, added, changes=changes)
+    waiting += proposed
+    signup_lines, proposed = apply_signup(config, is_trusted=changes)
+    waiting += proposed
+    moves = move_accounts(config, held, is_wanted=changes)
+    waiting += moves.waiting
+    facts: dict[str, Any] = removal.facts | moves.facts
+    make_certificates(config)
+    if config.tls.roles:
+        waiting += _let_gateways_serve(config)
+    end_if_waiting(waiting, "; then type exchange config apply again", **facts)
+    if any(new.values()):
+        _check_taken(config, wanted)
+    names = {what: [row[0] for row in rows] for what, rows in done.items()}
+    lines = [f"{what}: {listed(some)}" for what, some in names.items() if some]
+    if config.operators.approvals > 1 and ask(config, "proposals")["approvals"] == 1:
+        act_or_fail(config, SetApprovals(CommandKind.SET_APPROVALS, config.operators.approvals))
+        lines.append(rule_text(config.operators.approvals))
+        warn_of_one_person(config)
+    lines += [*name_lines, *kyc_lines, *signup_lines]
+    lines += _sessions_that_stay(config, held)
+    for what, some in zip(("added", "removed"), start_and_stop(config), strict=True):
+        if some:
+            lines.append(f"{what} web gateways: {listed(some)}")
+    gateways = reload_gateways(config)
+    lines += reload_lines(gateways)
+    for name, result in gateways.items():
+        result["removed"] = [*removal.at_gateways.get(name, ()), *result["removed"]]
+    local = {*gateways, *waiting_here(config, gateways)}
+    others = [name for name in gateways_of(config) if name not in local]
+    is_changed = any(result["changed"] or result["removed"] for result in gateways.values())
+    if others and (new["sessions"] or is_changed or facts):
+        lines.append(f"run `exchange sessions --reload` on the machines of {listed(others)}")
+    facts |= {what.removeprefix("new ").replace(" ", "_"): some for what, some in names.items()}
+    if not (lines or removal.has_printed or moves.has_printed):
+        lines = ["the exchange already has everything in exchange.toml"]
+    report({**facts, "gateways": gateways}, *lines)
+    check_reloaded(gateways)
+
+
+def _apply_kyc(
+    config: Config, held: ReplicatedConfiguration, *, is_trusted: bool
+) -> tuple[list[str], list[int]]:
+    """Give the exchange the rules of [kyc]. Return sentences, and the numbers of the changes that
+    wait. Each rule has a command of its own, because the stricter one must not wait."""
+    lines, waiting = [], []
+    for place, (ours, theirs) in enumerate(zip(config.kyc.rules, held.kyc_rules, strict=True)):
+        if ours != theirs and (ours or is_trusted):
+            values = (None, ours) if place else (ours, None)
+            waiting += proposals_in(act(config, SetKycRules(CommandKind.SET_KYC_RULES, *values)))
+            restart = "; restart web gateways that run with an older file" if place and ours else ""
+            lines.append(_KYC_TEXTS[place][ours] + restart)
+        elif ours != theirs:
+            lines.append(
+                f"{_KYC_TEXTS[place][theirs]}, unlike in the file: --changes applies the file"
+            )
+    return lines, waiting
+
+
+def _access_rules(
+    config: Config, held: ReplicatedConfiguration, *, is_trusted: bool, can_have_new: bool
+) -> list[Any]:
+    """The delays and batches to set. A new instrument gets its own, unless it awaits approval."""
+    listed = {each.symbol for each in held.instruments}
+    differ = (ours for ours, _ in other_rules(config.instruments, held.access_rules))
+    return [rule for rule in differ if (is_trusted if rule.symbol in listed else can_have_new)]
+
+
+def _sessions_that_stay(config: Config, held: ReplicatedConfiguration) -> list[str]:
+    """A sentence about the sessions to which the file gives another account."""
+    wanted = config.sessions
+    stay = [f"{name} ({own})" for name, own in held.sessions if wanted.get(name, own) != own]
+    remedy = "give the new account's session another name"
+    return [f"these sessions stay with their accounts: {listed(stay)}; {remedy}"] if stay else []
+
+
+def _held(config: Config) -> ReplicatedConfiguration:
+    """A follower may not have applied an approval yet, and `apply` would propose it again."""
+    of_leader = ask(config, "proposals")["approvals"] > 1
+    held = held_configuration(config, config.by_name("accounts"), of_leader=of_leader)
+    if held is None:
+        raise Failed("the exchange has not started yet: it will take the whole file")
+    return held
+
+
+def _missing(wanted: dict[str, Any], held: ReplicatedConfiguration) -> dict[str, list[Any]]:
+    """Rows of the file by kind, whose names the exchange does not have."""
+    known = {kind: {row[0] for row in getattr(held, kind)} for kind in wanted}
+    return {kind: [row for row in wanted[kind] if row[0] not in known[kind]] for kind in wanted}
+
+
+def _changed(wanted: Any, held: Sequence[Any], fields: Sequence[str]) -> list[Any]:
+    """(name, values of `fields`) of the file's rows that the exchange has with other values."""
+    values = attrgetter(*fields)
+    known = {row[0]: values(row) for row in held}
+    return [
+        (row[0], *values(row)) for row in wanted if known.get(row[0]) not in (None, values(row))
+    ]
+
+
+def _add(
+    config: Config, instruments: list[Any], accounts: list[Any], sessions: list[Any]
+) -> list[int]:
+    """Add rows, and accounts with their type and cash. Return the numbers of the changes that
+    wait."""
+    add = partial(AddReferenceData, CommandKind.ADD_REFERENCE_DATA)
+    funds = {row[0]: row for row in ledger_command(config.risk, config.accounts).accounts}
+    waiting = act_in_parts(  # first of all: a session needs its account
+        config,
+        [*map(tuple, accounts)],
+        _ACCOUNTS_TOGETHER,
+        lambda part: (*add((), part, ()), tuple(funds[row[0]] for row in part)),
+    )
+    without_locate = [(symbol, *terms) for symbol, _, *terms in instruments]
+    waiting += act_in_parts(config, without_locate, _TOGETHER, lambda part: add(part, (), ()))
+    waiting += act_in_parts(config, [*map(tuple, sessions)], _TOGETHER, partial(add, (), ()))
+    return waiting
+
+
+def _let_gateways_serve(config: Config) -> list[int]:
+    """Add to the roles of gateways and readers the sessions that the file gives them, and give
+    new web gateways their role. Return the numbers of the changes that wait."""
+    waiting = []
+    grants = on_nodes(config, admin.grants)
+    for name, grant in first_grants(config).items():
+        has = grants.get(name)
+        if has is None and grant.role == Role.WEB:
+            waiting += proposals_in(act(config, (GRANT, name, str(grant.role), ())))
+        if has is None or has["role"] != grant.role or grant.role == Role.OPERATOR:
+            continue  # an operator has decided otherwise
+        new = [session for session in grant.sessions if session not in has["sessions"]]
+        if new and EVERYBODY not in has["sessions"]:
+            command = (GRANT, name, str(grant.role), (*has["sessions"], *new))
+            waiting += proposals_in(act(config, command))
+    return waiting
+
+
+def _check_taken(config: Config, wanted: dict[str, Any]) -> None:
+    """Raise ExitWith unless the exchange has all names. The node that is asked may be behind."""
+    deadline_s = system.monotonic() + admin.TIMEOUT_S
+    while left := [row[0] for rows in _missing(wanted, _held(config)).values() for row in rows]:
+        if system.monotonic() > deadline_s:
+            raise Failed(
+                f"the exchange has not applied {listed(left)}: see `exchange config check`"
+            )
+        system.sleep(_AGAIN_S)

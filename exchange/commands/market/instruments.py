@@ -1,0 +1,295 @@
+"""instruments: what is listed, its rules, and what happens to its shares."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from exchange.commands import options
+from exchange.commands.accounts.accounts import check_counted, check_known
+from exchange.commands.amounts import price_of
+from exchange.commands.breaches import breach_lines, breaches, reporting_calls
+from exchange.commands.compliance.reference import (
+    field_options,
+    names_of_nodes,
+    set_rows,
+    take_rows,
+)
+from exchange.commands.dates import today, trade_calendar
+from exchange.commands.nodes import (
+    act,
+    act_in_parts,
+    act_or_fail,
+    ask_all,
+    end_if_waiting,
+    proposals_in,
+)
+from exchange.commands.options import COUNT, FILE, Failed, Function, acting_verb, check_symbol, cli
+from exchange.commands.parameters import emptiable_option
+from exchange.commands.rates import BasisPoints, ask_about_rates
+from exchange.commands.risk.limits import check_restrictable, set_restricted
+from exchange.config.csv_file import read_csv_members
+from exchange.config.differences import INSTRUMENT_RULES, OLD_IN_FILE, not_routed
+from exchange.config.file import Config, read_table
+from exchange.config.instrument_names import names_in
+from exchange.config.keys import ConfigError
+from exchange.config.members import LARGEST_QUANTITY, InstrumentSection
+from exchange.config.risk import SecurityRow
+from exchange.output import Table, counted, joined, report, warn
+from oms import commands
+from oms.accounts.limits import Scope, Status
+from oms.commands import CommandKind, SetStatus, SetTradingState
+from oms.events import TradingState
+from oms.events.codes import DELISTING_REASON
+from oms.events.table import decode
+from oms.price import format_price
+from oms.state.reference_data import HIGHEST_STOCK_LOCATE
+
+_TOGETHER: Final = 100
+"""Rows in one command: orders of others must not wait for 8,000 instruments."""
+_TERMS: Final = ("sector", "margin_bps", "average_volume", "hard_to_borrow")
+"""The fields of SetSecurities, after the symbol."""
+_RATES: Final = ("initial_bps", "short_bps")
+"""The same of SetMarginRates."""
+
+
+@cli.group(epilog="Example: exchange instruments list")
+def instruments() -> None:
+    """Show and change what is listed; corporate actions.
+
+    To add many instruments, put them into exchange.toml and run exchange config apply. Corporate
+    actions apply to closed instruments, between two trading days.
+    """
+
+
+@options.config_verb(instruments, "list", "exchange instruments list")
+def list_instruments(config: Config) -> None:
+    """Show the name and the rules of each instrument."""
+    names = names_in(config) | names_of_nodes(config)
+    rows = list(_by_symbol(config).values())
+    for row in rows:
+        row["name"] = names.get(row["symbol"], "")
+    shown = (
+        "symbol",
+        *(["name"] if any(names.values()) else []),
+        *INSTRUMENT_RULES,
+        *_TERMS,
+        *_RATES,
+        "status",
+    )
+    columns = [name for name in shown if rows and name in rows[0]]
+    table = [row | {"tick_size": format_price(row["tick_size"])} for row in rows]
+    report(rows, Table("instruments", table, columns))
+
+
+def _by_symbol(config: Config) -> dict[str, dict[str, Any]]:
+    return {row["symbol"]: row for row in ask_all(config, "instruments")["instruments"]}
+
+
+def _with_values(function: Function) -> Function:
+    """The options that say rules and terms of an instrument; None for those that are not given."""
+    quantity, option = click.IntRange(1, LARGEST_QUANTITY), partial(click.option, default=None)
+    values = (
+        option("--tick-size", help="Prices are multiples of it."),
+        option("--lot-size", type=quantity, help="Quantities are multiples of it."),
+        option("--price-band-bps", type=BasisPoints(1, 1_000_000), help="See [[instruments]]."),
+        option("--max-quantity", type=quantity, help="Largest quantity of one order."),
+        emptiable_option("--sector", help='The sector, for concentration limits; "" removes it.'),
+        option("--margin-bps", type=BasisPoints(0, 1_000_000), help="Margin in 1/100 percent."),
+        option("--initial-bps", type=BasisPoints(0, 1_000_000), help="0: that of the exchange."),
+        option("--short-bps", type=BasisPoints(0, 1_000_000), help="0: that of the exchange."),
+        option("--average-volume", type=COUNT, help="Average daily volume in shares; 0: unknown."),
+        option("--hard-to-borrow/--easy-to-borrow", help="Whether short sales need a locate."),
+        option(
+            "--restricted/--not-restricted", help="Whether everybody's new orders are rejected."
+        ),
+    )
+    for decorate in reversed(values):
+        function = decorate(function)
+    return function
+
+
+def _given(said: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """(rules, terms) that the options name. Raises BadParameter, ConfigError."""
+    given = {name: value for name, value in said.items() if value is not None}
+    if "tick_size" in given:
+        given["tick_size"] = price_of(given["tick_size"])
+    rules: dict[str, Any] = {name: given.pop(name) for name in INSTRUMENT_RULES if name in given}
+    read_table("instruments", SecurityRow, given)
+    return rules, given
+
+
+@acting_verb(instruments, "add", "exchange instruments add NEWCO --reference-price 25.00")
+@click.argument("symbol")
+@click.option("--reference-price", required=True, help="Middle of the first price band.")
+@_with_values
+@field_options("instrument")
+@options.yes_option
+def add(config: Config, symbol: str, reference_price: str, yes: bool, **said: Any) -> None:
+    """List an instrument while the exchange trades.
+
+    It is closed until the schedule or `exchange market open SYMBOL` opens it. To add many
+    instruments, put them into exchange.toml and run `exchange config apply`.
+    """
+    identifiers = take_rows("instrument", symbol, said)
+    rules, terms = _given(said)
+    named = read_table("instruments add", InstrumentSection, {"symbol": symbol})
+    new = replace(named, reference_price=price_of(reference_price), **rules)
+    known = _by_symbol(config)
+    if symbol in known:
+        raise Failed(f"{symbol} is listed already: `exchange instruments change` changes it")
+    if len(known) >= HIGHEST_STOCK_LOCATE:
+        raise Failed(f"the feed cannot number more than {len(known):,} symbols")
+    _check_terms(config, {symbol: terms}, yes=yes)
+    prices = (new.tick_size, new.lot_size, new.reference_price)
+    row = (symbol, *prices, new.price_band_bps, new.max_quantity)
+    command = commands.AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (row,), (), ())
+    later = [*terms, *(row[2] for row in identifiers)]
+    then = f"; then set {joined(later)} with exchange instruments change {symbol}" if later else ""
+    act_or_fail(config, command, then)
+    waiting = set_rows(config, identifiers, today(trade_calendar(config)))
+    end_if_waiting(waiting + _set_terms(config, _by_symbol(config), {symbol: terms}))
+    sentence = (
+        f"{symbol} is listed, and closed until the schedule or `exchange market open {symbol}` "
+        "opens it"
+    )
+    for warning in not_routed(config.whole or config, [symbol]):
+        warn(warning)
+    report(_by_symbol(config)[symbol], sentence)
+
+
+@acting_verb(instruments, "change", "exchange instruments change AAPL --margin-bps 5000")
+@click.argument("symbol")
+@_with_values
+@field_options("instrument")
+@options.yes_option
+def change(config: Config, symbol: str, yes: bool, **said: Any) -> None:
+    """Change the values of an instrument; those that are not named stay.
+
+    Tick size, lot size, price band and largest quantity change only while it is closed, and
+    another tick size cancels its open orders. All other values change at any time.
+    """
+    identifiers = take_rows("instrument", symbol, said)
+    rules, terms = _given(said)
+    if not (rules or terms or identifiers):
+        raise click.UsageError("name a value, such as --tick-size 0.05 or --margin-bps 5000")
+    known = _by_symbol(config)
+    check_symbol(symbol, list(known))
+    _check_terms(config, {symbol: terms}, yes=yes)
+    waiting = []
+    if rules:
+        row: Any = (symbol, *map(rules.get, INSTRUMENT_RULES))
+        command = commands.ChangeInstruments(CommandKind.CHANGE_INSTRUMENTS, (row,))
+        waiting = proposals_in(act(config, command))
+    waiting += set_rows(config, identifiers, today(trade_calendar(config)))
+    end_if_waiting(waiting + _set_terms(config, known, {symbol: terms}))
+    hint = (
+        OLD_IN_FILE if rules and symbol in (config.whole or config).by_name("instruments") else ""
+    )
+    now = _by_symbol(config)[symbol]
+    names = (*rules, *terms, "status")
+    if not identifiers and all(now.get(name) == known[symbol].get(name) for name in names):
+        report(now, f"{symbol} has these values already: nothing is changed")
+    else:
+        report(now, f"{symbol} is changed{hint}")
+
+
+def _check_terms(config: Config, wanted: dict[str, dict[str, Any]], *, yes: bool) -> None:
+    """Raise ExitWith for terms that mean nothing to an exchange that does not count, or that cannot
+    take effect. Ask about a margin rate that is probably mistyped."""
+    if restricted := _restrictions(wanted):
+        check_restrictable(config, Scope.EVERYBODY, "", restricted)
+    if any(name in terms for terms in wanted.values() for name in (*_TERMS, *_RATES)):
+        check_counted(config)
+    ask_about_rates(wanted, yes=yes)
+
+
+def _set_terms(
+    config: Config, known: dict[str, dict[str, Any]], wanted: dict[str, dict[str, Any]]
+) -> list[int]:
+    """Give instruments the terms that are named, by symbol; they keep all others. Return the
+    numbers of the changes that wait for a second operator. Raises ExitWith."""
+    rows = [
+        (symbol, *map(terms.get, _TERMS))
+        for symbol, terms in wanted.items()
+        if any(terms[name] != known[symbol][name] for name in _TERMS if name in terms)
+    ]
+    command = partial(commands.SetSecurities, CommandKind.SET_SECURITIES)
+    rates = [
+        (symbol, *map(terms.get, _RATES))
+        for symbol, terms in wanted.items()
+        if any(terms[name] != known.get(symbol, {}).get(name) for name in _RATES if name in terms)
+    ]
+    set_rates = partial(commands.SetMarginRates, CommandKind.SET_MARGIN_RATES)
+    waiting: list[int] = []
+    if rows or rates:
+        with reporting_calls(config) as waiting:
+            waiting.extend(act_in_parts(config, rows, _TOGETHER, command))
+            waiting.extend(act_in_parts(config, rates, _TOGETHER, set_rates))
+    if restricted := _restrictions(wanted):
+        waiting += set_restricted(config, Scope.EVERYBODY, "", restricted)
+    return waiting
+
+
+def _restrictions(wanted: dict[str, dict[str, Any]]) -> dict[str, bool]:
+    return {name: each["restricted"] for name, each in wanted.items() if "restricted" in each}
+
+
+def read_securities(
+    file: Path, columns: Sequence[str] = ()
+) -> dict[str, tuple[str, dict[str, Any]]]:
+    """(place, the terms that its line names) by symbol. Raises ConfigError."""
+    found: dict[str, tuple[str, dict[str, Any]]] = {}
+    for place, table in read_csv_members(file, SecurityRow, "symbol", columns, warn):
+        row = read_table(place, SecurityRow, table)
+        if not row.symbol:
+            raise ConfigError(f"{place}.symbol", "is missing", "AAPL")
+        if row.symbol in found:
+            problem = f"{row.symbol!r} appears twice, first in {found[row.symbol][0]}"
+            raise ConfigError(f"{place}.symbol", problem, "one line for each instrument")
+        found[row.symbol] = place, {name: getattr(row, name) for name in table if name != "symbol"}
+    return found
+
+
+@acting_verb(instruments, "import-risk", "exchange instruments import-risk securities.csv")
+@click.argument("file", type=FILE)
+@options.column_option
+@options.yes_option
+def import_risk(config: Config, file: Path, columns: tuple[str, ...], yes: bool) -> None:
+    """Set sector, margin and average volume of instruments.
+
+    FILE is CSV as spreadsheets save it, with the column symbol and any of sector, margin_bps,
+    initial_bps, short_bps, average_volume, hard_to_borrow and restricted. A column that is missing
+    and an empty cell leave the value as it is.
+    """
+    lines, known = read_securities(file, columns), _by_symbol(config)
+    for symbol, (place, _) in lines.items():
+        check_known(place, "instrument", symbol, known)
+    wanted = {symbol: terms for symbol, (_, terms) in lines.items()}
+    _check_terms(config, wanted, yes=yes)
+    end_if_waiting(_set_terms(config, known, wanted))
+    report({"instruments": len(lines)}, f"{counted(len(lines), 'instrument', 'is', 'are')} set")
+
+
+@acting_verb(instruments, "delist", "exchange instruments delist OLDCO --reason 'bankruptcy'")
+@click.argument("symbol")
+def delist(config: Config, symbol: str) -> None:
+    """Delist an instrument, and cancel its open orders.
+
+    Positions stay but no longer count as collateral, and the feed shows a halt. To list it again,
+    type `exchange risk kill-switch --everybody --symbol SYMBOL --status active`, then `exchange
+    market resume SYMBOL`.
+    """
+    check_symbol(symbol, list(_by_symbol(config)))
+    everybody, halted = int(Scope.EVERYBODY), int(Status.HALTED)
+    act_or_fail(config, SetStatus(CommandKind.SET_STATUS, everybody, "", symbol, halted))
+    state = int(TradingState.HALTED)
+    command = SetTradingState(CommandKind.SET_TRADING_STATE, symbol, state, DELISTING_REASON)
+    calls = breaches(config, map(decode, act_or_fail(config, command)))
+    sentence = f"{symbol} is delisted: it cannot be traded, and no longer counts as collateral"
+    report({"symbol": symbol, "in_breach": calls}, sentence, *breach_lines(calls))

@@ -1,0 +1,1 @@
+"""The commands for orders, trades, reports, the store and the archive."""

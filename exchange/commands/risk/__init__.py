@@ -1,0 +1,1 @@
+"""The commands for limits, the kill switch, margin and marks."""

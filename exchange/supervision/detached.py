@@ -1,0 +1,109 @@
+"""`exchange up --detach`: starts `exchange up` in the background, and follows its log."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import subprocess
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from cluster.machine import system
+from cluster.machine.build import run_module
+from exchange.config.file import Config
+from exchange.config.settings import has_https
+from exchange.http_client import readiness
+from exchange.log_reader import LogReader
+from exchange.output import say
+from exchange.processes import writing_to
+from exchange.supervision.announcements import Event, ending
+from exchange.supervision.lifecycle import lock_owner
+
+LOG_NAME: Final = "up"
+_LOG_BYTES: Final = 1 << 20
+"""A longer log is rotated at the next start."""
+_POLL_S: Final = 0.05
+_PROGRESS_S: Final = 10.0
+_EXIT_UNREACHABLE: Final = 3
+
+
+class StartFailed(Exception):
+    """The exchange did not start, and none of its processes is left."""
+
+    def __init__(self, sentence: str, code: int) -> None:
+        super().__init__(sentence)
+        self.code = code if code > 0 else _EXIT_UNREACHABLE
+
+
+def start(config: Config, options: Sequence[str], timeout_s: float) -> Event:
+    """Return the event "ready" when all processes are ready, or the event "standby". Raises
+    StartFailed. After a TimeoutError the start continues in the background."""
+    path = config.data_dir / "log" / f"{LOG_NAME}.log"
+    file = [] if config.source is None else ["--config", str(config.source)]
+    with writing_to(path):
+        if path.exists() and path.stat().st_size > _LOG_BYTES:
+            path.replace(f"{path}.1")
+        output = path.open("ab")
+    with output, contextlib.closing(LogReader(path)) as log:
+        child = subprocess.Popen(
+            [*run_module("exchange"), "up", *file, *options, "--in-background"],
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,  # it outlives the terminal
+        )
+        try:
+            return _until_ready(config, child, log, timeout_s)
+        except (StartFailed, KeyboardInterrupt):
+            child.terminate()
+            child.wait()
+            list(_events(log))  # the last messages may name the cause
+            raise
+
+
+def _until_ready(
+    config: Config, child: subprocess.Popen[bytes], log: LogReader, timeout_s: float
+) -> Event:
+    ready: Event = {}
+    started_s = told_s = system.monotonic()
+    while (code := child.poll()) is None:
+        # Of two simultaneous starts, one loses. It must not report the other's events.
+        for event in _events(log) if lock_owner(config) == child.pid else ():
+            if event["event"] == "standby":
+                return event
+            if event["event"] == "ready":
+                ready = event
+            elif event["event"] == "process_ready":
+                ready["not_ready"].remove(event["process"])
+                ready["seconds"] = event["seconds"]
+            elif event["event"] == "exited" and ready:  # before that, the child ends by itself
+                raise StartFailed(f"{event['process']} {ending(event['code'])}", event["code"])
+        if ready and not ready["not_ready"]:
+            return ready
+        if system.monotonic() - started_s > timeout_s:
+            raise TimeoutError
+        if ready and system.monotonic() - told_s > _PROGRESS_S:
+            told_s = system.monotonic()
+            _explain_wait(config, ready["not_ready"])
+        system.sleep(_POLL_S)
+    raise StartFailed(f"`exchange up` {ending(code)}", code)
+
+
+def _events(log: LogReader) -> Iterator[Event]:
+    """The new events in the log. Its other lines are messages, which go to stderr."""
+    for line in log.lines():
+        try:
+            event = json.loads(line)
+            del event["time"]
+        except (ValueError, TypeError, KeyError):
+            say(line)
+        else:
+            yield event
+
+
+def _explain_wait(config: Config, names: Sequence[str]) -> None:
+    for partition in config.all_partitions():
+        for each in partition.processes():
+            if (name := partition.full_name(each.name)) in names:
+                reason = system.run(readiness(each.http, has_https=has_https(partition, each)))
+                say(f"waiting for {name}: {reason or 'it is almost ready'}")

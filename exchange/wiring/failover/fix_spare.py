@@ -1,0 +1,248 @@
+"""One of the two processes of a FIX gateway or drop copy that has a spare.
+
+It follows the log with its client port closed, claims the name once its stores are level, and
+serves when the leader has granted it. If it loses the name, it follows again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import logging
+from collections.abc import Callable
+from contextlib import aclosing, suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from cluster.client import ClusterClient
+from cluster.codec import Refusal
+from cluster.errors import ClientRefused
+from cluster.reader import EventReader
+from cluster.server.disk_reserve import RESERVE
+from cluster.sites.reader import SiteReader
+from cluster.spares import NameClaim
+from exchange.config import settings
+from exchange.config.file import Config
+from exchange.config.process_table import FIX, Process
+from exchange.exchange_ids import exchange_of_gateway
+from exchange.wiring.failover.waiting_pages import waiting_pages
+from exchange.wiring.notes import notes_of
+from exchange.wiring.races import first_of
+from gateway.control import Refused
+from gateway.fix.server import FixGateway
+from gateway.fix.session_layer.settings import FixGatewaySettings
+from gateway.fix.spare import checkpoint
+from gateway.fix.spare.follower import DoesNotFit, Follower, Inheritance
+from gateway.fix.spare.records import LaterRelease
+from gateway.fix.spare.server import RecordingDropCopyGateway, RecordingGateway
+
+_AGAIN_S: Final = 0.25
+_WATCH_S: Final = 0.02
+_NO_START: Final = "the log has no state of the sessions yet; start the first process"
+_NOT_IN_FILE: Final = (
+    "%s cannot log on, because this machine's exchange.toml lacks it. If that is a mistake, copy "
+    "the file from the other machine, and run `exchange sessions --reload`"
+)
+_DOUBTED: Final = b"""\
+# HELP exchange_spare_doubted_sessions Sessions whose client must reset if this spare takes over
+# TYPE exchange_spare_doubted_sessions gauge
+exchange_spare_doubted_sessions %d
+"""
+
+logger = logging.getLogger(__name__)
+
+
+class _OtherServes(Exception):
+    """The other process serves, so a folder that the log does not know is out of date."""
+
+
+def uses_the_log(config: Config, process: Process) -> bool:
+    """Whether a gateway has a spare, or has had one when it last ran."""
+    has_checkpoint = (config.data_dir / process.name / checkpoint.FILE_NAME).exists()
+    return has_checkpoint or config.spare_of(process) is not None
+
+
+def watch_file(path: Path | None) -> Callable[[], bool]:
+    """Return a function that says whether a file may have changed since this process has read it.
+    A large file takes seconds to read, which a takeover does not have."""
+
+    def changed_ns() -> int | None:
+        with suppress(OSError):
+            return None if path is None else path.stat().st_ctime_ns
+        return None
+
+    at_start = changed_ns()
+    return lambda: changed_ns() != at_start
+
+
+def _gateway_class(process: Process) -> type[RecordingGateway]:
+    return RecordingGateway if process.kind is FIX else RecordingDropCopyGateway
+
+
+def _reader_options(config: Config, process: Process) -> dict[str, Any]:
+    tls = settings.client_tls(config, process.name)
+    return {"tls": tls, "cluster_id": exchange_of_gateway(config, process.name)}
+
+
+async def follow_at_waiting_site(config: Config, process: Process) -> None:
+    """Keep the stores up to date until canceled, so that clients continue their numbers after a
+    planned change of the site. Raises OSError."""
+    own = settings.session_gateway_settings(config, process)
+    near = settings.node_addresses(dataclasses.replace(config, only_site=config.sites.here))
+    options = _reader_options(config, process)
+    reader = partial(SiteReader, process.client_id, own.nodes, near, **options)
+    how = _gateway_class(process).reporting(own.sender_comp_id)
+    async with aclosing(Follower(own, how, reader)) as follower:
+        while True:
+            with suppress(DoesNotFit, ClientRefused, LaterRelease):  # a takeover reports them
+                await follower.follow()
+            await asyncio.sleep(_AGAIN_S)
+
+
+class GatewayWithSpare:
+    """`reread` returns the settings that the file has now, or raises Refused. If the configuration
+    has no spare any more, the process completes its stores once, and then runs `single()`."""
+
+    def __init__(
+        self,
+        config: Config,
+        process: Process,
+        make_client: Callable[..., ClusterClient],
+        reread: Callable[[], FixGatewaySettings],
+        single: Callable[[], Any],
+        has_file_changed: Callable[[], bool],
+    ) -> None:
+        self._config, self._process = config, process
+        self._settings = own = settings.session_gateway_settings(config, process)
+        self._make_client = partial(make_client, own.gateway_id, own.nodes)
+        self._reread, self._single, self._has_file_changed = reread, single, has_file_changed
+        options = _reader_options(config, process)
+        self._reader = partial(EventReader, own.gateway_id, own.nodes, **options)
+        self._trusts_folder = not process.is_spare
+        """Whether the process may serve from its own folder while the log has no record."""
+        self.gateway: FixGateway | None = None
+
+    @property
+    def pending(self) -> int:
+        """The number of commands that the nodes have not answered."""
+        return 0 if self.gateway is None else self.gateway.pending
+
+    async def start(self) -> None:
+        """Return when this process serves."""
+        while self.gateway is None:
+            claim = NameClaim(self._make_client, is_spare=self._process.is_spare)
+            try:
+                await self._serve(claim, await self._wait(claim))
+            except BaseException as error:
+                await self.close()
+                await claim.client.close()
+                if not (
+                    isinstance(error, DoesNotFit | LaterRelease | _OtherServes)
+                    or _has_lost_name(error)
+                ):
+                    raise
+
+    async def run(self) -> None:
+        """Return when the name is lost."""
+        assert self.gateway is not None, "start() comes first"
+        try:
+            await self.gateway.run()
+        except ClientRefused as refused:
+            if not _has_lost_name(refused):
+                raise
+            logger.warning("%s closes its port, because %s", self._process.name, refused)
+
+    async def close(self) -> None:
+        gateway, self.gateway = self.gateway, None
+        if gateway is not None:
+            await gateway.close()
+
+    async def _wait(self, claim: NameClaim) -> Inheritance:
+        how = _gateway_class(self._process).reporting(self._settings.sender_comp_id)
+        follower = Follower(self._settings, how, self._reader)
+
+        def metrics() -> bytes:
+            doubted = sum(copy.is_doubted for copy in follower.copies.values())
+            return claim.metrics() + _DOUBTED % doubted
+
+        pages = waiting_pages(self._config, self._process, claim.sentence, metrics)
+        async with aclosing(follower), pages:
+            logger.info("%s waits for the name %s", self._process.name, self._process.client_id)
+            await self._catch_up(claim, follower)
+            await first_of(claim.granted(), follower.follow(), self._watch(claim, follower))
+            logger.info("%s takes over", self._process.name)
+            claim.problem = "it is taking over"
+            await self._read_clients()
+            for name in sorted(follower.copies.keys() - self._settings.sessions.keys()):
+                logger.warning(_NOT_IN_FILE, name)
+            opened_at, _ = claim.client.opened_at
+            return await follower.take_over(opened_at, is_doubted=claim.follows_single)
+
+    async def _catch_up(self, claim: NameClaim, follower: Follower) -> None:
+        """Return when the stores are level, and their numbers are certain. A log without records
+        leaves that to the folder of the first process."""
+        claim.problem = "it is reading the log, or waits for a leader"
+        RESERVE.fill(self._config.data_dir / self._process.name)
+        while True:
+            problem = _NO_START
+            try:
+                await follower.follow((await self._reader().extent()).end.number)
+                if follower.has_start or (self._trusts_folder and not follower.has_seen_records):
+                    return
+            except DoesNotFit:
+                continue
+            except LaterRelease as error:
+                problem = str(error)
+            except ClientRefused as refused:
+                if refused.code is not Refusal.DENIED:  # the role may be granted later
+                    raise
+                problem = str(refused)
+            if problem != claim.problem:
+                logger.warning("%s cannot take over, because %s", self._process.name, problem)
+            claim.problem = problem
+            await asyncio.sleep(_AGAIN_S)
+
+    async def _watch(self, claim: NameClaim, follower: Follower) -> None:
+        """Raise _OtherServes if the claim rests on the folder alone, and the name has a holder."""
+        while not follower.has_start:
+            if claim.client.may_follow:
+                self._trusts_folder = False
+                raise _OtherServes
+            await asyncio.sleep(_WATCH_S)
+        await asyncio.Event().wait()
+
+    async def _read_clients(self) -> None:
+        """A process that waits cannot be reloaded, so it takes the clients of its file now."""
+        if not self._has_file_changed():
+            return
+        try:
+            now = await asyncio.to_thread(self._reread)
+        except Refused as refused:
+            logger.error("the gateway keeps the clients with which it was started: %s", refused)
+        else:
+            own = self._settings
+            self._settings = dataclasses.replace(
+                own, sessions=now.sessions, elsewhere=now.elsewhere
+            )
+
+    async def _serve(self, claim: NameClaim, inherited: Inheritance) -> None:
+        own = self._settings
+        try:
+            if own.has_spare:
+                notes = partial(notes_of, self._config, self._process)
+                kind = _gateway_class(self._process)
+                self.gateway = kind(own, claim.client, inherited, self._reread, notes)
+                await self.gateway.start()
+        finally:
+            while inherited.stores:  # those that the gateway has not taken; a reload opens them
+                inherited.stores.popitem()[1].close()
+        if not own.has_spare:
+            checkpoint.remove(own.data_dir)
+            self.gateway = self._single()
+            await self.gateway.start()
+            await claim.client.close()
+
+
+def _has_lost_name(error: BaseException) -> bool:
+    return isinstance(error, ClientRefused) and error.code is Refusal.TAKEN_OVER

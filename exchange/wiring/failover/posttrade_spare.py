@@ -1,0 +1,247 @@
+"""One of the two post-trade processes of a configuration with a spare.
+
+It keeps its own records up to date as a waiting site does (records.py, site_copies.py), claims the
+name once they are complete, and serves when the leader has granted it. If it loses the name, it
+waits again.
+
+The process that has served last claims the name in any case. It is as complete as a process without
+a spare, and only a serving process offers the remedies for a gap.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final
+
+from cluster.client import ConnectionState
+from cluster.codec import Refusal
+from cluster.errors import ClientRefused
+from cluster.machine.folders import make_folder
+from cluster.reader import EventReader
+from cluster.server.small_files import write_file
+from cluster.sites.messages import Facts
+from cluster.spares import NameClaim
+from exchange.config import settings
+from exchange.config.file import Config
+from exchange.config.process_table import Process
+from exchange.data_files import SERVED_MARK
+from exchange.exchange_ids import configured_exchange
+from exchange.records import archive_location
+from exchange.serving_records import STANDBY_PATH
+from exchange.wiring import posttrade_parts
+from exchange.wiring.failover.records import Standby
+from exchange.wiring.failover.waiting_pages import waiting_pages
+from exchange.wiring.races import first_of
+from exchange.wiring.site_copies import SiteCopies
+from posttrade.consumer import Unavailable
+from posttrade.fence import Fence
+from posttrade.ledger.fail_statements import Submitter
+from posttrade.server import Part, PostTradeServer
+
+_POLL_S: Final = 0.1
+_POLLS_WITHOUT_LEADER: Final = 20
+"""The leader may have given the name to the other process by then."""
+_ARCHIVE_S: Final = 10.0
+
+logger = logging.getLogger(__name__)
+
+
+class PostTradeWithSpare:
+    """`config` has the nodes of all sites. With sites, the caller runs and closes the `copies`."""
+
+    def __init__(self, config: Config, process: Process, copies: SiteCopies | None = None) -> None:
+        self._config, self._process, self._copies = config, process, copies
+        self._own = own = replace(config, only_site=config.sites.here)
+        self._nodes = EventReader(
+            process.client_id,
+            settings.node_addresses(own),
+            tls=settings.client_tls(config, process.name),
+            cluster_id=configured_exchange(config),
+        )
+        self._mark = config.records_dir / SERVED_MARK
+        self._claim = self._new_claim()
+        self._copying: asyncio.Task[None] | None = None
+        self._of_archive = "it is checking the archive" * (config.archive.folder is not None)
+        self._server: PostTradeServer | None = None
+
+    @property
+    def parts(self) -> Sequence[Part]:
+        return self._server.parts if self._server else ()
+
+    async def start(self) -> None:
+        """Return when this process serves. A wrong setting or a missing file shows now, and the
+        takeover does not wait for imports."""
+        try:
+            await posttrade_parts.server(self._own, self._process).close()
+            while self._server is None:
+                await self._wait()
+                try:
+                    await self._serve()
+                except ClientRefused as refused:
+                    if refused.code is not Refusal.TAKEN_OVER:
+                        raise
+                    await self._withdraw()
+        except BaseException:
+            await self.close()
+            raise
+
+    async def run(self) -> None:
+        """Return when the name is lost, or may be."""
+        while self._server is not None:
+            assert self._copies is not None, "start() makes them"
+            late_copy = self._copies.must_restart
+            await first_of(self._server.run(), self._hold(), late_copy.wait(), self._copied())
+            if not late_copy.is_set():
+                return
+            logger.info("the service restarts, to merge changes of another post-trade process")
+            await self._stop_serving()
+            with suppress(ClientRefused):
+                await self._serve()
+
+    async def close(self) -> None:
+        """The name is released last, so that the other process finds the last changes."""
+        try:
+            await self._stop_serving()
+        finally:
+            await self._claim.client.close()
+            copying, self._copying = self._copying, None
+            if copying is not None and self._copies is not None:
+                copying.cancel()
+                await self._copies.close()
+
+    # --- waiting ---
+
+    def _new_claim(self) -> NameClaim:
+        connect = partial(posttrade_parts.cluster_client, self._own, self._process)
+        return NameClaim(connect, is_spare=self._process.is_spare)
+
+    async def _withdraw(self) -> None:
+        earlier, self._claim = self._claim, self._new_claim()
+        await earlier.client.close()
+
+    async def _wait(self) -> None:
+        """Return with the name. The files are closed, so the service continues behind them."""
+        config, process = self._config, self._process
+        logger.info("%s waits for the name %s", process.name, process.client_id)
+        standby = Standby(config, process)
+
+        def metrics() -> bytes:
+            return self._claim.metrics() + standby.metrics()
+
+        def facts(path: str) -> Any:
+            return standby.status() if path == STANDBY_PATH else None
+
+        def sentence() -> str:
+            return self._claim.sentence()
+
+        self._claim.problem = "it waits for a leader"
+        async with waiting_pages(config, process, sentence, metrics, facts):
+            try:
+                await first_of(standby.run(), self._watch_archive(), self._claim_name(standby))
+                self._claim.problem = "it is taking over"
+                logger.info("%s takes over", process.name)
+            finally:
+                await standby.close()
+
+    async def _claim_name(self, standby: Standby) -> None:
+        while True:
+            try:
+                end = (await self._nodes.extent()).end.number
+                break
+            except ClientRefused as refused:
+                if refused.code is not Refusal.DENIED:  # the role may be granted later
+                    raise
+                self._claim.problem = str(refused)
+                await asyncio.sleep(10 * _POLL_S)
+        if self._copies is None:
+            named = replace(self._config.cluster, id=self._nodes.cluster_id)
+            self._copies = SiteCopies(replace(self._config, cluster=named), self._process, Facts)
+            self._copying = asyncio.create_task(self._copies.run())
+        lacks = partial(self._lacks, standby, end)
+        await first_of(self._claim_while_complete(lacks), self._copied())
+
+    async def _claim_while_complete(self, lacks: Callable[[], str]) -> None:
+        async def until_incomplete() -> None:
+            while not (problem := lacks()):  # noqa: ASYNC110
+                await asyncio.sleep(_POLL_S)
+            logger.warning("%s cannot take over, because %s", self._process.name, problem)
+
+        while True:
+            while problem := lacks():
+                self._claim.problem = problem
+                await asyncio.sleep(_POLL_S)
+            await first_of(self._claim.granted(), until_incomplete())
+            if any(self._claim.client.opened_at):
+                return
+            await self._withdraw()
+
+    def _lacks(self, standby: Standby, event_seq: int) -> str:
+        """Why the process must not claim the name; "" if it may."""
+        assert self._copies is not None, "they are made first"
+        if (has_served_last := self._mark.exists()) and self._claim.client.may_follow:
+            self._mark.unlink()
+        elif has_served_last:
+            return self._copies.lacks(has_served_last=True)
+        return standby.lacks(event_seq) or self._of_archive or self._copies.lacks()
+
+    async def _watch_archive(self) -> None:
+        """In a folder that the two machines do not share, the archive would continue with a gap.
+        Each site may have its own, so with sites the nodes' report counts only while the other
+        process of this site serves."""
+        has_sites, problem = bool(self._config.sites.of_nodes), ""
+        while self._config.archive.folder is not None:
+            try:
+                if problem or not has_sites or self._claim.client.may_follow:
+                    await archive_location.check_is_shared(self._own, self._process)
+                problem = ""
+            except (Unavailable, OSError) as error:
+                problem = str(error)
+            self._of_archive = problem
+            await asyncio.sleep(_ARCHIVE_S)
+        await asyncio.Event().wait()
+
+    async def _copied(self) -> None:
+        """End only with a failure of the copies."""
+        await (asyncio.shield(self._copying) if self._copying else asyncio.Event().wait())
+
+    # --- serving ---
+
+    async def _serve(self) -> None:
+        """Raises ClientRefused if the name is lost."""
+        client, copies, nodes = self._claim.client, self._copies, self._nodes
+        assert copies is not None, "they are made first"
+        fence = Fence.of(nodes.cluster_id, await nodes.gaps(), client.opened_at)
+        submitter = Submitter()
+        client.hand_to(on_batch=submitter.on_batch, on_state=submitter.on_state)
+        make_folder(self._mark.parent)
+        write_file(self._mark, b"%d\n" % fence.token)
+        await copies.take_over()
+        holder = posttrade_parts.Holder(fence, partial(submitter.submit, client), copies.share)
+        self._server = posttrade_parts.server(self._own, self._process, holder)
+        await self._server.start()
+
+    async def _hold(self) -> None:
+        """Return when the other process serves, or may. Raises ClientRefused for other refusals."""
+        client, polls = self._claim.client, 0
+        while client.state is not ConnectionState.REFUSED and polls < _POLLS_WITHOUT_LEADER:
+            polls = 0 if client.state is ConnectionState.READY else polls + 1
+            await asyncio.sleep(_POLL_S)
+        cause = "it has no leader"
+        if client.state is ConnectionState.REFUSED:
+            if client.refusal_code is not Refusal.TAKEN_OVER:
+                raise ClientRefused(client.refusal, client.refusal_code or Refusal.OTHER)
+            cause = "the other process has taken over"
+            self._mark.unlink(missing_ok=True)
+        logger.warning("%s stops serving, because %s", self._process.name, cause)
+
+    async def _stop_serving(self) -> None:
+        server, self._server = self._server, None
+        if server is not None:
+            await server.close()
+        if self._copies is not None:
+            await self._copies.stop_serving()

@@ -1,0 +1,1 @@
+"""The commands of `exchange` that run strategies, simulated traders and recorded order flow."""
