@@ -33,7 +33,7 @@ check: $(VENV)/.dev  ## ruff, mypy --strict, warnings of cc, the layer rules
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	@if command -v cc >/dev/null && $(BIN)/python -c '$(FIND_HEADERS)'; then set -x; \
-	  cc -std=gnu11 -fsyntax-only -Wall -Wextra -Werror -isystem $$($(BIN)/python -c '$(HEADERS)') native/src/*.c; fi
+	  cc -std=gnu11 -fsyntax-only -Wall -Wextra -Werror -isystem $$($(BIN)/python -c '$(HEADERS)') -Inative/src native/src/*.c native/src/*/*.c; fi
 	$(PYTEST) -q tests/test_layers.py
 
 test: $(VENV)/.test  ## the tests for each commit: minutes, and nothing else to install

@@ -28,7 +28,7 @@ from cluster.codec import (
 )
 from cluster.service import Service
 
-# What a field of a shape allows (native/src/submissions.c).
+# What a field of a shape allows (native/src/codecs/submissions.c).
 _NUMBER, _STR, _BIN, _NIL, _NUMBERS, _NIL_ITEMS, _SESSION = (1 << bit for bit in range(7))
 _LONGEST: Final = 0xFFFF
 _KINDS: Final = 0x80

@@ -9,7 +9,8 @@ PACKAGES := native matching oms protocols cluster gateway marketdata posttrade e
 INSTALL := EXCHANGE_COMPILED=$(COMPILED) $(BIN)/python -m pip install --quiet $(if $(COMPILED),,--editable)
 INSTALL_LISTED = $(BIN)/python -c 'import tomllib; print(*tomllib.load(open("pyproject.toml", "rb"))["project"]$(1), sep="\n")' | \
   $(BIN)/python -m pip install --quiet --disable-pip-version-check --requirement /dev/stdin
-SOURCES := pyproject.toml setup.py $(wildcard native/src/*) $(if $(COMPILED),$(shell find $(PACKAGES) -name '*.py'))
+CORE_SOURCES := $(wildcard native/src/*.c native/src/*/*)
+SOURCES := pyproject.toml setup.py $(CORE_SOURCES) $(if $(COMPILED),$(shell find $(PACKAGES) -name '*.py'))
 FIND_HEADERS := import os, sys, sysconfig; sys.exit(not os.path.exists(sysconfig.get_path("include") + "/Python.h"))
 JSPUREFIX := jspurefix@5.11.4
 ALPACA_NPM := alpaca-3@npm:@alpacahq/alpaca-trade-api@3.1.3 alpaca-5@npm:@alpacahq/alpaca-trade-api@5.0.0

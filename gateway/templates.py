@@ -1,9 +1,9 @@
 """Templates: translations that Python makes once and the compiled core repeats.
 
 The core takes a message apart into variables, such as its ClOrdID and its price, and a key, which
-is everything else (native/src/templates.h). For a new key it asks Python for a template. Python
-replaces each variable by a mark, translates the message with its usual code, and finds the marks
-in the result:
+is everything else (native/src/gateway/templates.h). For a new key it asks Python for a template.
+Python replaces each variable by a mark, translates the message with its usual code, and finds the
+marks in the result:
 
     message     35=D|11=order-7|55=AAPL|54=1|38=100|40=2|44=187.25
     marked      35=D|11=<203>|55=<205>|54=1|38=207123457|40=2|44=20812.3457

@@ -14,7 +14,7 @@ A feed has a million orders and few readers, so the layout favors updates over r
   places of a side sort like its prices (matching/level_keys.py).
 * A dictionary keeps insertion order, so the orders of a level are in priority.
 
-The compiled core has a class with the same methods (native/src/feed_orders.c).
+The compiled core has a class with the same methods (native/src/marketdata/feed_orders.c).
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ Method = TypeVar("Method", bound=Callable[..., Any])
 
 
 def twin(method: Method) -> Method:
-    """Decorate a method whose usual case the core does in its place (native/src/twins.h).
+    """Decorate a method whose usual case the core does in its place (native/src/base/twins.h).
 
     The twin works on the same attributes, also on those of the objects that the method calls, and
     reads the constants of the method's module. A change of these must be made in both. It finds
@@ -56,7 +56,8 @@ def twin(method: Method) -> Method:
 
 def slots_of(class_name: str, *, has_dict: bool = False) -> tuple[str, ...]:
     """Return the `__slots__` of a class of a node: the fields that the core reads and writes
-    (native/src/steady.h). All others stay in the dict, which a base class may have already."""
+    (native/src/node/fast_path.h). All others stay in the dict, which a base class may have
+    already."""
     shared = [name for owner, name in _node_slots() if owner == class_name]
     return (*shared, *(() if has_dict else ("__dict__", "__weakref__")))
 

@@ -65,8 +65,9 @@ def read_piece(
     kind; None if the frame is left to Python."""
 
 class OrderRows:
-    """Makes rows of the store from the frequent events about orders (native/src/order_rows.c).
-    `answer` is Mapper._answer. It leaves all events of the `orders_of_python` to Python."""
+    """Makes rows of the store from the frequent events about orders
+    (native/src/records/order_rows.c). `answer` is Mapper._answer. It leaves all events of the
+    `orders_of_python` to Python."""
 
     def __new__(
         cls, answer: Callable[[bytes], bytes], orders_of_python: dict[int, Any], /
@@ -94,11 +95,12 @@ def copy_data(rows: bytes, /) -> bytes:
     """Such rows in the binary format of PostgreSQL's COPY."""
 
 def connect_sqlite(module_path: str | None, connect: Callable[[], Connection], /) -> Connection:
-    """Call `connect`. Its connection gets the SQL function run_for_rows (native/src/sql_rows.c), if
-    the core finds the library of the module _sqlite3. The path is None if that is built in."""
+    """Call `connect`. Its connection gets the SQL function run_for_rows
+    (native/src/records/sql_rows.c), if the core finds the library of the module _sqlite3. The path
+    is None if that is built in."""
 
 class Blocks(Sequence[bytes]):
-    """Messages in one buffer, each behind its length (native/src/blocks.h)."""
+    """Messages in one buffer, each behind its length (native/src/codecs/blocks.h)."""
 
     def __len__(self) -> int: ...
     @overload
@@ -110,7 +112,8 @@ class Blocks(Sequence[bytes]):
 def learn_classes(
     classes: dict[str, type], gross_value: str, net_value: str, day_loss: str, /
 ) -> None:
-    """Find the fields that native/src/objects.h names. Called before the first Store is made."""
+    """Find the fields that native/src/base/objects.h names. Called before the first Store is
+    made."""
 
 def learn_surveillance(
     classes: dict[str, type],
@@ -123,18 +126,18 @@ def learn_surveillance(
     replace: str,
     reduction: str,
 ) -> None:
-    """Find the fields that native/src/surveillance.h names, and keep the functions and texts of
-    posttrade.surveillance. `means` has the reasons of the cancels that the core takes."""
+    """Find the fields that native/src/surveillance/surveillance.h names, and keep the functions and
+    texts of posttrade.surveillance. `means` has the reasons of the cancels that the core takes."""
 
 def watch(judge: object, events_per_cut: int, events: Events, place: int, /) -> int:
     """Monitor.take for numbered events from a place on. Returns the place of the first one that is
     left to Python. Raises what the rules raise; the judge's memory is then unusable."""
 
 class Store:
-    """Orders, names and books (native/src/store.h). `session` is a number from `add_session`.
-    With a number `book` from `add_book`, the `pool` of the displayed orders is 2 * book, and that
-    of the hidden ones follows it. `order_set` counts the special and the pegged orders in the same
-    way. Orders are oms.state.order_state.Order."""
+    """Orders, names and books (native/src/order_store/store.h). `session` is a number from
+    `add_session`. With a number `book` from `add_book`, the `pool` of the displayed orders is 2 *
+    book, and that of the hidden ones follows it. `order_set` counts the special and the pegged
+    orders in the same way. Orders are oms.state.order_state.Order."""
 
     def apply(
         self,

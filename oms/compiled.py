@@ -33,7 +33,7 @@ _ASKED: Final = itemgetter(
 
 
 def core_bounds(state: ExchangeState) -> tuple[int, ...]:
-    """The limits and rules that the core follows (`read_bounds` in native/src/batch.c)."""
+    """The limits and rules that the core follows (`read_bounds` in native/src/rules/batch.c)."""
     rules = state.rules
     few = work.FEW_ORDERS, few_pegs(state), work.FEW_EVENTS
     most_waiting = waiting_commands.WAITING_MAX if rules.drains_lines else 0

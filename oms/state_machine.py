@@ -44,7 +44,7 @@ from oms.trading.special_trading import SpecialTrading
 from oms.version import SHARED_RULES_VERSION
 
 _AT_ONCE, _AHEAD, _AFTER_WAITING = range(3)
-"""The ways on which the compiled core has come to a command (native/src/run.h)."""
+"""The ways on which the compiled core has come to a command (native/src/rules/run.h)."""
 
 HANDLERS: Final[dict[int, Handler]] = {
     CommandKind.LOAD_REFERENCE_DATA: market.load_reference_data,

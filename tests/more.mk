@@ -12,7 +12,7 @@ SOAK_SECONDS ?= 1800
 HEADERS := import sysconfig; print(sysconfig.get_path("include"))
 ON_ALL_CORES = $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell getconf _NPROCESSORS_ONLN))
 SANITIZING_CC := cc -std=gnu11 -Og -g -UNDEBUG -fsanitize=address,undefined -fno-sanitize-recover=all -fPIC -fvisibility=hidden
-SANITIZED_OBJECTS := $(patsubst native/src/%.c,build/sanitized/objects/%.o,$(wildcard native/src/*.c))
+SANITIZED_OBJECTS := $(patsubst native/src/%.c,build/sanitized/objects/%.o,$(filter %.c,$(CORE_SOURCES)))
 # This package `native` comes first on the path, also in the processes that a test starts.
 SANITIZED_CORE := build/sanitized/native/core.so
 SANITIZED := LD_PRELOAD=$$(cc -print-file-name=libasan.so) ASAN_OPTIONS=detect_leaks=0 \
@@ -52,13 +52,13 @@ test-compiled: compiled  ## the same tests against an installed wheel
 	@mkdir -p build/uninstalled && ln -sfn ../../bench build/uninstalled/bench
 	$(PYTEST) $(WORKERS) -m "$(LOCAL)$(AND_MARKS)" $(TWINNED) $(ARGS)
 
-$(SANITIZED_CORE): $(wildcard native/*.py native/src/*) tests/more.mk | $(BIN)/python .compiler
+$(SANITIZED_CORE): $(wildcard native/*.py) $(CORE_SOURCES) tests/more.mk | $(BIN)/python .compiler
 	@$(MAKE) --silent $(ON_ALL_CORES) $(SANITIZED_OBJECTS) INCLUDE=$$($(BIN)/python -c '$(HEADERS)')
 	rm -rf $(@D) && mkdir -p $(@D) && cp -R native/*.py native/src $(@D)
 	@$(SANITIZING_CC) -shared $(SANITIZED_OBJECTS) -o $@
 
 build/sanitized/objects/%.o: native/src/%.c tests/more.mk
-	@mkdir -p $(@D) && $(SANITIZING_CC) -isystem $(INCLUDE) -MMD -MP -c $< -o $@
+	@mkdir -p $(@D) && $(SANITIZING_CC) -isystem $(INCLUDE) -Inative/src -MMD -MP -c $< -o $@
 
 -include $(SANITIZED_OBJECTS:.o=.d)
 

@@ -1,6 +1,6 @@
 """Gives the compiled core the parts of a node, and the constants of their rules.
 
-native/src/steady.h lists what it needs.
+native/src/node/fast_path.h lists what it needs.
 """
 
 from __future__ import annotations

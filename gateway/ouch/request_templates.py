@@ -1,8 +1,8 @@
 """Teaches the compiled core to translate orders, replaces and cancels (gateway/templates.py).
 
-The numbers, the symbol, the quantities and the limit are variables (native/src/ouch_requests.c).
-The codes and the other elements of the appendage form the key, whose first message the codec and
-`translate` judge.
+The numbers, the symbol, the quantities and the limit are variables
+(native/src/ouch/ouch_requests.c). The codes and the other elements of the appendage form the key,
+whose first message the codec and `translate` judge.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ from typing import Any, Final
 import native
 
 SOURCES: Final = Path(native.__file__).parent / "src"
-_MODULE: Final = """#include "steady.h"
+_MODULE: Final = """#include "fast_path.h"
 static PyModuleDef definition = {PyModuleDef_HEAD_INIT, .m_name = "mutant", .m_size = -1};
 PyMODINIT_FUNC PyInit_mutant(void)
 {
@@ -28,7 +28,7 @@ def why_not() -> str:
     """Return the reason why no such build can be made here, or ""."""
     if not native.IS_COMPILED:
         return f"there is no compiled core: {native.WHY_NOT}"
-    if not (SOURCES / "steady.h").exists() or shutil.which("cc") is None:
+    if not (SOURCES / "node").exists() or shutil.which("cc") is None:
         return "a mutation of the compiled core needs a checkout of the source and a C compiler"
     return ""
 
@@ -36,10 +36,12 @@ def why_not() -> str:
 @functools.cache
 def steady_way_without(file_name: str, old: str, new: str) -> Any:
     """Return the class Steady of a build in which one place of one file reads `new`."""
-    sources = {path.name: path.read_text() for path in sorted(SOURCES.glob("steady*.c"))}
+    sources = {path.name: path.read_text() for path in sorted(SOURCES.glob("node/*.c"))}
     assert (count := sources[file_name].count(old)) == 1, f"{file_name}: {count} x {old}"
     sources[file_name] = sources[file_name].replace(old, new)
-    objects = [*map(_compiled, (*sources.values(), (SOURCES / "objects.c").read_text(), _MODULE))]
+    objects = [
+        *map(_compiled, (*sources.values(), (SOURCES / "base/objects.c").read_text(), _MODULE))
+    ]
     library = _new_file(".so")
     subprocess.run(["cc", "-shared", *objects, "-o", library], check=True)
     loader = importlib.machinery.ExtensionFileLoader("mutant", library)
@@ -51,7 +53,7 @@ def steady_way_without(file_name: str, old: str, new: str) -> Any:
 @functools.cache
 def _compiled(source: str) -> str:
     """Return the path of the object file."""
-    path, headers = _new_file(".o"), (SOURCES, sysconfig.get_path("include"))
+    path, headers = _new_file(".o"), (SOURCES, SOURCES / "node", sysconfig.get_path("include"))
     options = [
         "-std=gnu11",
         "-w",

@@ -1022,7 +1022,7 @@ AUTOMATIC = (
 
 def _in_core(rule: str, story: str, file_name: str, old: str, new: str, **more: Any) -> Mutation:
     def build(_: object) -> Any:
-        return steady_way_without(f"steady_{file_name}.c", old, new)
+        return steady_way_without(f"{file_name}.c", old, new)
 
     return Mutation(f"core: {rule}", story, Member, "steady_kind", build, is_steady=True, **more)
 

@@ -1,11 +1,11 @@
-#include "blocks.h"
-#include "codecs.h"
-#include "gateways.h"
-#include "records.h"
-#include "run.h"
-#include "surveillance.h"
+#include "codecs/blocks.h"
+#include "codecs/codecs.h"
+#include "gateway/gateways.h"
+#include "records/records.h"
+#include "rules/run.h"
+#include "surveillance/surveillance.h"
 
-bool add_steady(PyObject *module); /* steady.h has short names, which are for its own files */
+bool add_steady(PyObject *module); /* node/fast_path.h has short names, which are for its own files */
 
 static bool draw_hash_key(void)
 {

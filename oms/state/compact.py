@@ -2,7 +2,7 @@
 
 Each class has the interface of the Python class that it replaces, so the rules work with either.
 The store creates an Order object on demand and returns the same object for as long as it is
-referenced (native/src/store.h).
+referenced (native/src/order_store/store.h).
 """
 
 from __future__ import annotations

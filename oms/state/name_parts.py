@@ -1,4 +1,5 @@
-"""The used names of a session as a snapshot holds them. native/src/snapshot.c makes the same bytes.
+"""The used names of a session as a snapshot holds them. native/src/order_store/snapshot.c makes the
+same bytes.
 
 A part is (names, targets). `names` is a msgpack array with one item for each name: its UTF-8 as
 bytes, or a number below 128 for a sibling. A sibling equals the name before it in the part except

@@ -4,7 +4,7 @@ A command waits while its instrument is busy, or while its session has used up i
 current log entry. The later commands of that session wait behind it, because a session's requests
 build on each other. oms/dispatch.py decides what waits; see docs/internals/state-machine.md, "Long
 work". The compiled core adds and takes the frequent commands in the same fields
-(native/src/waiting.c).
+(native/src/rules/waiting.c).
 """
 
 from __future__ import annotations

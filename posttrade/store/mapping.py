@@ -103,7 +103,7 @@ _PACKED_TABLES: Final = (
 
 
 class _Question(IntEnum):
-    """Question in native/src/order_rows.c."""
+    """Question in native/src/records/order_rows.c."""
 
     FIRM, ORIGIN, TERMS, ATTRIBUTES, PARTIES = range(5)
 

@@ -4,7 +4,7 @@ The handlers read events by index, because they run for every order (docs/refere
 has the fields). The alerts depend on the events alone, and not on how they are divided among calls.
 
 The compiled core takes the frequent ones among packed events, and makes the same changes in the
-same memory (native/src/surveillance.h). This file is its reference.
+same memory (native/src/surveillance/surveillance.h). This file is its reference.
 """
 
 from __future__ import annotations

@@ -51,7 +51,7 @@ def test_a_term_beyond_the_numbers_of_the_core_is_left_to_python():
 @pytest.mark.xdist_group("mutants")
 def test_the_doubled_frames_of_that_comparison_reveal_a_missing_check_of_their_numbers():
     check = "first != whole(OF(record, ClientRecord, last_number)) + 1"
-    mutant = steady_way_without("steady_apply.c", check, "false")
+    mutant = steady_way_without("apply.c", check, "false")
     with steady_kind(mutant), pytest.raises(AssertionError, match="seed 0"):
         compare(0, 100)
 

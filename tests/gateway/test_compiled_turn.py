@@ -1,5 +1,5 @@
-"""The twins of a gateway's turn (native/src/twins.h): they do what their methods do, and an order
-in a steady session runs no Python. `make fuzz` is the long form of the random tests."""
+"""The twins of a gateway's turn (native/src/base/twins.h): they do what their methods do, and an
+order in a steady session runs no Python. `make fuzz` is the long form of the random tests."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Teaches the compiled core to write the reports about orders (gateway/templates.py).
 
 The core offers each number above 0, the amount of a rebate and each ASCII text of an event as a
-variable (native/src/fix_reports.c). This module moves those into the key by which a report makes a
-decision: the side, the status, the reason and so on. A template starts with the MsgType.
+variable (native/src/fix/fix_reports.c). This module moves those into the key by which a report
+makes a decision: the side, the status, the reason and so on. A template starts with the MsgType.
 """
 
 from __future__ import annotations

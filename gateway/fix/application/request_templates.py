@@ -1,6 +1,6 @@
 """Teaches the compiled core to translate orders, replaces and cancels (gateway/templates.py).
 
-The core checks the type of each variable field (native/src/fix_requests.c). The sequence of the
+The core checks the type of each variable field (native/src/fix/fix_requests.c). The sequence of the
 tags and the values of all other fields form the key. The dictionary and `translate` judge the first
 message of each key, so the core accepts nothing that they refuse.
 """

@@ -9,8 +9,8 @@ which they came to rest or will trade, which restores their priority. Every othe
 from the numbers of the orders.
 
 This file is the reference. The compiled core writes and loads the rows of its records without
-making objects (native/src/snapshot.c), and calls this code for all other orders and for every row
-that it doubts.
+making objects (native/src/order_store/snapshot.c), and calls this code for all other orders and for
+every row that it doubts.
 """
 
 from __future__ import annotations

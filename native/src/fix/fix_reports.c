@@ -1,0 +1,205 @@
+/* Events become FIX messages and the records that store them.
+ *
+ * This file takes an event apart and fills in the template that Python has made for such events
+ * (gateway/templates.h, gateway/fix/application/report_templates.py). */
+#include "base/wire.h"
+#include "fix_frames.h"
+#include "fix_store.h"
+#include "fix_values.h"
+#include "gateway/gateways.h"
+#include "ouch/ouch.h"
+
+/* The values of an event fill the slots from 0 on. report_templates.py names the others. */
+enum { CUM_QTY = 11, EVENT_SEQ = SLOTS_OF_MESSAGE - 2, TRANSACT_TIME = SLOTS_OF_MESSAGE - 1 };
+
+/* What stands for a variable in a key. Each is the start of a msgpack value that no key has. */
+enum { A_NUMBER = 0xcf, A_REBATE = 0xca, A_STR = 0xc7, A_MEMO_WITH_NAME = 0xc8, A_MEMO = 0xc9 };
+
+enum { LONGEST_BODY = 2048, USUAL_RECORD = 320 };
+
+/* --- events ----------------------------------------------------------------------------------- */
+
+/* gateway.fix.drop_copy._secondary_cl_ord_id: the ClOrdID in the memo of an OUCH order. */
+static Text name_in_memo(Text memo)
+{
+    uint8_t type = memo.size ? memo.at[0] : 0;
+    size_t start = 1 + (type == 'O' ? ENTER_CODES : REPLACE_CODES);
+    if ((type != 'O' && type != 'U') || memo.size <= start)
+        return NO_TEXT;
+    return without_blanks((Text){memo.at + start, Py_MIN(CL_ORD_ID_SIZE, memo.size - start)});
+}
+
+/* Numbers above 0, ASCII texts that are not empty, and memos are variables. Other values go into
+ * the key as they are. */
+static void read_value(Reader *reader, Message *message, size_t slot)
+{
+    const uint8_t *start = reader->at;
+    if (*start < 0x80 || (*start >= 0xcc && *start <= 0xcf)) {
+        uint64_t number = *start < 0x80 ? *reader->at++ : read_unsigned(reader);
+        if (number > 0)
+            set_variable(message, slot, NO_TEXT, number);
+        add_byte_to_key(message, number > 0 ? A_NUMBER : 0);
+        return;
+    }
+    if ((*start & 0xe0) == 0xa0 || *start == 0xd9) {
+        Text text = read_str(reader);
+        if (text.size > 0 && is_ascii(text)) {
+            set_variable(message, slot, text, 0);
+            add_byte_to_key(message, A_STR);
+            return;
+        }
+    } else if (*start == 0xc4 || *start == 0xc5) {
+        Text name = name_in_memo(read_bin(reader));
+        if (!is_printable(name))
+            fail(reader);
+        if (name.size > 0)
+            set_variable(message, slot, name, 0);
+        add_byte_to_key(message, name.size > 0 ? A_MEMO_WITH_NAME : A_MEMO);
+        return;
+    } else {
+        skip_values(reader, 1);
+    }
+    add_to_key(message, text_between(start, reader->at));
+}
+
+/* A number below 0 in an execution is a variable, too: its amount. */
+static void read_rebate(Reader *reader, Message *message, size_t slot)
+{
+    set_variable(message, slot, NO_TEXT, read_negative(reader));
+    add_byte_to_key(message, A_REBATE);
+}
+
+/* The values get their slots in the order of their bytes, however the arrays are nested. The kind
+ * of the event belongs to the key. */
+static bool take_apart(Message *message)
+{
+    Reader reader = reader_of(message->bytes);
+    read_array(&reader);
+    bool is_execution = read_unsigned(&reader) == ORDER_EXECUTED;
+    add_to_key(message, text_between(message->bytes.at, reader.at));
+    for (size_t slot = 1; reader.at < reader.end;) {
+        if ((*reader.at & 0xf0) == 0x90)
+            add_byte_to_key(message, *reader.at++);
+        else if (is_execution && starts_negative(*reader.at) && slot < EVENT_SEQ)
+            read_rebate(&reader, message, slot++);
+        else if (slot < EVENT_SEQ && *reader.at != 0xdc && *reader.at != 0xdd)
+            read_value(&reader, message, slot++);
+        else
+            return false;
+    }
+    return !reader.failed;
+}
+
+/* --- messages --------------------------------------------------------------------------------- */
+
+/* MsgType, and the fields behind the header. Returns NULL if they do not fit before `end`. */
+static uint8_t *write_body(uint8_t *at, const uint8_t *end, const Template *template,
+                           const Message *message)
+{
+    for (const Step *step = template->steps; step < template->steps + template->step_count;
+         step++) {
+        const Value *value = &message->values[step->slot];
+        size_t most = step->form == AS_TEXT ? value->text.size : LONGEST_VALUE;
+        if (step->constant.size + most > (size_t)(end - at))
+            return NULL;
+        at = store_bytes(at, step->constant.at, step->constant.size);
+        switch (step->form) {
+        case AS_TEXT: at = store_bytes(at, value->text.at, value->text.size); break;
+        case AS_NUMBER: at = write_number(at, value->number); break;
+        case AS_PRICE: at = write_price(at, value->number); break;
+        case AS_TIMESTAMP: at = write_timestamp(at, value->number); break;
+        case AS_AVERAGE_PRICE:
+            if (!has_variable(message, CUM_QTY) || message->values[CUM_QTY].number == 0)
+                return NULL;
+            at = write_average_price(at, value->number, message->values[CUM_QTY].number);
+        }
+    }
+    return at;
+}
+
+/* protocols.fix.FixEncoder.encode. The first byte of `body` is the MsgType. */
+static uint8_t *write_frame(uint8_t *start, const Outlet *outlet, Text body)
+{
+    uint8_t digits[LONGEST_VALUE];
+    Text seq = text_between(digits, write_number(digits, outlet->next_out));
+    size_t body_length = strlen("35=\00152=\001") + outlet->comp_ids.size + seq.size +
+                         outlet->sending_time.size + body.size;
+    uint8_t *at = write_number(write_text(start, outlet->begin), body_length);
+    at = store_big(store_bytes(at, "\00135=", 4), body.at[0], 1);
+    at = write_text(write_text(at, outlet->comp_ids), seq);
+    at = store_big(write_text(store_bytes(at, "\00152=", 4), outlet->sending_time), SOH, 1);
+    return write_trailer(store_bytes(at, body.at + 1, body.size - 1), start);
+}
+
+/* FixSession.send */
+static void send_report(Outlet *outlet, Text body, uint64_t event_seq)
+{
+    add_array_item(&outlet->offsets, outlet->store_size + outlet->records.size);
+    size_t header = outlet->begin.size + outlet->comp_ids.size + outlet->sending_time.size;
+    uint8_t *record =
+        begin_output(&outlet->records, RECORD_HEAD + header + body.size + 3 * LONGEST_VALUE);
+    Text frame =
+        text_between(record + RECORD_HEAD, write_frame(record + RECORD_HEAD, outlet, body));
+    write_record_head(record, frame.size, outlet->next_out++, event_seq);
+    end_output(&outlet->records, frame.at + frame.size);
+    outlet->last_event_seq = event_seq;
+    if (outlet->room-- > 0)
+        add_output(&outlet->frames, frame);
+}
+
+/* OrderEntry._on_event. False leaves the event to Python. */
+static bool report(Outlet *outlet, Templates *templates, Text event, uint64_t event_seq,
+                   Text transact_time)
+{
+    if (event_seq <= outlet->last_event_seq)
+        return true; /* stored before a crash */
+    Message message;
+    begin_message(&message, event);
+    set_variable(&message, EVENT_SEQ, NO_TEXT, event_seq);
+    set_variable(&message, TRANSACT_TIME, transact_time, 0);
+    const Template *template = take_apart(&message) ? find_template(templates, &message) : NULL;
+    uint8_t body[LONGEST_BODY];
+    const uint8_t *end = template ? write_body(body, body + sizeof body, template, &message) : NULL;
+    if (end == NULL || end == body)
+        return false;
+    send_report(outlet, text_between(body, end), event_seq);
+    return true;
+}
+
+Py_ssize_t report_fix(Outlet *outlet, Templates *templates, const Events *events, Py_ssize_t place,
+                      uint64_t time_ns, uint64_t now_ns)
+{
+    uint8_t times[2][LONGEST_VALUE];
+    Text transact_time = text_between(times[0], write_timestamp(times[0], time_ns));
+    outlet->sending_time = text_between(times[1], write_timestamp(times[1], now_ns));
+    size_t expected = expected_events(events, place);
+    outlet->records.expected = outlet->frames.expected = expected * USUAL_RECORD;
+    outlet->offsets.expected = expected * sizeof(uint64_t);
+    while ((size_t)place < events->count &&
+           report(outlet, templates, events_between(events, (size_t)place, (size_t)place + 1),
+                  events->numbers[place], transact_time))
+        place++;
+    outlet->sending_time = NO_TEXT;
+    return place;
+}
+
+PyObject *fix_reports(PyObject *Py_UNUSED(module), PyObject *args)
+{
+    Templates *templates;
+    Events *events;
+    Py_ssize_t place;
+    unsigned long long time_ns, now_ns;
+    Outlet outlet = {0};
+    if (!PyArg_ParseTuple(args, "O!O&nKK(O&O&)KKKn", &TemplatesType, &templates, numbered_events,
+                          &events, &place, &time_ns, &now_ns, ascii_text, &outlet.begin, ascii_text,
+                          &outlet.comp_ids, &outlet.last_event_seq, &outlet.next_out,
+                          &outlet.store_size, &outlet.room))
+        return NULL;
+    place = report_fix(&outlet, templates, events, place, time_ns, now_ns);
+    PyObject *made =
+        Py_BuildValue("nKNNN", place, outlet.last_event_seq, finish_output(&outlet.records),
+                      finish_output(&outlet.offsets), finish_output(&outlet.frames));
+    if (PyErr_Occurred())
+        Py_CLEAR(made);
+    return made;
+}

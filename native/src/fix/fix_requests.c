@@ -1,0 +1,292 @@
+/* FIX orders, replaces and cancels become commands.
+ *
+ * This file takes a message apart and checks its variables. Everything else in it is part of its
+ * key (gateway/templates.h), which Python has validated and translated. The rules for the fields
+ * come from gateway/fix/application/request_templates.py. */
+#include "fix_frames.h"
+#include "fix_values.h"
+#include "gateway/gateways.h"
+
+/* request_templates.Kind */
+enum {
+    CONSTANT = 0,
+    DATA_LENGTH = 'l',
+    TEXT = 't',
+    DIGITS = 'n',
+    DECIMAL = 'd',
+    TIMESTAMP = 'm',
+    QUANTITY = 'q',
+    PRICE = 'p',
+    ORDER_ID = 'i',
+};
+
+/* request_templates.Slot */
+enum { NO_SLOT = 0, MSG_SEQ_NUM = 1, SENDING_TIME = 2, SYMBOL = 5, MEMO = 14 };
+
+/* oms.attribution */
+enum { FIX_MEMO = 'F', LONGEST_FIX_MEMO = 1024 };
+
+enum { TAG_DIGITS = 4, NUMBER_DIGITS = 10, ORDER_ID_DIGITS = 19 };
+
+/* request_templates.Rule */
+typedef struct {
+    uint8_t kind, slot;
+    uint8_t longest; /* of a text; 0: any */
+} Rule;
+
+typedef struct {
+    const Rule *of_tag;
+    size_t count;
+} Rules;
+
+/* oms.commands.partitions */
+enum { PARTITIONS_MAX = 8 };
+
+/* The commands of a common session for one partition. */
+typedef struct {
+    Py_ssize_t room, count;
+    unsigned long long first_seq;
+    Output commands;
+} Route;
+
+typedef struct {
+    PyObject *placement; /* symbol -> partition */
+    Route of_partition[PARTITIONS_MAX];
+} Routes;
+
+typedef enum { FOR_PYTHON, IS_CONSTANT, IS_VARIABLE } Verdict;
+
+/* --- fields ----------------------------------------------------------------------------------- */
+
+/* The sign of an amount belongs to the key. So does an amount of 0, which has its own meaning. */
+static Verdict judge_amount(Text text, bool parse(Text, uint64_t *), uint64_t *amount)
+{
+    bool has_sign = text.at[0] == '-';
+    if (!parse((Text){text.at + has_sign, text.size - has_sign}, amount))
+        return FOR_PYTHON;
+    return *amount ? IS_VARIABLE : IS_CONSTANT;
+}
+
+/* protocols.fix_validation.TYPE_CHECKS for a printable text that is not empty. */
+static Verdict judge(Rule rule, Text text, uint64_t *number)
+{
+    switch (rule.kind) {
+    case CONSTANT: return IS_CONSTANT;
+    case TEXT: return rule.longest && text.size > rule.longest ? FOR_PYTHON : IS_VARIABLE;
+    case DIGITS: return parse_digits(text, NUMBER_DIGITS, number) ? IS_VARIABLE : FOR_PYTHON;
+    case DECIMAL: return is_decimal(text) ? IS_VARIABLE : FOR_PYTHON;
+    case TIMESTAMP: return parse_timestamp(text, number) && *number ? IS_VARIABLE : FOR_PYTHON;
+    case QUANTITY: return judge_amount(text, parse_quantity, number);
+    case PRICE: return judge_amount(text, parse_price, number);
+    case ORDER_ID: return parse_digits(text, ORDER_ID_DIGITS, number) ? IS_VARIABLE : IS_CONSTANT;
+    default: return FOR_PYTHON; /* DATA_LENGTH: the next field may contain SOH */
+    }
+}
+
+/* Read `tag=value|` from a frame, which ends with SOH. Returns the start of the next field; NULL
+ * unless the field is as protocols.fix.parse_message wants it, with a printable value. */
+static const uint8_t *split_field(const uint8_t *at, size_t *tag, Text *value)
+{
+    const uint8_t *start = at;
+    for (*tag = 0; is_digit(*at) && at - start < TAG_DIGITS; at++)
+        *tag = 10 * *tag + (size_t)(*at - '0');
+    if (*at != '=' || *tag == 0 || *start == '0')
+        return NULL;
+    start = ++at;
+    while (*at >= ' ' && *at <= '~')
+        at++;
+    *value = text_between(start, at);
+    return *at == SOH && at > start ? at + 1 : NULL;
+}
+
+/* requests.attribution_memo: append a whole field to the memo, which is made in `room`. */
+static bool add_to_memo(Message *message, uint8_t *room, Text field)
+{
+    size_t size = has_variable(message, MEMO) ? message->values[MEMO].text.size : 1;
+    if (size + field.size > LONGEST_FIX_MEMO)
+        return false;
+    room[0] = FIX_MEMO;
+    const uint8_t *end = store_bytes(room + size, field.at, field.size);
+    set_variable(message, MEMO, text_between(room, end), 0);
+    return true;
+}
+
+/* The key gets a constant field whole, and of a variable one the tag and the sign. Tags that share
+ * a slot must have the same value. */
+static bool take_apart(Message *message, Rules rules, uint8_t *memo)
+{
+    const uint8_t *at = message->bytes.at, *end = at + message->bytes.size, *next;
+    uint64_t seen = 0;
+    for (; at < end; at = next) {
+        size_t tag;
+        Value value = {0};
+        if ((next = split_field(at, &tag, &value.text)) == NULL)
+            return false;
+        Rule rule = tag < rules.count ? rules.of_tag[tag] : (Rule){CONSTANT, NO_SLOT, 0};
+        Verdict verdict = judge(rule, value.text, &value.number);
+        if (verdict == FOR_PYTHON || rule.slot >= SLOTS_OF_MESSAGE)
+            return false;
+        if (rule.slot == MEMO) {
+            if (!add_to_memo(message, memo, text_between(at, next)))
+                return false;
+        } else if (rule.slot != NO_SLOT) {
+            uint64_t bit = (uint64_t)1 << rule.slot;
+            if ((seen & bit) && !texts_equal(message->values[rule.slot].text, value.text))
+                return false;
+            seen |= bit;
+            message->values[rule.slot] = value;
+            message->variables |= verdict == IS_VARIABLE ? bit : 0;
+        }
+        if (verdict == IS_CONSTANT) {
+            add_to_key(message, text_between(at, next));
+        } else {
+            bool is_negative = value.text.at[0] == '-' && rule.kind != TEXT;
+            add_byte_to_key(message, (uint8_t)(0x80 | is_negative << 6 | tag >> 8));
+            add_byte_to_key(message, (uint8_t)tag);
+        }
+    }
+    return true;
+}
+
+/* --- messages --------------------------------------------------------------------------------- */
+
+/* How many messages of the type of a frame are still allowed. NULL for other types. */
+static Py_ssize_t *left_for(Text frame, Allowance *allowance)
+{
+    const uint8_t *at = frame.at;
+    for (int fields = 0; fields < 2; at++)
+        fields += *at == SOH;
+    at += strlen("35=");
+    return at[1] != SOH                   ? NULL
+           : at[0] == 'D' || at[0] == 'G' ? &allowance->orders
+           : at[0] == 'F'                 ? &allowance->cancels
+                                          : NULL;
+}
+
+/* The checks of FixSession.receive that depend on variables. */
+static bool is_expected(const Message *message, const Allowance *allowance)
+{
+    if (!has_variable(message, MSG_SEQ_NUM) || !has_variable(message, SENDING_TIME))
+        return false;
+    long long sent_ns = (long long)message->values[SENDING_TIME].number;
+    return message->values[MSG_SEQ_NUM].number == allowance->next_in &&
+           sent_ns >= allowance->earliest_ns && sent_ns <= allowance->latest_ns;
+}
+
+/* Count a message for the partition of its symbol, and return where its command goes. NULL if the
+ * symbol is unknown or the partition has no room. */
+static Output *route_of(Routes *routes, const Message *message)
+{
+    if (!has_variable(message, SYMBOL))
+        return NULL;
+    Text text = message->values[SYMBOL].text;
+    PyObject *symbol = PyUnicode_FromStringAndSize((const char *)text.at, (Py_ssize_t)text.size);
+    PyObject *found = symbol ? PyDict_GetItemWithError(routes->placement, symbol) : NULL;
+    Py_XDECREF(symbol);
+    long partition = found ? PyLong_AsLong(found) : -1;
+    if (partition < 0 || partition >= PARTITIONS_MAX)
+        return NULL;
+    Route *route = &routes->of_partition[partition];
+    if (route->count >= route->room)
+        return NULL;
+    if (route->count++ == 0)
+        route->first_seq = message->values[MSG_SEQ_NUM].number;
+    return &route->commands;
+}
+
+/* The commands go to `routes` if there are any, and otherwise to `commands`. */
+static Py_ssize_t translate(Templates *templates, Text table, Text *data, Py_ssize_t most,
+                            Allowance *allowance, Output *commands, Routes *routes)
+{
+    Rules rules = {(const Rule *)table.at, table.size / sizeof(Rule)};
+    Message message;
+    uint8_t memo[LONGEST_FIX_MEMO];
+    Py_ssize_t count = 0;
+    for (; count < most; count++, allowance->next_in++) {
+        Text frame = {data->at, frame_size(*data)};
+        Py_ssize_t *left = frame.size ? left_for(frame, allowance) : NULL;
+        begin_message(&message, frame);
+        if (left == NULL || *left <= 0 || !take_apart(&message, rules, memo) ||
+            !is_expected(&message, allowance))
+            break;
+        const Template *template = find_template(templates, &message);
+        if (template == NULL || (routes && (commands = route_of(routes, &message)) == NULL))
+            break;
+        write_command(commands, template, &message);
+        *data = text_behind(*data, frame.size);
+        --*left;
+    }
+    return count;
+}
+
+Py_ssize_t translate_fix(Templates *templates, Text table, Text *data, Py_ssize_t most,
+                         Allowance *allowance, Output *commands)
+{
+    return translate(templates, table, data, most, allowance, commands, NULL);
+}
+
+PyObject *fix_commands(PyObject *Py_UNUSED(module), PyObject *args)
+{
+    Templates *templates;
+    PyObject *table, *data;
+    Py_ssize_t start, stop, most;
+    Allowance allowance;
+    if (!PyArg_ParseTuple(args, "O!SSnnn(KLLnn)", &TemplatesType, &templates, &table, &data, &start,
+                          &stop, &most, &allowance.next_in, &allowance.earliest_ns,
+                          &allowance.latest_ns, &allowance.orders, &allowance.cancels))
+        return NULL;
+    Text all = slice_of(data, start, stop), rest = all;
+    Output commands = {.expected = all.size / 2};
+    Py_ssize_t cancels_before = allowance.cancels;
+    Py_ssize_t count =
+        translate_fix(templates, text_of_bytes(table), &rest, most, &allowance, &commands);
+    if (PyErr_Occurred()) {
+        Py_XDECREF(commands.bytes);
+        return NULL;
+    }
+    return Py_BuildValue("nnnN", start + (rest.at - all.at), count,
+                         cancels_before - allowance.cancels, finish_output(&commands));
+}
+
+PyObject *fix_routed_commands(PyObject *Py_UNUSED(module), PyObject *args)
+{
+    Templates *templates;
+    PyObject *table, *data, *rooms;
+    Py_ssize_t start, stop;
+    Allowance allowance;
+    Routes routes = {0};
+    if (!PyArg_ParseTuple(args, "O!SSnnO!O!(KLLnn)", &TemplatesType, &templates, &table, &data,
+                          &start, &stop, &PyDict_Type, &routes.placement, &PyList_Type, &rooms,
+                          &allowance.next_in, &allowance.earliest_ns, &allowance.latest_ns,
+                          &allowance.orders, &allowance.cancels))
+        return NULL;
+    Text all = slice_of(data, start, stop), rest = all;
+    Py_ssize_t partitions = Py_MIN(PyList_GET_SIZE(rooms), PARTITIONS_MAX);
+    for (Py_ssize_t each = 0; each < partitions; each++) {
+        routes.of_partition[each].room = PyLong_AsSsize_t(PyList_GET_ITEM(rooms, each));
+        routes.of_partition[each].commands.expected = all.size / 2;
+        if (PyErr_Occurred())
+            return NULL;
+    }
+    Py_ssize_t cancels_before = allowance.cancels;
+    Py_ssize_t count = translate(templates, text_of_bytes(table), &rest, PY_SSIZE_T_MAX, &allowance,
+                                 NULL, &routes);
+    PyObject *made = PyErr_Occurred() ? NULL : PyList_New(partitions);
+    for (Py_ssize_t each = 0; each < partitions; each++) {
+        Route *route = &routes.of_partition[each];
+        if (made == NULL) {
+            Py_XDECREF(route->commands.bytes);
+            continue;
+        }
+        PyObject *row =
+            Py_BuildValue("nKN", route->count, route->first_seq, finish_output(&route->commands));
+        if (row == NULL)
+            Py_CLEAR(made);
+        else
+            PyList_SET_ITEM(made, each, row);
+    }
+    if (made == NULL)
+        return NULL;
+    return Py_BuildValue("nnnN", start + (rest.at - all.at), count,
+                         cancels_before - allowance.cancels, made);
+}

@@ -1,0 +1,174 @@
+#include "commands.h"
+
+#include "base/wire.h"
+
+/* oms.state.names.number_name */
+static Text number_name(uint8_t *digits, uint64_t channel, uint64_t number)
+{
+    uint8_t *end = digits + LONGEST_NUMBER_NAME, *at = end;
+    do
+        *--at = (uint8_t)('0' + number % 10);
+    while (number /= 10);
+    if (channel)
+        *--at = ':';
+    for (; channel; channel /= 10)
+        *--at = (uint8_t)('0' + channel % 10);
+    return (Text){at, (size_t)(end - at)};
+}
+
+/* Read the name of a session or a symbol. The reader fails on one that the store does not know. */
+static uint32_t read_known(const Names *known, Reader *reader)
+{
+    Text name = read_str(reader);
+    uint32_t entry = names_find(known, name, name_hash(name));
+    return entry == NO_ENTRY ? (uint32_t)fail(reader) : *target_of(known, entry);
+}
+
+static void read_asked(Reader *reader, Command *command)
+{
+    command->side = read_unsigned(reader);
+    command->order_type = read_unsigned(reader);
+    command->time_in_force = read_unsigned(reader);
+    command->quantity = read_unsigned(reader);
+    command->price = read_unsigned(reader);
+}
+
+/* The gateway's own refusal, what it has found, and the memo. */
+static void read_memo(Reader *reader, Command *command)
+{
+    if (read_unsigned(reader) != 0 || read_str(reader).size != 0)
+        fail(reader);
+    command->memo = read_bin(reader);
+}
+
+/* These are in oms.sources and oms.state.order_state. */
+enum { AUTO_ROUTED_MARK = 'R', AUTO_ROUTED_GROUP = 65535 };
+
+/* `more` is the number of optional fields: the terms, the order_id and the memo, as far as the
+ * command has them. */
+static void read_named(const Store *store, Reader *reader, Command *command, size_t more)
+{
+    command->number = read_unsigned(reader);
+    if (command->kind == ENTER_ORDER) {
+        Text account = command->account = read_str(reader);
+        if (account.size > 0 && !texts_equal(account, store->sessions[command->session]->account))
+            fail(reader);
+    }
+    command->name = read_str(reader);
+    if (!is_ascii(command->name))
+        fail(reader);
+    if (command->kind != ENTER_ORDER)
+        command->original = read_str(reader);
+    command->book = read_known(&store->symbols, reader);
+    if (command->kind == CANCEL_ORDER)
+        command->side = read_unsigned(reader);
+    else
+        read_asked(reader, command);
+    if (command->kind != CANCEL_ORDER && more > 0) {
+        command->has_terms = !read_nil(reader);
+        if (command->has_terms)
+            command->terms = read_whole_terms(reader);
+        more--;
+    }
+    if (command->kind != ENTER_ORDER && more > 0) {
+        command->order_id = read_str(reader);
+        more--;
+    }
+    if (more > 0) {
+        Text memo = command->memo = read_bin(reader);
+        if (command->kind == ENTER_ORDER && memo.size > 0 && memo.at[0] == AUTO_ROUTED_MARK)
+            command->group_id = AUTO_ROUTED_GROUP;
+    }
+}
+
+bool agrees_with_order_id(const Command *command, uint64_t order_id)
+{
+    uint8_t digits[LONGEST_NUMBER_NAME];
+    return command->order_id.size == 0 ||
+           texts_equal(command->order_id, number_name(digits, 0, order_id));
+}
+
+static void read_numbered(const Store *store, Reader *reader, Command *command, size_t more)
+{
+    uint64_t channel = read_unsigned(reader);
+    command->days_before = channel >> CHANNEL_BITS;
+    command->channel = channel &= HIGHEST_CHANNEL;
+    if (command->kind != ENTER_NUMBERED_ORDER)
+        command->original = number_name(command->digits[0], channel, read_unsigned(reader));
+    if (command->kind == REDUCE_NUMBERED_ORDER) {
+        command->quantity = read_unsigned(reader);
+        return;
+    }
+    command->number = read_unsigned(reader);
+    command->name = number_name(command->digits[1], channel, command->number);
+    if (command->kind == ENTER_NUMBERED_ORDER) {
+        command->book = read_known(&store->symbols, reader);
+        read_asked(reader, command);
+        command->group_id = read_unsigned(reader);
+    } else {
+        command->time_in_force = read_unsigned(reader);
+        command->quantity = read_unsigned(reader);
+        command->price = read_unsigned(reader);
+        command->order_type = read_unsigned(reader);
+    }
+    read_memo(reader, command);
+    command->has_terms = more > 0;
+    if (command->has_terms)
+        command->terms = command->kind == ENTER_NUMBERED_ORDER ? read_whole_terms(reader)
+                                                               : read_terms_change(reader);
+}
+
+static bool read_fields(const Store *store, Reader *reader, Command *command)
+{
+    static const struct {
+        uint8_t fixed, optional;
+    } fields_of[] = {
+        [ENTER_ORDER] = {11, 2},
+        [REPLACE_ORDER] = {11, 3},
+        [CANCEL_ORDER] = {7, 2},
+        [ENTER_NUMBERED_ORDER] = {14, 1},
+        [REPLACE_NUMBERED_ORDER] = {12, 1},
+        [REDUCE_NUMBERED_ORDER] = {5, 0},
+    };
+    size_t fields = read_array(reader);
+    uint64_t kind = read_unsigned(reader);
+    if (fields == 0 || kind > REDUCE_NUMBERED_ORDER)
+        return false;
+    size_t more = fields - fields_of[kind].fixed; /* very large if some are missing */
+    if (more > fields_of[kind].optional)
+        return false;
+    command->kind = (int)kind;
+    command->is_numbered = kind >= ENTER_NUMBERED_ORDER;
+    command->session = read_known(&store->session_names, reader);
+    if (reader->failed || store->sessions[command->session]->object == NULL)
+        return false;
+    command->book = NO_BOOK;
+    command->group_id = 0;
+    command->name = command->original = command->memo = command->order_id = NO_TEXT;
+    command->account = NO_TEXT;
+    command->has_terms = false;
+    if (command->is_numbered)
+        read_numbered(store, reader, command, more);
+    else
+        read_named(store, reader, command, more);
+    if (reader->failed || command->number > INT64_MAX)
+        return false;
+    const Names *names = &store->sessions[command->session]->names;
+    if (kind != REDUCE_NUMBERED_ORDER)
+        names_prefetch(names, command->name_hash = name_hash(command->name));
+    if (has_original(command))
+        names_prefetch(names, command->original_hash = name_hash(command->original));
+    return true;
+}
+
+void read_command(const Store *store, Reader *reader, Command *command)
+{
+    Reader start = *reader;
+    command->number = 0;
+    if (!read_fields(store, reader, command)) {
+        command->kind = FOR_PYTHON;
+        *reader = start;
+        skip_values(reader, 1);
+    }
+    command->bytes = (Text){start.at, (size_t)(reader->at - start.at)};
+}

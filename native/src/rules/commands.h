@@ -1,0 +1,43 @@
+/* The commands that the core can carry out, read from the bytes of a log entry (oms/commands/).
+ */
+#pragma once
+
+#include "base/msgpack.h"
+#include "order_store/store.h"
+
+enum { FOR_PYTHON = 0, NO_BOOK = UINT32_MAX };
+
+/* "255:18446744073709551615" */
+enum { LONGEST_NUMBER_NAME = 24 };
+
+typedef struct {
+    Text bytes;
+    int kind;         /* FOR_PYTHON: only `bytes` is valid */
+    bool is_numbered; /* then `number` is the UserRefNum, else the MsgSeqNum */
+    uint32_t session, book;
+    uint64_t number, channel, days_before;
+    uint64_t side, order_type, time_in_force, quantity, price, group_id;
+    Text name, original, memo; /* `name` is new, `original` names an order; either may be empty */
+    Text account;              /* as a named order states it, or empty */
+    Text order_id;             /* by which a named request may name its order, too */
+    bool has_terms;
+    TermsChange terms;
+    uint64_t name_hash, original_hash;
+    uint8_t digits[2][LONGEST_NUMBER_NAME];
+} Command;
+
+/* Whether a command is about an order that exists, or did. */
+static inline bool has_original(const Command *command)
+{
+    return command->kind != ENTER_ORDER && command->kind != ENTER_NUMBERED_ORDER;
+}
+
+/* Read the next command. The reader fails only if the bytes are not msgpack. */
+void read_command(const Store *store, Reader *reader, Command *command);
+
+/* Whether a request names no order_id, or this one. */
+bool agrees_with_order_id(const Command *command, uint64_t order_id);
+
+/* Start to fetch the memory that commands will need. With many open orders most of it is in no
+ * cache, and the processor can wait for many lines at once. */
+void prefetch_for(const Store *store, const Command *commands, size_t count);

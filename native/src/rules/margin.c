@@ -1,0 +1,324 @@
+#include "margin.h"
+
+#include "base/wire.h"
+#include "fees.h"
+
+static wide larger(wide one, wide other)
+{
+    return one > other ? one : other;
+}
+
+static wide smaller(wide one, wide other)
+{
+    return one < other ? one : other;
+}
+
+/* A position in numbers whose products fit 128 bits. */
+typedef struct {
+    PyObject *object, *rates;
+    wide quantity, mark, low, high;
+    bool fits;
+} Weighed;
+
+static bool is_count(wide shares)
+{
+    return magnitude(shares) < (wide)1 << 48;
+}
+
+static inline __attribute__((always_inline)) Weighed weighed(PyObject *position)
+{
+    bool fits = true;
+    Weighed it = {position,
+                  FIELD(position, Position, rates),
+                  NUMBER(position, Position, quantity),
+                  NUMBER(position, Position, mark),
+                  NUMBER(position, Position, low),
+                  NUMBER(position, Position, high),
+                  false};
+    it.fits = fits && is_count(it.quantity) && it.low >= 0 && it.high <= UINT32_MAX;
+    if (!it.fits)
+        it.quantity = it.mark = it.low = it.high = 0;
+    return it;
+}
+
+/* Commands keep rates below 2**20, and the minimums per share below 2**32. */
+static wide part_of(wide value, wide rate_bps)
+{
+    return floor_divide(value * rate_bps + BASIS_POINTS - 1, BASIS_POINTS);
+}
+
+/* Rates._of_short */
+static wide of_short(Weighed *it, wide shares, wide value, wide rate_bps)
+{
+    bool fits = true;
+    wide least = smaller(larger(value, shares * NUMBER(it->rates, Rates, low_price_minimum)),
+                         shares * NUMBER(it->rates, Rates, short_minimum));
+    it->fits &= fits;
+    return larger(part_of(value, rate_bps), least);
+}
+
+/* Position.loss_per_share */
+static wide loss_per_share(const Weighed *it, int64_t worst_price)
+{
+    if (worst_price > 0)
+        return larger(worst_price - it->low, 0);
+    return larger(it->high - (worst_price ? -worst_price : it->mark), 0);
+}
+
+typedef struct {
+    wide exposure, need;
+} Weight;
+
+/* Position.outcome */
+static inline __attribute__((always_inline)) Weight outcome(Weighed *it, bool is_buy, wide shares,
+                                                            wide value, wide loss)
+{
+    bool fits = true;
+    PyObject *position = it->object;
+    shares += is_buy ? NUMBER(position, Position, open_buy) : NUMBER(position, Position, open_sell);
+    value += is_buy ? NUMBER(position, Position, open_buy_value)
+                    : NUMBER(position, Position, open_sell_value);
+    loss += is_buy ? NUMBER(position, Position, buy_loss) : NUMBER(position, Position, sell_loss);
+    wide rate_bps = is_buy ? NUMBER(it->rates, Rates, initial_long_bps)
+                           : NUMBER(it->rates, Rates, initial_short_bps);
+    if (!fits || !is_count(shares)) {
+        it->fits = false;
+        return (Weight){0, 0};
+    }
+    wide held = is_buy ? it->quantity : -it->quantity, after = held + shares;
+    if (held < 0)
+        loss = larger(loss - smaller(shares, -held) * (it->high - it->low), 0);
+    if (after <= 0)
+        return (Weight){0, loss};
+    wide above = larger(value - shares * it->mark, 0);
+    wide exposure = after * it->mark + (held < 0 && above ? above * after / shares : above);
+    if (is_buy)
+        return (Weight){exposure, part_of(exposure, rate_bps) + loss};
+    wide least = after * NUMBER(position, Position, least_owed); /* 0 or `high`, so it fits */
+    return (Weight){exposure, of_short(it, after, larger(exposure, least), rate_bps) + loss};
+}
+
+static wide sum_of_sector(PyObject *account, PyObject *sector, bool *fits)
+{
+    PyObject *sum = PyDict_GetItem(FIELD(account, AccountState, sectors), sector);
+    return sum ? number_of(sum, fits) : 0;
+}
+
+bool margin_passes(PyObject *position, bool is_buy, Held before, Held after)
+{
+    bool fits = true;
+    if (!tracks_margin(position))
+        return true;
+    PyObject *account = FIELD(position, Position, account);
+    Weighed it = weighed(position);
+    wide shares = after.shares - before.shares;
+    wide value = (wide)after.shares * after.held_price - (wide)before.shares * before.held_price;
+    wide loss = after.shares * loss_per_share(&it, after.worst_price) -
+                before.shares * loss_per_share(&it, before.worst_price);
+    bool only_closes = is_buy ? NUMBER(position, Position, open_buy) + shares <= -it.quantity
+                              : NUMBER(position, Position, open_sell) + shares <= it.quantity;
+    if (only_closes || (shares <= 0 && value <= 0 && loss <= 0))
+        return fits && it.fits;
+    Weight own = outcome(&it, is_buy, shares, value, loss), other = outcome(&it, !is_buy, 0, 0, 0);
+    wide credit =
+        smaller(NUMBER(account, AccountState, equity) - NUMBER(account, AccountState, haircut),
+                NUMBER(account, AccountState, equity_before));
+    if (NUMBER(account, AccountState, account_type) == MARGIN_ACCOUNT) {
+        wide total = NUMBER(account, AccountState, need) - NUMBER(position, Position, need) +
+                     larger(own.need, other.need);
+        if (pays_fees(account))
+            total += held_fees(account, is_buy ? shares : 0, is_buy ? value : 0, &fits);
+        if (total > credit || credit < NUMBER(it.rates, Rates, min_equity))
+            return false; /* Python knows the exceptions */
+    }
+    wide exposure = larger(own.exposure, other.exposure);
+    wide exposure_before = NUMBER(position, Position, exposure);
+    if (exposure <= exposure_before)
+        return fits && it.fits;
+    PyObject *limits = FIELD(account, DaySums, limits);
+    wide most_bps = NUMBER(limits, Limits, max_concentration_bps);
+    if (most_bps && exposure > floor_divide(credit * most_bps, BASIS_POINTS))
+        return false;
+    PyObject *sector = FIELD(position, Position, sector);
+    most_bps = NUMBER(limits, Limits, max_sector_bps);
+    if (most_bps && PyUnicode_GET_LENGTH(sector) > 0) {
+        wide total = sum_of_sector(account, sector, &fits) - exposure_before + exposure;
+        if (total > floor_divide(credit * most_bps, BASIS_POINTS))
+            return false;
+    }
+    return fits && it.fits;
+}
+
+/* A row of Position.recent_prices. */
+typedef struct {
+    int64_t price, shares;
+} PriceChange;
+enum { RECENT_PRICES = 32 };
+
+static bool count_for_good(PyObject *position, PriceChange change)
+{
+    PyObject *prices = FIELD(position, Position, counted_prices), *key = new_number(change.price);
+    PyObject *before = PyDict_GetItem(prices, key);
+    /* Fewer than 2**31 orders of fewer than 2**32 shares are open. */
+    int64_t shares = (before ? PyLong_AsLongLong(before) : 0) + change.shares;
+    PyObject *count = shares ? new_number(shares) : NULL;
+    bool ok = (count ? PyDict_SetItem(prices, key, count) : PyDict_DelItem(prices, key)) == 0;
+    Py_XDECREF(count);
+    Py_DECREF(key);
+    return ok;
+}
+
+/* The oldest row makes room for a new one. */
+static bool note_price(PyObject *position, PriceChange change)
+{
+    PyObject **recent = &FIELD(position, Position, recent_prices);
+    if (*recent == Py_None)
+        Py_SETREF(*recent, allocated(PyByteArray_FromStringAndSize(NULL, 0)));
+    assert(PyByteArray_CheckExact(*recent));
+    PriceChange *rows = (PriceChange *)PyByteArray_AS_STRING(*recent);
+    size_t count = (size_t)PyByteArray_GET_SIZE(*recent) / sizeof *rows, at = count;
+    while (at > 0 && rows[at - 1].price != change.price)
+        at--;
+    if (at > 0) {
+        if ((rows[at - 1].shares += change.shares) != 0)
+            return true;
+        memmove(rows + at - 1, rows + at, (count - at) * sizeof *rows);
+        Py_SET_SIZE(*recent, (Py_ssize_t)((count - 1) * sizeof *rows)); /* keeps the memory */
+        return true;
+    }
+    if (count == RECENT_PRICES) {
+        if (!count_for_good(position, rows[0]))
+            return false;
+        memmove(rows, rows + 1, --count * sizeof *rows);
+    }
+    Py_ssize_t size = (Py_ssize_t)((count + 1) * sizeof *rows);
+    if (size < ((PyByteArrayObject *)*recent)->ob_alloc)
+        Py_SET_SIZE(*recent, size);
+    else if (PyByteArray_Resize(*recent, size) < 0)
+        return false;
+    ((PriceChange *)PyByteArray_AS_STRING(*recent))[count] = change;
+    return true;
+}
+
+bool count_price(PyObject *position, Held more)
+{
+    bool fits = true;
+    if (!tracks_margin(position) || more.shares == 0)
+        return true;
+    Weighed it = weighed(position);
+    PyObject **losses = more.worst_price > 0 ? &FIELD(position, Position, buy_loss)
+                                             : &FIELD(position, Position, sell_loss);
+    wide more_loss = more.shares * loss_per_share(&it, more.worst_price);
+    wide loss = more_loss ? number_of(*losses, &fits) + more_loss : 0;
+    if (!fits || !it.fits)
+        return returned(PyObject_CallMethod(position, "count_price", "LL",
+                                            (long long)more.worst_price, (long long)more.shares));
+    if (more_loss)
+        set_number(losses, loss);
+    return note_price(position, (PriceChange){more.worst_price, more.shares});
+}
+
+/* Position.update_margin. Only a trade changes the maintenance margin and the haircut. */
+static inline __attribute__((always_inline)) bool reweigh(PyObject *position, bool has_traded)
+{
+    bool fits = true;
+    if (!tracks_margin(position))
+        return true;
+    PyObject *account = FIELD(position, Position, account);
+    PyObject *sector = FIELD(position, Position, sector);
+    Weighed it = weighed(position);
+    Weight bought = outcome(&it, true, 0, 0, 0), sold = outcome(&it, false, 0, 0, 0);
+    struct {
+        PyObject **own, **sum;
+        wide value, change, total;
+    } parts[] = {
+        {&FIELD(position, Position, need), &FIELD(account, AccountState, need),
+         larger(bought.need, sold.need), 0, 0},
+        {&FIELD(position, Position, maintenance), &FIELD(account, AccountState, maintenance), 0, 0,
+         0},
+        {&FIELD(position, Position, haircut), &FIELD(account, AccountState, haircut), 0, 0, 0},
+    };
+    if (has_traded) {
+        wide shares = magnitude(it.quantity), value = shares * it.mark;
+        bool is_long = it.quantity >= 0;
+        parts[1].value = is_long ? part_of(value, NUMBER(it.rates, Rates, long_bps))
+                                 : of_short(&it, shares, value, NUMBER(it.rates, Rates, short_bps));
+        parts[2].value = shares * (is_long ? it.mark - it.low : it.high - it.mark);
+    }
+    const int count = has_traded ? 3 : 1;
+    for (int i = 0; i < count; i++) {
+        parts[i].change = parts[i].value - number_of(*parts[i].own, &fits);
+        if (parts[i].change)
+            parts[i].total = number_of(*parts[i].sum, &fits) + parts[i].change;
+    }
+    wide exposure = larger(bought.exposure, sold.exposure);
+    wide more_exposure = exposure - NUMBER(position, Position, exposure);
+    bool counts_sector = more_exposure && PyUnicode_GET_LENGTH(sector) > 0;
+    wide of_sector = counts_sector ? sum_of_sector(account, sector, &fits) + more_exposure : 0;
+    if (!fits || !it.fits)
+        return returned(PyObject_CallMethod(position, "update_margin", NULL));
+    for (int i = 0; i < count; i++) {
+        if (parts[i].change) {
+            set_number(parts[i].own, parts[i].value);
+            set_number(parts[i].sum, parts[i].total);
+        }
+    }
+    if (more_exposure)
+        SET_NUMBER(position, Position, exposure, exposure);
+    if (!counts_sector)
+        return true;
+    PyObject *sum = new_number(of_sector);
+    int failed = PyDict_SetItem(FIELD(account, AccountState, sectors), sector, sum);
+    Py_DECREF(sum);
+    return !failed;
+}
+
+bool update_margin(PyObject *position)
+{
+    return reweigh(position, true);
+}
+
+bool update_need(PyObject *position)
+{
+    return reweigh(position, false);
+}
+
+void prefetch_margin(PyObject *position)
+{
+    if (!tracks_margin(position))
+        return;
+    prefetch(FIELD(position, Position, open_buy));
+    prefetch(FIELD(position, Position, open_sell));
+    prefetch(FIELD(position, Position, open_buy_value));
+    prefetch(FIELD(position, Position, open_sell_value));
+    prefetch(FIELD(position, Position, mark));
+    prefetch(FIELD(position, Position, low));
+    prefetch(FIELD(position, Position, high));
+    prefetch(FIELD(position, Position, need));
+    prefetch(FIELD(position, Position, exposure));
+    prefetch(FIELD(position, Position, buy_loss));
+    prefetch(FIELD(position, Position, sell_loss));
+    prefetch(FIELD(position, Position, recent_prices));
+    prefetch(FIELD(position, Position, rates));
+}
+
+void prefetch_margin_further(PyObject *position)
+{
+    PyObject *recent = FIELD(position, Position, recent_prices);
+    if (recent == Py_None)
+        return;
+    for (Py_ssize_t at = 0; at < PyByteArray_GET_SIZE(recent); at += 64)
+        prefetch(PyByteArray_AS_STRING(recent) + at);
+}
+
+bool review_after_trade(PyObject *account)
+{
+    bool fits = true;
+    wide account_type = NUMBER(account, AccountState, account_type), free = 0;
+    if (account_type == MARGIN_ACCOUNT)
+        free = NUMBER(account, AccountState, equity) - NUMBER(account, AccountState, maintenance);
+    else if (account_type == CASH_ACCOUNT)
+        free = NUMBER(account, AccountState, cash) - NUMBER(account, AccountState, held_buys);
+    bool is_sound = free >= 0 && !IS_TRUE(account, AccountState, is_in_doubt);
+    return (is_sound && fits) || returned(PyObject_CallMethod(account, "review_after_trade", NULL));
+}
