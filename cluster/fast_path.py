@@ -1,4 +1,4 @@
-"""The steady way of a batch, as the parts of a node see it (docs/internals/compiled-core.md).
+"""The fast path of a batch, as the parts of a node see it (docs/internals/compiled-core.md).
 
 The compiled core is offered each message and each finished flush first. It takes those of the
 normal case, and works on the fields of the same objects as the Python code. What it does not take
@@ -10,8 +10,8 @@ from __future__ import annotations
 from typing import Any, Final, Protocol
 
 
-class SteadyWay(Protocol):
-    """native.core.Steady. An exception on the way stops the node, through `Consensus.fail`."""
+class FastPath(Protocol):
+    """native.core.FastPath. An exception on the way stops the node, through `Consensus.fail`."""
 
     @property
     def entries(self) -> int:
@@ -38,7 +38,7 @@ class SteadyWay(Protocol):
         """Take a flush that has succeeded, or return False."""
 
 
-class _NoWay:
+class _NoFastPath:
     """That of a node without the compiled core."""
 
     entries = 0
@@ -59,4 +59,4 @@ class _NoWay:
     peer_frame = client_frame = flushed
 
 
-NO_WAY: Final[SteadyWay] = _NoWay()
+NO_FAST_PATH: Final[FastPath] = _NoFastPath()

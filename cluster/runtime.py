@@ -11,7 +11,7 @@ import contextlib
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Protocol, TypeVar
 
-from cluster.fast_path import SteadyWay
+from cluster.fast_path import FastPath
 from cluster.identity import Introductions
 from cluster.machine import system
 from cluster.machine.forks import Done, Forks
@@ -36,7 +36,7 @@ class Network(Protocol):
 class Links(Network, Protocol):
     """The connections to all other nodes."""
 
-    steady: SteadyWay
+    steady: FastPath
     """Is offered each message first. It sends through the transports of `by_peer`."""
 
     @property

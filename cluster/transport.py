@@ -22,7 +22,7 @@ import native
 from cluster.access import Names
 from cluster.codec import MAX_FRAME_BYTES as MAX_PEER_FRAME_BYTES
 from cluster.codec import CodecError, FrameReader, decode_raft_message, frame, safe_repr, unpack
-from cluster.fast_path import NO_WAY
+from cluster.fast_path import NO_FAST_PATH
 from cluster.identity import Introductions, PeerMismatch, PeerRemoved, read_introduction
 from cluster.machine.timings import PEER_STALL_FACTOR
 from cluster.resolver import Resolver
@@ -95,7 +95,7 @@ class PeerNetwork:
         self._peers = tuple(peer for peer in sorted(addresses) if peer != node_id)
         self._links: dict[int, _Link] = {}
         self.by_peer: Mapping[int, PeerLink] = self._links
-        self.steady = NO_WAY
+        self.steady = NO_FAST_PATH
         self._has_lost_link = asyncio.Event()
         self._unknown: ConnectionSlots[_Link] = ConnectionSlots(_UNKNOWN_CONNECTIONS_MAX)
         """Connections from outside that have not introduced themselves."""

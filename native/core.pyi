@@ -283,10 +283,10 @@ class Store:
     def moving_pegs(self, order_set: int, after: int, bid: int, ask: int, /) -> list[Any]: ...
 
 NODE_SLOTS: tuple[tuple[str, str], ...]
-"""(class, field) of all that Steady reads and writes in the objects of a node."""
+"""(class, field) of all that FastPath reads and writes in the objects of a node."""
 
-class Steady:
-    """cluster.fast_path.SteadyWay. cluster/node/fast_path_parts.py gives the keywords."""
+class FastPath:
+    """cluster.fast_path.FastPath. cluster/node/fast_path_parts.py gives the keywords."""
 
     @classmethod
     def learn_classes(cls, classes: dict[str, type], /) -> None: ...

@@ -112,7 +112,7 @@ class EventStream:
     ) -> None:
         self.client_id = ""
         self.transport: object = None
-        """That of `write`, for the steady way."""
+        """That of `write`, for the fast path."""
         self.owners: frozenset[str] | None = None
         self.is_started = False
         self.is_writable = True

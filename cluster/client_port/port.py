@@ -66,7 +66,7 @@ from cluster.codec import (
     unpack_commands,
 )
 from cluster.core import NodeCore
-from cluster.fast_path import NO_WAY
+from cluster.fast_path import NO_FAST_PATH
 from cluster.interface import AppliedBatch
 from cluster.replica import ClientRecord
 from cluster.runtime import Runtime
@@ -135,7 +135,7 @@ class ClientPort:
         self.subscriptions = Subscriptions()
         self.readers = Readers(host, events, runtime)
         self.notes = NoteBoard()
-        self.steady = NO_WAY
+        self.steady = NO_FAST_PATH
         self.is_reading = True
         """False under back pressure."""
         self.claims = Claims(runtime, self._served, lambda: self.is_reading)

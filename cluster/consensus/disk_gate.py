@@ -13,7 +13,7 @@ from typing import Final
 
 import native
 from cluster.codec import decode_raft_message
-from cluster.fast_path import NO_WAY
+from cluster.fast_path import NO_FAST_PATH
 from cluster.runtime import Message, Network, Runtime
 from cluster.storage.journal import FEW_BYTES, FlushJob, Journal
 
@@ -53,8 +53,8 @@ class DiskGate:
         self._started = self._done = 0
         self._started_s = 0.0
         self._messages: deque[tuple[int, int, int | None, Message | bytes]] = deque()
-        """Ticket, peer, epoch and message. The steady way leaves its acknowledgement as a frame."""
-        self.steady = NO_WAY
+        """Ticket, peer, epoch and message. The fast path leaves its acknowledgement as a frame."""
+        self.steady = NO_FAST_PATH
         self._on_thread = 0
         """Number of fast flushes before the loop runs one itself again."""
         self._is_behind = self._closed = False

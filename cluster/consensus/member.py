@@ -38,7 +38,7 @@ from cluster.consensus.observer import Observer
 from cluster.consensus.raft import RaftCore
 from cluster.consensus.snapshot_link import SnapshotLink
 from cluster.consensus.voter_links import VoterLinks
-from cluster.fast_path import NO_WAY
+from cluster.fast_path import NO_FAST_PATH
 from cluster.identity import Introductions
 from cluster.machine.timings import PEER_STALL_FACTOR, Pauses
 from cluster.member_view import MemberView
@@ -114,7 +114,7 @@ class Consensus:
         """Set while this node observes."""
         self.site: Site | None = None
         """Set before the start if there are two sites."""
-        self.steady = NO_WAY
+        self.steady = NO_FAST_PATH
         self.pauses = Pauses()
         self.is_standby = False
         self.leader_changes = 0
@@ -439,7 +439,7 @@ class Consensus:
     # --- the direct path ---
 
     def _review_way(self) -> None:
-        """Open the steady way for a voter whose role is settled, and close it for any other node.
+        """Open the fast path for a voter whose role is settled, and close it for any other node.
         All code that may change one of these conditions closes the way first."""
         is_calm = not (self._stopped or self._is_replaying or self._ticking or self._tick_scheduled)
         votes = self.observer is None and self.elections.may_vote  # A20

@@ -73,7 +73,7 @@ _CONSTANTS: Final = {
 }
 
 
-def add_steady_way(
+def add_fast_path(
     core: NodeCore,
     port: ClientPort,
     runtime: Runtime,
@@ -96,7 +96,7 @@ def add_steady_way(
         *(core.applier, core.clock, core.events, core.replica, core.sequencer, core.upgrades),
         *(core.leadership, core.leadership._timer, port, port.slots, port.subscriptions),
     )
-    way = _with_classes(kind or native.core.Steady)(
+    way = _with_classes(kind or native.core.FastPath)(
         **{type(part).__name__: part for part in map(native.with_all_slots, parts)},
         **_CONSTANTS,
         node_id=core.node_id,

@@ -58,7 +58,7 @@ _COUNTERS: Final = {
         "python_commands_total",
         "Executed commands that ran in Python instead of the compiled core",
     ),
-    "steady_entry_count": ("steady_entries_total", "Log entries applied on the steady way, in C"),
+    "steady_entry_count": ("steady_entries_total", "Log entries applied on the fast path, in C"),
     "duplicate_commands": ("duplicate_commands_total", "Commands dropped as duplicates"),
     "batches": ("batches_total", "Batches proposed by this node"),
     "elections": ("elections_total", "Elections that this node stood for"),

@@ -26,7 +26,7 @@ from cluster.guarded_clock import current_guard
 from cluster.interface import EventSink, LeaderTask, NodeRole
 from cluster.machine import system
 from cluster.machine.garbage import IncrementalGc, no_collection
-from cluster.node.fast_path_parts import add_steady_way
+from cluster.node.fast_path_parts import add_fast_path
 from cluster.node.http import NodeHttp
 from cluster.node.observer_status import observer_facts
 from cluster.node.shared_runtime import SharedRuntime
@@ -162,7 +162,7 @@ class Node:
             runtime,
             self.settings.tls,
         )
-        add_steady_way(self.core, self._port, runtime, is_live=system.owns_process())
+        add_fast_path(self.core, self._port, runtime, is_live=system.owns_process())
         self._http = NodeHttp(self, self.settings.http_bind, self.settings.http_names)
         for sink in self._sinks.values():
             await sink.start()

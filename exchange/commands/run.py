@@ -94,7 +94,7 @@ def up(
     reports "standby" and waits.
     """
     from exchange.supervision import announcements, lifecycle
-    from exchange.supervision.partitions import JointSupervisor
+    from exchange.supervision.partitions import PartitionedSupervisor
     from exchange.supervision.supervisor import Supervisor
 
     if supervised is not None:
@@ -140,7 +140,7 @@ def up(
         say(f"warning: {sentence}")
     emit = announcements.as_log_line if in_background else announcements.as_json
     held: dict[int, tuple[contextlib.ExitStack, Callable[[], bool]]] = {}
-    joint = partial(JointSupervisor, partitions, on_stopped=lambda n: held.pop(n)[0].close())
+    joint = partial(PartitionedSupervisor, partitions, on_stopped=lambda n: held.pop(n)[0].close())
     make = joint if config.partitions else partial(Supervisor, config)
     supervisor = make(
         has_traders=traders,

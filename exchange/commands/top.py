@@ -36,7 +36,7 @@ from exchange.supervision.lifecycle import chosen_partitions
 
 if TYPE_CHECKING:
     from exchange.top.monitor import Monitor
-    from exchange.top.partitions import JointMonitor
+    from exchange.top.partitions import PartitionedMonitor
 
 _DEPTH = 10
 _WIDTH = 100
@@ -70,12 +70,12 @@ def top(config: Config, symbol: str | None, interval: float, once: bool) -> int:
     return system.run(_show(config, local_calendar(config).zone, symbol, interval))
 
 
-def _monitor(config: Config) -> Monitor | JointMonitor:
+def _monitor(config: Config) -> Monitor | PartitionedMonitor:
     from exchange.top.monitor import Monitor
-    from exchange.top.partitions import JointMonitor
+    from exchange.top.partitions import PartitionedMonitor
 
     partitions = chosen_partitions(config, named_partition())
-    return JointMonitor(partitions) if config.partitions else Monitor(config)
+    return PartitionedMonitor(partitions) if config.partitions else Monitor(config)
 
 
 async def _show(config: Config, zone: tzinfo, symbol: str | None, interval_s: float) -> int:

@@ -15,7 +15,7 @@ _OF_ALL: Final = ("event", "seconds", "not_ready", "pids", "durability")
 """The keys of the event "ready" that no partition has of its own."""
 
 
-class JointSupervisor:
+class PartitionedSupervisor:
     """The partitions start together, are ready together and stop together. One may leave
     earlier, and `on_stopped` gets the number of each that has stopped."""
 

@@ -16,7 +16,7 @@ _STAGES_OF_NODES: Final = 3
 """They end the list of latencies."""
 
 
-class JointMonitor:
+class PartitionedMonitor:
     """A Monitor for each partition. `leader` and `topology` are those of the first one."""
 
     def __init__(self, partitions: Sequence[Config]) -> None:
@@ -24,7 +24,7 @@ class JointMonitor:
         self._monitors = [Monitor(each) for each in partitions]
         self._connections = AsyncExitStack()
 
-    async def __aenter__(self) -> JointMonitor:
+    async def __aenter__(self) -> PartitionedMonitor:
         for monitor in self._monitors:
             await self._connections.enter_async_context(monitor)
         return self

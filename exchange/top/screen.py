@@ -19,7 +19,7 @@ from cluster.machine import system
 from cluster.waits import wait_at_most
 from exchange.top import panels
 from exchange.top.monitor import LATENCY_WINDOW_S, Facts, Monitor
-from exchange.top.partitions import JointMonitor
+from exchange.top.partitions import PartitionedMonitor
 
 _HISTORY: Final = 300
 _DEPTH_MAX: Final = 50
@@ -85,7 +85,11 @@ class Top(App[None]):
     ]
 
     def __init__(
-        self, monitor: Monitor | JointMonitor, zone: tzinfo, symbol: str | None, interval_s: float
+        self,
+        monitor: Monitor | PartitionedMonitor,
+        zone: tzinfo,
+        symbol: str | None,
+        interval_s: float,
     ) -> None:
         super().__init__()
         self._zone = zone

@@ -169,7 +169,7 @@ def web_gateway(config: Config, process: Process) -> Factory:
         return partial(WebGateway, own, cluster=_cluster_client(config, process))
 
     from exchange.wiring.partitions import connectors
-    from gateway.web.partitions.server import CommonWebGateway
+    from gateway.web.partitions.server import PartitionedWebGateway
 
     connect = connectors(config, process)
     further = [
@@ -180,7 +180,7 @@ def web_gateway(config: Config, process: Process) -> Factory:
         )
         for each in config.all_partitions()[1:]
     ]
-    return partial(CommonWebGateway, own, further, cluster=_cluster_client(config, process))
+    return partial(PartitionedWebGateway, own, further, cluster=_cluster_client(config, process))
 
 
 def router(config: Config, process: Process) -> Factory:

@@ -61,7 +61,7 @@ from gateway.operations.health import overall_state
 from gateway.operations.lookup import Lookup
 from gateway.operations.notifications import notification_routes
 from gateway.operations.overview import Overview
-from gateway.operations.partitions.overview import JointOverview, joined_history
+from gateway.operations.partitions.overview import PartitionedOverview, joined_history
 from gateway.operations.partitions.routes import joint_routes
 from gateway.operations.partitions.sources import (
     FurtherPartition,
@@ -168,7 +168,7 @@ class OperationsSite:
             self._links.append(link := Link(each.connect))
             self._sources.append(self._source(each, link, each.records, lambda: None))
         self._overview = (
-            JointOverview([each.overview for each in self._sources])
+            PartitionedOverview([each.overview for each in self._sources])
             if partitions
             else home.overview
         )
@@ -351,7 +351,7 @@ class OperationsSite:
 
     def _routes_of_views(self) -> list[Route]:
         if self._partitions is not None:
-            assert isinstance(self._overview, JointOverview), "the constructor has made it"
+            assert isinstance(self._overview, PartitionedOverview), "the constructor has made it"
             return joint_routes(
                 *(self._sources, self._partitions.merged, self._overview, self._tls),
                 *(self._users, self._dates, self._notifications),

@@ -18,7 +18,7 @@ from cluster.core import NodeCore, SitePart
 from cluster.identity import Introductions
 from cluster.interface import AppliedBatch
 from cluster.machine.forks import ChildFailed, Done
-from cluster.node.fast_path_parts import add_steady_way
+from cluster.node.fast_path_parts import add_fast_path
 from cluster.settings import NodeSettings
 from cluster.snapshots.node_storage import NodeStorage
 from cluster.snapshots.replay_process import Replayed, replay
@@ -76,8 +76,8 @@ class Watch:
 class Member:
     """A node that can be crashed and started again."""
 
-    steady_kind: ClassVar[Any] = native.core.Steady if native.IS_COMPILED else None
-    """The class of the steady way of all nodes; with None they run in Python alone."""
+    fast_path_class: ClassVar[Any] = native.core.FastPath if native.IS_COMPILED else None
+    """The class of the fast path of all nodes; with None they run in Python alone."""
 
     def __init__(
         self, node_id: int, world: World, fabric: Fabric, watch: Watch, options: Options
@@ -240,8 +240,10 @@ class Member:
         self._watch_leading(core)
         self._watch_part(core.raft)
         self.port = ClientPort(core, storage.events, _no_answer, NOWHERE, runtime)
-        if Member.steady_kind is not None:
-            add_steady_way(core, self.port, runtime, watch=_WayWatch(self), kind=Member.steady_kind)
+        if Member.fast_path_class is not None:
+            add_fast_path(
+                core, self.port, runtime, watch=_WayWatch(self), kind=Member.fast_path_class
+            )
         self.core = core
         self.is_starting = True
         for _ in core.start(self.port).__await__():
@@ -487,7 +489,7 @@ class Member:
 
 @dataclass
 class _WayWatch:
-    """Gets the steps of the steady way that the `_watch` methods of a Member cannot see."""
+    """Gets the steps of the fast path that the `_watch` methods of a Member cannot see."""
 
     member: Member
 

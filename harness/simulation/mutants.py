@@ -1,4 +1,4 @@
-"""Builds of the steady way that lack one rule, for the mutations of the compiled core."""
+"""Builds of the fast path that lack one rule, for the mutations of the compiled core."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ static PyModuleDef definition = {PyModuleDef_HEAD_INIT, .m_name = "mutant", .m_s
 PyMODINIT_FUNC PyInit_mutant(void)
 {
     PyObject *module = PyModule_Create(&definition);
-    return module && add_steady(module) ? module : NULL;
+    return module && add_fast_path(module) ? module : NULL;
 }
 """
 
@@ -34,8 +34,8 @@ def why_not() -> str:
 
 
 @functools.cache
-def steady_way_without(file_name: str, old: str, new: str) -> Any:
-    """Return the class Steady of a build in which one place of one file reads `new`."""
+def fast_path_without(file_name: str, old: str, new: str) -> Any:
+    """Return the class FastPath of a build in which one place of one file reads `new`."""
     sources = {path.name: path.read_text() for path in sorted(SOURCES.glob("node/*.c"))}
     assert (count := sources[file_name].count(old)) == 1, f"{file_name}: {count} x {old}"
     sources[file_name] = sources[file_name].replace(old, new)
@@ -47,7 +47,7 @@ def steady_way_without(file_name: str, old: str, new: str) -> Any:
     loader = importlib.machinery.ExtensionFileLoader("mutant", library)
     return loader.create_module(
         importlib.machinery.ModuleSpec("mutant", loader, origin=library)
-    ).Steady
+    ).FastPath
 
 
 @functools.cache

@@ -2,7 +2,7 @@
 
 Each mutation replaces one function of the real code in this process and puts it back. Most of them
 are edits of its source, so they say what is missing and nothing else. The nodes then run without
-the steady way, which has its own copy of some rules. A mutation of that copy edits the C source.
+the fast path, which has its own copy of some rules. A mutation of that copy edits the C source.
 """
 
 from __future__ import annotations
@@ -51,8 +51,8 @@ from cluster.upgrades import Upgrades
 from harness.simulation.automatic import is_automatic
 from harness.simulation.checks import Checks
 from harness.simulation.member import Member
-from harness.simulation.mutants import steady_way_without
-from harness.simulation.run import run_seed, steady_kind
+from harness.simulation.mutants import fast_path_without
+from harness.simulation.run import fast_path_class, run_seed
 from harness.simulation.sites import has_sites
 
 Without = Callable[[Any], Any]
@@ -64,7 +64,7 @@ class Mutation(NamedTuple):
     `also` lists further changes as (owner, name, replacement). `noticed_by` must occur in the
     violation; it is for rules that stop a node only after another rule is broken. `unneeded` gives
     the reason why no seed has to detect the removal. Only the seeds that it `suits` are
-    tried. With `is_steady`, the nodes have the steady way.
+    tried. With `is_steady`, the nodes have the fast path.
     """
 
     rule: str
@@ -1022,9 +1022,11 @@ AUTOMATIC = (
 
 def _in_core(rule: str, story: str, file_name: str, old: str, new: str, **more: Any) -> Mutation:
     def build(_: object) -> Any:
-        return steady_way_without(f"{file_name}.c", old, new)
+        return fast_path_without(f"{file_name}.c", old, new)
 
-    return Mutation(f"core: {rule}", story, Member, "steady_kind", build, is_steady=True, **more)
+    return Mutation(
+        f"core: {rule}", story, Member, "fast_path_class", build, is_steady=True, **more
+    )
 
 
 _OPENS_EARLY = (consensus.Consensus, "_review_way", edited(" and has_role", ""))
@@ -1155,7 +1157,7 @@ def without(mutation: Mutation) -> Iterator[None]:
     """The real code without one rule."""
     with contextlib.ExitStack() as undo:
         if not mutation.is_steady:
-            undo.enter_context(steady_kind(None))
+            undo.enter_context(fast_path_class(None))
         places = ((mutation.owner, mutation.name, mutation.without), *mutation.also)
         for owner, name, replacement in places:
             real = getattr(owner, name)
@@ -1165,11 +1167,11 @@ def without(mutation: Mutation) -> Iterator[None]:
 
 
 def notice(mutation: Mutation, seed: int) -> str | None:
-    """Return this seed's violation without the rule; None if it detects nothing. The steady way
+    """Return this seed's violation without the rule; None if it detects nothing. The fast path
     must also give the same trace as Python."""
     with without(mutation):
         outcome = run_seed(seed)
     if (violation := outcome.violation) is None and mutation.is_steady:
-        with steady_kind(None):
+        with fast_path_class(None):
             violation = None if run_seed(seed) == outcome else "the trace differs from Python's"
     return violation if violation is not None and mutation.noticed_by in violation else None

@@ -16,7 +16,7 @@ from typing import Any
 
 from cluster.clock import MESSAGES as CLOCK_MESSAGES
 from cluster.codec import decode_raft_message, frame, pack
-from cluster.fast_path import NO_WAY
+from cluster.fast_path import NO_FAST_PATH
 from cluster.identity import Introductions, PeerMismatch, PeerRemoved
 from cluster.settings import Address
 from cluster.transport import PeerLink
@@ -63,7 +63,7 @@ class SimulatedNetwork:
     def __post_init__(self) -> None:
         self.epochs: dict[int, int] = {}
         self.by_peer: dict[int, PeerLink] = {}
-        self.steady = NO_WAY
+        self.steady = NO_FAST_PATH
         self.refusals: dict[int, str] = {}
         self.peers: Collection[int] | None = None
         """The nodes that it knows, once the membership has changed."""
@@ -121,7 +121,7 @@ class SimulatedNetwork:
 
 
 class _PeerTransport(asyncio.Transport):
-    """Takes the frames of the steady way, which must have the bytes that Python would write."""
+    """Takes the frames of the fast path, which must have the bytes that Python would write."""
 
     def __init__(self, end: SimulatedNetwork, peer_id: int) -> None:
         super().__init__()

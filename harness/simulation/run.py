@@ -79,7 +79,7 @@ class Outcome:
     trace: list[str] = field(default_factory=list)
     fingerprint: int = 0
     steady_entries: int = field(default=0, compare=False)
-    """World has both. Only this one may depend on whether the nodes have the steady way."""
+    """World has both. Only this one may depend on whether the nodes have the fast path."""
 
 
 class Run:
@@ -332,13 +332,13 @@ def _run_sites(seed: int) -> Outcome:
 
 
 @contextlib.contextmanager
-def steady_kind(kind: Any) -> Iterator[None]:
-    """Give the nodes of all runs this class as their steady way; with None they have none."""
-    usual, Member.steady_kind = Member.steady_kind, kind
+def fast_path_class(kind: Any) -> Iterator[None]:
+    """Give the nodes of all runs this class as their fast path; with None they have none."""
+    usual, Member.fast_path_class = Member.fast_path_class, kind
     try:
         yield
     finally:
-        Member.steady_kind = usual
+        Member.fast_path_class = usual
 
 
 @contextlib.contextmanager

@@ -5,7 +5,8 @@
 #include "rules/run.h"
 #include "surveillance/surveillance.h"
 
-bool add_steady(PyObject *module); /* node/fast_path.h has short names, which are for its own files */
+/* node/fast_path.h has short names, which are for its own files. */
+bool add_fast_path(PyObject *module);
 
 static bool draw_hash_key(void)
 {
@@ -56,7 +57,7 @@ PyMODINIT_FUNC PyInit_core(void)
         (PyModule_AddIntMacro(module, RULES_VERSION) < 0 ||
          PyModule_AddType(module, &EventsType) < 0 || PyModule_AddType(module, &StoreType) < 0 ||
          PyModule_AddType(module, &FeedOrdersType) < 0 ||
-         PyModule_AddType(module, &OrderRowsType) < 0 || !add_steady(module) ||
+         PyModule_AddType(module, &OrderRowsType) < 0 || !add_fast_path(module) ||
          PyModule_AddType(module, &BlocksType) < 0 || !add_gateways(module)))
         Py_CLEAR(module);
     return module;

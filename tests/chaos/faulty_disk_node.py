@@ -30,7 +30,7 @@ def make_syncs_wait(file: Path) -> None:
     """Every fdatasync of this process asks the file first."""
 
     class WaitingFile(RealDiskFile):
-        """The steady way calls the methods of a subclass, instead of the system."""
+        """The fast path calls the methods of a subclass, instead of the system."""
 
         def sync_data(self) -> None:
             wait_as_told(file)

@@ -89,7 +89,7 @@ def install_faults(path: Path) -> None:
             return False
 
     class FaultyFile(RealDiskFile):
-        """The steady way calls the methods of a subclass, instead of the system."""
+        """The fast path calls the methods of a subclass, instead of the system."""
 
         def write_at(self, offset: int, data: bytes) -> None:
             if has("full"):

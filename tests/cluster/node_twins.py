@@ -1,4 +1,4 @@
-"""Simulated nodes with and without the steady way get the same damaged bytes, cut at random places,
+"""Simulated nodes with and without the fast path get the same damaged bytes, cut at random places,
 from their peers and their clients. They must send, write, log and fail in the same way.
 
 `python -m node_twins FIRST_SEED LAST_SEED STEPS` is the long form (`make fuzz`).
@@ -24,7 +24,7 @@ from harness.simulation.gateway import Pipe
 from harness.simulation.member import Member, Watch
 from harness.simulation.network import SimulatedNetwork
 from harness.simulation.options import SESSIONS, Options
-from harness.simulation.run import Run, as_it_was, steady_kind
+from harness.simulation.run import Run, as_it_was, fast_path_class
 from harness.simulation.world import Violation
 
 ODD_VALUES = (
@@ -170,7 +170,7 @@ async def play(seed: int, steps: int) -> tuple[dict, Counter]:
             "fingerprint": run.world.fingerprint,
         }
         wire.counts["steady"] = run.world.steady_entries
-        if Member.steady_kind is not None and not ending:
+        if Member.fast_path_class is not None and not ending:
             with suppress(Violation):  # a node may stop at a valid frame with a wrong entry
                 wire.offer_damaged_frames(20 * steps)
     return done, wire.counts
@@ -178,9 +178,9 @@ async def play(seed: int, steps: int) -> tuple[dict, Counter]:
 
 def compare(seed: int, steps: int) -> Counter:
     compiled, counts = asyncio.run(play(seed, steps))
-    with steady_kind(None):
+    with fast_path_class(None):
         reference, _ = asyncio.run(play(seed, steps))
-    assert Member.steady_kind is not None, "there is no compiled core"
+    assert Member.fast_path_class is not None, "there is no compiled core"
     assert compiled == reference, f"seed {seed}: {compiled} != {reference}"
     return counts + Counter(stopped=bool(compiled["ending"]))
 

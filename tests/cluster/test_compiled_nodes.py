@@ -1,4 +1,4 @@
-"""Nodes with the steady way do what nodes without it do."""
+"""Nodes with the fast path do what nodes without it do."""
 
 import os
 from collections import Counter
@@ -13,8 +13,8 @@ import native
 from cluster.client import ClusterClient
 from cluster.node.node import Node, NodeFailed
 from exchange.service.replicated import ExchangeService
-from harness.simulation.mutants import steady_way_without, why_not
-from harness.simulation.run import run_seed, steady_kind
+from harness.simulation.mutants import fast_path_without, why_not
+from harness.simulation.run import fast_path_class, run_seed
 from oms.commands import CommandKind, EnterOrder, OpenSession
 from replicated_exchange.embedded.ports import free_base_port
 
@@ -27,9 +27,9 @@ pytestmark = [
 @pytest.mark.parametrize(
     "seeds", [range(1, 9), pytest.param(range(9, 209), marks=pytest.mark.long)], ids=str
 )
-def test_a_seed_has_the_same_trace_with_and_without_the_steady_way(seeds):
+def test_a_seed_has_the_same_trace_with_and_without_the_fast_path(seeds):
     compiled = [*map(run_seed, seeds)]
-    with steady_kind(None):
+    with fast_path_class(None):
         assert [*map(run_seed, seeds)] == compiled
     committed = sum(each.statistics["batches committed"] for each in compiled)
     assert sum(each.steady_entries for each in compiled) > committed
@@ -51,8 +51,8 @@ def test_a_term_beyond_the_numbers_of_the_core_is_left_to_python():
 @pytest.mark.xdist_group("mutants")
 def test_the_doubled_frames_of_that_comparison_reveal_a_missing_check_of_their_numbers():
     check = "first != whole(OF(record, ClientRecord, last_number)) + 1"
-    mutant = steady_way_without("apply.c", check, "false")
-    with steady_kind(mutant), pytest.raises(AssertionError, match="seed 0"):
+    mutant = fast_path_without("apply.c", check, "false")
+    with fast_path_class(mutant), pytest.raises(AssertionError, match="seed 0"):
         compare(0, 100)
 
 
@@ -90,7 +90,7 @@ class Trader:
 
 
 @pytest.mark.parametrize("failing", ["leader", "follower"])
-async def test_a_sync_that_fails_on_the_steady_way_stops_the_node(tmp_path, failing):
+async def test_a_sync_that_fails_on_the_fast_path_stops_the_node(tmp_path, failing):
     offset = free_base_port()
     nodes = [Node(node_settings(each, offset, tmp_path), ExchangeService, {}) for each in NODES]
     async with AsyncExitStack() as stack:

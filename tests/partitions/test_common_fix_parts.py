@@ -12,7 +12,7 @@ import pytest
 from exchange.config.file import load
 from exchange.config.keys import ConfigError
 from exchange.new_folder import write_exchange_folder
-from gateway.fix.partitions.order_entry import CommonOrderEntry
+from gateway.fix.partitions.order_entry import PartitionedOrderEntry
 from gateway.fix.partitions.routing import partitions_of
 from gateway.fix.receipts import Receipt, decoded, encoded
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
@@ -74,7 +74,7 @@ def test_the_stores_of_a_release_open_whole_in_a_common_gateway(tmp_path, releas
     common = {"bind": None, "http_bind": None, "nodes": {}, "partitions": 2}
     settings = FixGatewaySettings(data_dir=tmp_path, sessions=sessions, **common)
     for _ in range(2):
-        with closing(CommonOrderEntry(settings, clock_ns=lambda: 0, call_soon=None)) as entry:
+        with closing(PartitionedOrderEntry(settings, clock_ns=lambda: 0, call_soon=None)) as entry:
             assert {name: content(each.store) for name, each in entry.sessions.items()} == before
             for session in entry.common_sessions:  # home keeps its highest MsgSeqNum
                 assert session.needs_reset(session.legs[0]) == session.store.numbering.reset_pending

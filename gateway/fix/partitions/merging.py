@@ -176,7 +176,7 @@ class Merging(OrderEntry):
             link.progress.close()
 
 
-class CommonDropCopy(Merging, DropCopy):
+class PartitionedDropCopy(Merging, DropCopy):
     """The drop copy sessions of home's gateway."""
 
 

@@ -33,7 +33,7 @@ from gateway.fix.partitions.joins import JOINS, Books, Join, Query, key_of, unav
 from gateway.fix.partitions.links import Link, Links
 from gateway.fix.partitions.merging import Merging
 from gateway.fix.partitions.routing import INDIVISIBLE, partitions_of
-from gateway.fix.partitions.session import CommonSession, Leg, Request, note_numbers
+from gateway.fix.partitions.session import Leg, PartitionedSession, Request, note_numbers
 from gateway.fix.session_layer.session import LOGOUT, Received, SessionState
 from gateway.fix.session_layer.store import SessionStore
 from gateway.outage import expire_stale
@@ -56,13 +56,13 @@ _NOT_JOINED: Final = (
 )
 
 
-class CommonOrderEntry(Merging):
+class PartitionedOrderEntry(Merging):
     """The FIX sessions of home's gateway. One that is tied to home has only that leg.
 
     `_queue` stands for all partitions, except while the base class works for one of them.
     """
 
-    _session_class = CommonSession
+    _session_class = PartitionedSession
 
     def _load(self) -> None:
         super()._load()
@@ -84,15 +84,15 @@ class CommonOrderEntry(Merging):
                 note_numbers(store, number, 0)
 
     @property
-    def common_sessions(self) -> list[CommonSession]:
-        return cast(list[CommonSession], list(self.sessions.values()))
+    def common_sessions(self) -> list[PartitionedSession]:
+        return cast(list[PartitionedSession], list(self.sessions.values()))
 
     @property
     def queue_capacity(self) -> int:
         """Also room for the pages of joined lists, and for a cancel on disconnect."""
         return super().queue_capacity + (MAX_LISTINGS + 2) * len(self.sessions)
 
-    def _submit(self, session: CommonSession, leg: Leg, command: Command) -> int:
+    def _submit(self, session: PartitionedSession, leg: Leg, command: Command) -> int:
         self._busy[leg.number][session] = None
         return self.links[leg.number].client.submit(command)
 
@@ -102,17 +102,17 @@ class CommonOrderEntry(Merging):
         return self._room_for(leg, self.links[leg.number].client)
 
     def _is_read_ahead(self, session: ClientSession) -> bool:
-        most, legs = self.settings.max_pending_per_session, cast(CommonSession, session).legs
+        most, legs = self.settings.max_pending_per_session, cast(PartitionedSession, session).legs
         return any(leg.unanswered.count >= most and not leg.is_down for leg in legs)
 
     def _is_too_many(self, session: ClientSession, message: FixMessage) -> bool:
-        joins = cast(CommonSession, session).joins
+        joins = cast(PartitionedSession, session).joins
         return len(joins) >= MAX_LISTINGS or super()._is_too_many(session, message)
 
     def _is_full(self, session: ClientSession | None = None) -> bool:
         """Whether the next message of a session must wait. A rejected one takes memory for as long
         as an earlier one is unanswered."""
-        if not isinstance(session, CommonSession):
+        if not isinstance(session, PartitionedSession):
             return False
         settings = self.settings
         return any(
@@ -127,7 +127,7 @@ class CommonOrderEntry(Merging):
         fix, frames, received_ns = connection.session, inbox[0], inbox.received_ns
         if fix is None or not isinstance(frames, Frames) or connection.closing_since_ns:
             return False
-        session = cast(CommonSession, self.sessions[fix.peer])
+        session = cast(PartitionedSession, self.sessions[fix.peer])
         rooms = [
             self._room(leg) if leg.is_open and not (leg.is_down or leg.parked) else 0
             for leg in session.legs
@@ -152,7 +152,7 @@ class CommonOrderEntry(Merging):
             inbox.popleft()
         return not inbox
 
-    def _legs_of(self, session: CommonSession, message: FixMessage) -> tuple[Leg, ...]:
+    def _legs_of(self, session: PartitionedSession, message: FixMessage) -> tuple[Leg, ...]:
         legs = session.legs
         return tuple(legs[n] for n in partitions_of(message, self._all.partition_of, len(legs)))
 
@@ -160,7 +160,7 @@ class CommonOrderEntry(Merging):
         """A Logout waits for the answers of the partitions that are available."""
         fix = connection.session
         if fix is not None and fix.state is SessionState.ACTIVE:
-            session = cast(CommonSession, self.sessions[fix.peer])
+            session = cast(PartitionedSession, self.sessions[fix.peer])
             session.wanted = self._legs_of(session, message)
             if message.msg_type == LOGOUT and (
                 session.joins
@@ -173,7 +173,7 @@ class CommonOrderEntry(Merging):
     def _deliver(
         self, session: ClientSession, received: Received, now_ns: int, received_ns: int
     ) -> None:
-        assert isinstance(session, CommonSession), "_session_class has made it"
+        assert isinstance(session, PartitionedSession), "_session_class has made it"
         message, seq, is_over_limit = received
         if seq in session.store.answered or any(join.seq == seq for join in session.joins):
             return
@@ -186,7 +186,7 @@ class CommonOrderEntry(Merging):
             self._divide(session, legs, Request(received, received_ns), now_ns)
 
     def _divide(
-        self, session: CommonSession, legs: Sequence[Leg], request: Request, now_ns: int
+        self, session: PartitionedSession, legs: Sequence[Leg], request: Request, now_ns: int
     ) -> None:
         """Start a request that concerns several partitions, or refuse it."""
         (message, seq, _), now = request.received, format_utc_timestamp(now_ns)
@@ -209,7 +209,7 @@ class CommonOrderEntry(Merging):
         for leg in legs:
             self._offer(session, leg, request._replace(join=join), now_ns)
 
-    def _offer(self, session: CommonSession, leg: Leg, request: Request, now_ns: int) -> None:
+    def _offer(self, session: PartitionedSession, leg: Leg, request: Request, now_ns: int) -> None:
         """Carry out a request, park it or reject it."""
         (message, seq, _), join = request.received, request.join
         may_be_there = seq < session.logon_seq and (leg.covered is None or seq <= leg.covered)
@@ -225,7 +225,9 @@ class CommonOrderEntry(Merging):
         else:
             self._carry_out(session, leg, request, now_ns)
 
-    def _carry_out(self, session: CommonSession, leg: Leg, request: Request, now_ns: int) -> None:
+    def _carry_out(
+        self, session: PartitionedSession, leg: Leg, request: Request, now_ns: int
+    ) -> None:
         seq, join = request.received.seq, request.join
         is_covered = seq < session.logon_seq and seq <= (leg.covered or 0)
         if join is None and not is_covered:
@@ -253,11 +255,11 @@ class CommonOrderEntry(Merging):
                 leg.unanswered.add(1, number, seq, request.received_ns)
             self.counters.commands += len(commands)
 
-    def _release_parked(self, session: CommonSession, leg: Leg, now_ns: int) -> None:
+    def _release_parked(self, session: PartitionedSession, leg: Leg, now_ns: int) -> None:
         while leg.parked and leg.is_open and not leg.is_down and self._room(leg) > 0:
             self._carry_out(session, leg, leg.parked.popleft(), now_ns)
 
-    def _go_on(self, session: CommonSession, join: Join, now_ns: int) -> None:
+    def _go_on(self, session: PartitionedSession, join: Join, now_ns: int) -> None:
         """Send what a joined request has to say now. Its last message marks it as answered."""
         now = format_utc_timestamp(now_ns)
         if not join.is_complete:
@@ -273,11 +275,11 @@ class CommonOrderEntry(Merging):
         for last in messages[-1:]:
             self._send(session, *last, now, answered_seq=join.seq)
 
-    def _send_all(self, session: CommonSession, messages: list[Message], now: str) -> None:
+    def _send_all(self, session: PartitionedSession, messages: list[Message], now: str) -> None:
         for message in messages:
             self._send(session, *message, now)
 
-    def _give_up(self, session: CommonSession, leg: Leg, now_ns: int) -> None:
+    def _give_up(self, session: PartitionedSession, leg: Leg, now_ns: int) -> None:
         """Let the joined requests end without a partition."""
         for join in list(session.joins):
             join.give_up(leg.number)
@@ -288,7 +290,7 @@ class CommonOrderEntry(Merging):
 
     def _flush(self, session: ClientSession, now_ns: int) -> None:
         delayed = session.unprocessed_from
-        session.unprocessed_from = cast(CommonSession, session).first_unanswered
+        session.unprocessed_from = cast(PartitionedSession, session).first_unanswered
         super()._flush(session, now_ns)
         session.unprocessed_from = delayed
 
@@ -297,7 +299,7 @@ class CommonOrderEntry(Merging):
     def _on_events(
         self, session: ClientSession, events: Numbered, place: int, time_ns: int, now_ns: int
     ) -> None:
-        legs = cast(CommonSession, session).legs
+        legs = cast(PartitionedSession, session).legs
         leg = legs[self._link.number]
         self._queue, session.waits = self._link.client, leg.waits
         session.logon_has_passed = leg.logon_has_passed
@@ -311,14 +313,14 @@ class CommonOrderEntry(Merging):
     def _report_frequent(
         self, session: ClientSession, events: Numbered, place: int, time_ns: int, now_ns: int
     ) -> int:
-        if cast(CommonSession, session).joins:
+        if cast(PartitionedSession, session).joins:
             return place
         return super()._report_frequent(session, events, place, time_ns, now_ns)
 
     def _on_event(
         self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
     ) -> None:
-        assert isinstance(session, CommonSession), "_session_class has made it"
+        assert isinstance(session, PartitionedSession), "_session_class has made it"
         kind, leg = event[0], session.legs[self._link.number]
         if kind in _OF_THE_SESSION:
             if decode(event).gateway_id == self.settings.gateway_id:
@@ -335,7 +337,9 @@ class CommonOrderEntry(Merging):
                 self._send_all(session, join.due(is_overtaken=True), times.sending)
             super()._on_event(session, seq, event, times, is_past)
 
-    def _on_part(self, session: CommonSession, leg: Leg, key: Hashable, answer: TimedEvent) -> None:
+    def _on_part(
+        self, session: PartitionedSession, leg: Leg, key: Hashable, answer: TimedEvent
+    ) -> None:
         """Take a partition's answer to a joined request."""
         for join in session.joins:
             if join.key == key and leg.number in join.numbers:
@@ -352,7 +356,7 @@ class CommonOrderEntry(Merging):
         """A leg knows only the lowest MsgSeqNum that a command can have, so a Reject(3) might name
         another request."""
         for session in self._busy[link.number]:
-            if seq := cast(CommonSession, session).legs[link.number].unanswered.seq_of(number):
+            if seq := cast(PartitionedSession, session).legs[link.number].unanswered.seq_of(number):
                 headline = f"A request from MsgSeqNum(34) {seq} on stays unanswered"
                 self._send_news(session, headline, NOT_ENTERED, self.clock_ns())
 
@@ -369,7 +373,7 @@ class CommonOrderEntry(Merging):
     def _take_answers(self, link: Link, answered: int, now_ns: int) -> list[ClientSession]:
         busy = self._busy[link.number]
         for session in (touched := list(busy)):
-            assert isinstance(session, CommonSession), "_session_class has made it"
+            assert isinstance(session, PartitionedSession), "_session_class has made it"
             leg = session.legs[link.number]
             if leg.waits:
                 if leg.logon_has_passed and leg.opening is not None and leg.opening <= answered:
@@ -398,7 +402,7 @@ class CommonOrderEntry(Merging):
     # ---- opening and closing ----
 
     def _open(self, session: ClientSession, *, is_reset: bool, now_ns: int) -> None:
-        assert isinstance(session, CommonSession), "_session_class has made it"
+        assert isinstance(session, PartitionedSession), "_session_class has made it"
         assert session.fix.logon is not None, f"{session.fix.peer} is opening without a Logon"
         self._leave(session, now_ns)  # a Logon may reset the numbers of a running session
         session.logon_seq, session.is_opening = int(session.fix.logon.get(34) or 0), True
@@ -407,7 +411,7 @@ class CommonOrderEntry(Merging):
             self._open_leg(session, leg, is_reset=is_reset)
         self._decide_logon(session, now_ns)
 
-    def _open_leg(self, session: CommonSession, leg: Leg, *, is_reset: bool = False) -> None:
+    def _open_leg(self, session: PartitionedSession, leg: Leg, *, is_reset: bool = False) -> None:
         """Submit OpenSession, unless the partition cannot take it now."""
         link, name = self.links[leg.number], session.settings.comp_id
         is_full = link.client.pending >= self.settings.max_pending
@@ -420,7 +424,7 @@ class CommonOrderEntry(Merging):
         leg.opening = self._submit(session, leg, (*command, address))
         leg.verdict, leg.may_be_open, leg.logon_has_passed = None, True, False
 
-    def _on_verdict(self, session: CommonSession, leg: Leg, now_ns: int) -> None:
+    def _on_verdict(self, session: PartitionedSession, leg: Leg, now_ns: int) -> None:
         """A partition has applied the OpenSession."""
         leg.opening = None
         if leg.verdict is None or leg.verdict.event[0] != EventKind.SESSION_OPENED:
@@ -434,7 +438,7 @@ class CommonOrderEntry(Merging):
             if connection is not None and not session.is_opening:
                 connection.drain()
 
-    def _start_leg(self, session: CommonSession, leg: Leg) -> None:
+    def _start_leg(self, session: PartitionedSession, leg: Leg) -> None:
         """Let requests go to a partition that has opened the session, if it has its numbers."""
         assert leg.verdict is not None, "the caller has checked it"
         highest = SessionOpened(*leg.verdict.event).last_msg_seq_num
@@ -452,7 +456,7 @@ class CommonOrderEntry(Merging):
         leg.is_open, leg.refusals = True, 0
         leg.covered = highest if leg.covered is None else leg.covered
 
-    def _decide_logon(self, session: CommonSession, now_ns: int) -> None:
+    def _decide_logon(self, session: PartitionedSession, now_ns: int) -> None:
         """Answer the Logon, unless a partition that is available has yet to answer."""
         if any(leg.opening and not self.links[leg.number].is_down for leg in session.legs):
             return
@@ -482,7 +486,7 @@ class CommonOrderEntry(Merging):
                 self._send_outage_news(session, leg, now_ns)
         self._flush(session, now_ns)
 
-    def _leave(self, session: CommonSession, now_ns: int) -> None:
+    def _leave(self, session: PartitionedSession, now_ns: int) -> None:
         """Drop the parked requests. As after a crash, the next Logon requests them again."""
         session.is_opening = False
         for leg in session.legs:
@@ -496,16 +500,16 @@ class CommonOrderEntry(Merging):
             leg.leave()
 
     def _unbind(self, session: ClientSession, reason: str) -> None:
-        self._leave(cast(CommonSession, session), self.clock_ns())
+        self._leave(cast(PartitionedSession, session), self.clock_ns())
         super()._unbind(session, reason)
 
     def _close_in_cluster(self, session: ClientSession) -> None:
-        assert isinstance(session, CommonSession), "_session_class has made it"
+        assert isinstance(session, PartitionedSession), "_session_class has made it"
         session.is_open_in_cluster = False
         for leg in session.legs:
             self._close_leg(session, leg)
 
-    def _close_leg(self, session: CommonSession, leg: Leg) -> None:
+    def _close_leg(self, session: PartitionedSession, leg: Leg) -> None:
         """The commands wait for a partition that is away. If the connection has asked for cancel on
         disconnect without reaching it, the session is opened there only to be closed."""
         name, gateway_id = session.settings.comp_id, self.settings.gateway_id
@@ -535,7 +539,7 @@ class CommonOrderEntry(Merging):
         if self._stalled:
             self._resume_stalled()
 
-    def _follow_legs(self, session: CommonSession, now_ns: int) -> None:
+    def _follow_legs(self, session: PartitionedSession, now_ns: int) -> None:
         is_active = session.fix.state is SessionState.ACTIVE
         for leg in session.legs:
             link = self.links[leg.number]
@@ -560,7 +564,7 @@ class CommonOrderEntry(Merging):
         if connection is not None and was_opening and not session.is_opening:
             connection.drain()
 
-    def _send_outage_news(self, session: CommonSession, leg: Leg, now_ns: int) -> None:
+    def _send_outage_news(self, session: PartitionedSession, leg: Leg, now_ns: int) -> None:
         headline = f"Partition {leg.number} is available again"
         line = "Requests that were rejected during the outage were not entered"
         if leg.is_down:
@@ -593,13 +597,13 @@ class CommonOrderEntry(Merging):
     def session_facts(self) -> list[dict[str, Any]]:
         rows = super().session_facts()
         for row in rows:
-            session = cast(CommonSession, self.sessions[row["comp_id"]])
+            session = cast(PartitionedSession, self.sessions[row["comp_id"]])
             row["unanswered"] = session.pending
             row["missing_partitions"] = [leg.number for leg in session.legs if leg.is_down]
         return rows
 
 
-def _refusal(session: CommonSession, message: FixMessage, seq: int, now: str) -> Answer | None:
+def _refusal(session: PartitionedSession, message: FixMessage, seq: int, now: str) -> Answer | None:
     """The answer to a request for several partitions that is not started."""
     msg_type = message.msg_type
     if msg_type == "J":

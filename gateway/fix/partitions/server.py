@@ -11,8 +11,8 @@ from typing import Any, Final, cast
 from cluster.client import ClusterClient
 from gateway.fix.faults.order_entry import FaultyOrderEntry
 from gateway.fix.partitions.links import Link, Links
-from gateway.fix.partitions.merging import CommonDropCopy, Merging
-from gateway.fix.partitions.order_entry import CommonOrderEntry
+from gateway.fix.partitions.merging import Merging, PartitionedDropCopy
+from gateway.fix.partitions.order_entry import PartitionedOrderEntry
 from gateway.fix.server import DropCopyGateway, FaultyFixGateway, FixGateway
 from gateway.metrics import Gauge
 from gateway.process import OrderEntry
@@ -81,13 +81,13 @@ class _Common(FixGateway):
         return bool(ready) and all(map(has_answers, ready))
 
 
-class CommonGateway(_Common):
+class PartitionedGateway(_Common):
     """Order entry."""
 
-    _order_entry_class: Callable[..., CommonOrderEntry] = CommonOrderEntry
+    _order_entry_class: Callable[..., PartitionedOrderEntry] = PartitionedOrderEntry
 
     def _gauges(self) -> dict[str, Gauge]:
-        gauges, entry = super()._gauges(), cast(CommonOrderEntry, self._fix)
+        gauges, entry = super()._gauges(), cast(PartitionedOrderEntry, self._fix)
         pending = gauges["commands_pending"]._replace(
             value=lambda: sum(session.pending for session in entry.common_sessions)
         )
@@ -100,25 +100,25 @@ class CommonGateway(_Common):
         await super()._on_caught_up()
 
 
-class _FaultyCommonEntry(FaultyOrderEntry, CommonOrderEntry):
+class _FaultyCommonEntry(FaultyOrderEntry, PartitionedOrderEntry):
     """A fault that concerns an order comes from the partition of that order."""
 
 
-class FaultyCommonGateway(CommonGateway, FaultyFixGateway):
+class FaultyCommonGateway(PartitionedGateway, FaultyFixGateway):
     """Order entry of a test exchange."""
 
     _order_entry_class = _FaultyCommonEntry
 
 
-class CommonDropCopyGateway(_Common, DropCopyGateway):
+class PartitionedDropCopyGateway(_Common, DropCopyGateway):
     """The drop copy."""
 
-    _order_entry_class = CommonDropCopy
+    _order_entry_class = PartitionedDropCopy
 
 
 COMMON: Final[dict[object, Callable[..., FixGateway]]] = {
-    FixGateway: CommonGateway,
+    FixGateway: PartitionedGateway,
     FaultyFixGateway: FaultyCommonGateway,
-    DropCopyGateway: CommonDropCopyGateway,
+    DropCopyGateway: PartitionedDropCopyGateway,
 }
 """The gateway for common sessions in the place of each other one."""

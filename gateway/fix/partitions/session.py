@@ -72,7 +72,7 @@ def note_numbers(store: SessionStore, partition: int, event_seq: int) -> None:
     store.append_mark(f"numbers {partition} since", event_seq)
 
 
-class CommonSession(ClientSession):
+class PartitionedSession(ClientSession):
     """`unanswered` stays empty, and `opening` None: each leg has its own."""
 
     logon_seq = 0

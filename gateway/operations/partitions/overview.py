@@ -17,7 +17,7 @@ _OF_THE_NODES: Final = ("market", "stopped", "changes", "limits", "audit", "call
 """The parts of an overview that are None if no node has answered."""
 
 
-class JointOverview:
+class PartitionedOverview:
     """Has the methods of Overview that the routes use."""
 
     def __init__(self, overviews: Sequence[Overview]) -> None:

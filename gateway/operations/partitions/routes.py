@@ -21,9 +21,9 @@ from gateway.operations.compliance import AT, AskAlerts, Compliance
 from gateway.operations.facts import partition_in
 from gateway.operations.lookup import Lookup
 from gateway.operations.notifications import notification_routes
-from gateway.operations.partitions.overview import JointOverview
+from gateway.operations.partitions.overview import PartitionedOverview
 from gateway.operations.partitions.searches import Searches
-from gateway.operations.partitions.sources import JointFacts, Records, Source
+from gateway.operations.partitions.sources import PartitionedFacts, Records, Source
 
 _Choose: TypeAlias = Callable[[Call], Awaitable[int]]
 _OF_ONE_LEDGER: Final = ("/v1/clearing", "/v1/clearing/differences")
@@ -33,7 +33,9 @@ _ALSO_OF_ONE: Final = ("/v1/clearing/fails", "/v1/clearing/debts")
 class _AllAlerts(Compliance):
     """Only the partition of an instrument knows it."""
 
-    def __init__(self, officers: Sequence[Compliance], facts: JointFacts, *parts: Any) -> None:
+    def __init__(
+        self, officers: Sequence[Compliance], facts: PartitionedFacts, *parts: Any
+    ) -> None:
         super().__init__(*parts)
         self._officers, self._facts = officers, facts
 
@@ -43,7 +45,7 @@ class _AllAlerts(Compliance):
 
 
 class _AllLedgers(Clearing):
-    def __init__(self, facts: JointFacts, *parts: Any) -> None:
+    def __init__(self, facts: PartitionedFacts, *parts: Any) -> None:
         super().__init__(*parts)
         self._facts = facts
 
@@ -54,7 +56,7 @@ class _AllLedgers(Clearing):
 def joint_routes(
     sources: Sequence[Source],
     merged: Records,
-    overview: JointOverview,
+    overview: PartitionedOverview,
     tls: ssl.SSLContext | None,
     users: UserDirectory,
     dates: Dates,
@@ -62,7 +64,10 @@ def joint_routes(
 ) -> list[Route]:
     """All routes but those of the overview and of the login."""
     nodes, count, home = [each.nodes for each in sources], len(sources), sources[0]
-    facts, actions = JointFacts(sources, tls, overview.connections), Actions(nodes, tls, overview)
+    facts, actions = (
+        PartitionedFacts(sources, tls, overview.connections),
+        Actions(nodes, tls, overview),
+    )
     lookups, officers, own = [], [], list[list[Route]]()
     for number, source in enumerate(sources):
         readers, (store, ledger, own_alerts) = source.readers, source.records

@@ -18,7 +18,7 @@ from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.operations.compliance import AT, Compliance, StoredOrdersQuery
 from gateway.operations.lookup import ROWS, Lookup, TradesQuery
-from gateway.operations.partitions.sources import MISSING, JointFacts
+from gateway.operations.partitions.sources import MISSING, PartitionedFacts
 
 T = TypeVar("T")
 Row = dict[str, Any]
@@ -27,11 +27,11 @@ _ENDED: Final = "end"
 _AWAY: Final = (Code.EXCHANGE_AWAY, Code.NO_POST_TRADE)
 
 
-class JointTradesQuery(TradesQuery):
+class PartitionedTradesQuery(TradesQuery):
     before: Cursor = ""  # type: ignore[assignment]
 
 
-class JointOrdersQuery(StoredOrdersQuery):
+class PartitionedOrdersQuery(StoredOrdersQuery):
     before: Cursor = ""  # type: ignore[assignment]
 
 
@@ -40,7 +40,7 @@ class Searches:
     partition."""
 
     def __init__(
-        self, lookups: Sequence[Lookup], officers: Sequence[Compliance], facts: JointFacts
+        self, lookups: Sequence[Lookup], officers: Sequence[Compliance], facts: PartitionedFacts
     ) -> None:
         self._lookups, self._officers, self._facts = lookups, officers, facts
 
@@ -49,8 +49,10 @@ class Searches:
         return [
             of_home["/v1/orders"]._replace(handler=self._orders),
             of_home["/v1/orders/history"]._replace(handler=self._order),
-            of_home["/v1/trades"]._replace(handler=self._trades, query=JointTradesQuery),
-            of_home[f"{AT}/orders"]._replace(handler=self._stored_orders, query=JointOrdersQuery),
+            of_home["/v1/trades"]._replace(handler=self._trades, query=PartitionedTradesQuery),
+            of_home[f"{AT}/orders"]._replace(
+                handler=self._stored_orders, query=PartitionedOrdersQuery
+            ),
         ]
 
     async def _places(self, symbol: str = "", number: int = 0) -> Sequence[int]:

@@ -127,7 +127,7 @@ class Connected(Partitions):
         return await self.at(number, query)
 
 
-class JointFacts(Facts):
+class PartitionedFacts(Facts):
     """The same routes with the answers of all partitions."""
 
     def __init__(

@@ -15,7 +15,7 @@ from gateway.http.errors import ApiError, Code
 from gateway.web.alpaca.activities import SHELVES, ActivityHandlers
 from gateway.web.journal_queries import LAST, Page, Reach, Span
 from gateway.web.partitions.links import Link, Links, away, from_all, lacks
-from gateway.web.partitions.lookup import CommonLookup, summed
+from gateway.web.partitions.lookup import PartitionedLookup, summed
 from gateway.web.partitions.pages import merged, own_span
 from gateway.web.v1.account import portfolio_of
 from gateway.web.v1.allocations import AllocationHandlers
@@ -55,7 +55,7 @@ class JoinedConfirmationList(ConfirmationList, omit_defaults=True):
     sequence: str  # type: ignore[assignment]
 
 
-async def show_portfolio(links: Links, lookup: CommonLookup, call: Call) -> SummedPortfolio:
+async def show_portfolio(links: Links, lookup: PartitionedLookup, call: Call) -> SummedPortfolio:
     """GET /v1/portfolio."""
     found, missing = await lookup.available_reports(call.identity.user.account, [*links])
     if missing and not (found and call.query.partial):
@@ -64,11 +64,11 @@ async def show_portfolio(links: Links, lookup: CommonLookup, call: Call) -> Summ
     return SummedPortfolio(**structs.asdict(portfolio_of(report)), incomplete=lacks(missing))
 
 
-class CommonStatementHandlers(StatementHandlers):
+class PartitionedStatementHandlers(StatementHandlers):
     """The lines of all parts. The cash after a line is the sum of the parts' cash at its time, so a
     move has two lines, and the amounts add up."""
 
-    def __init__(self, links: Links, lookup: CommonLookup, dates: Dates) -> None:
+    def __init__(self, links: Links, lookup: PartitionedLookup, dates: Dates) -> None:
         super().__init__(lookup, links[HOME].post_trade, dates)
         self._of = {x: StatementHandlers(x.lookup, x.post_trade, dates) for x in links}
 
@@ -112,10 +112,10 @@ def _cash_before(lines: list[Line]) -> int:
     return lines[0].cash - lines[0].amount
 
 
-class CommonActivityHandlers(ActivityHandlers):
+class PartitionedActivityHandlers(ActivityHandlers):
     """Activities in the order of their times. Within a microsecond the fills come first."""
 
-    _lookup: CommonLookup
+    _lookup: PartitionedLookup
 
     def _rank(self, time_ns: int, seq: int, is_other: bool) -> tuple[int, ...]:
         return time_ns // 1_000, is_other, partition_of(seq), seq
@@ -134,7 +134,7 @@ class CommonActivityHandlers(ActivityHandlers):
         return (own, other) if is_fill else (other, own)
 
 
-class CommonConfirmationHandlers(ConfirmationHandlers):
+class PartitionedConfirmationHandlers(ConfirmationHandlers):
     """Each post-trade process has the records of its partition."""
 
     def __init__(self, links: Links) -> None:
@@ -168,7 +168,7 @@ class CommonConfirmationHandlers(ConfirmationHandlers):
         return await self._of[self._links[HOME]].statement(call)
 
 
-class CommonFeeHandlers(FeeHandlers):
+class PartitionedFeeHandlers(FeeHandlers):
     """The rates are common, and each partition counts its own fees."""
 
     def __init__(self, links: Links) -> None:
@@ -184,7 +184,7 @@ class CommonFeeHandlers(FeeHandlers):
         return parts[HOME]._replace(**sums)
 
 
-class CommonAllocationHandlers(AllocationHandlers):
+class PartitionedAllocationHandlers(AllocationHandlers):
     """An allocation has one instrument, and so one partition."""
 
     def __init__(self, links: Links) -> None:

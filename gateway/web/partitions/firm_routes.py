@@ -17,7 +17,7 @@ _TOTALS: Final = ("cash", "equity", "day_result", "calls")
 Row = dict[str, Any]
 
 
-class CommonFirmHandlers(FirmHandlers):
+class PartitionedFirmHandlers(FirmHandlers):
     """A view needs all partitions. The kill switch needs only one."""
 
     def __init__(self, links: Links) -> None:

@@ -54,7 +54,7 @@ def summed(parts: Sequence[AccountReported], *, is_whole: bool = True) -> Accoun
     )
 
 
-class CommonLookup(Lookup):
+class PartitionedLookup(Lookup):
     """Asks the Lookup of one partition, or merges those of all."""
 
     def __init__(self, links: Links) -> None:

@@ -45,7 +45,7 @@ class _Names(InstrumentNames):
         }
 
 
-class CommonInstruments(Instruments):
+class PartitionedInstruments(Instruments):
     """The last known instruments of a partition stay while it is away."""
 
     def __init__(self, links: Links, names_of_file: Mapping[str, str]) -> None:
@@ -90,10 +90,10 @@ async def _ask(link: Link, *request: Any) -> Any:
     return await link.ask(request)
 
 
-class CommonFacts(Facts):
+class PartitionedFacts(Facts):
     """Each method raises ApiError unless all partitions that it needs answer."""
 
-    def __init__(self, links: Links, instruments: CommonInstruments) -> None:
+    def __init__(self, links: Links, instruments: PartitionedInstruments) -> None:
         super().__init__(links[HOME].ask, instruments)
         self._links = links
         self._of = {x: Facts(x.ask, instruments.of_partitions[x.number]) for x in links}
@@ -117,7 +117,7 @@ class CommonFacts(Facts):
         return {symbol: found[symbol] for symbol in symbols if symbol in found}
 
 
-class CommonMarketData(MarketData):
+class PartitionedMarketData(MarketData):
     """Passes each request and subscription to the client of its partition. Home has the indices."""
 
     def __init__(self, links: Links) -> None:

@@ -21,7 +21,7 @@ from gateway.web.alpaca.ticks import TickHandlers
 from gateway.web.page.status import ExchangeStatus
 from gateway.web.page.trading_status import TradingStatus, TradingStatusHandlers
 from gateway.web.partitions.links import Link, Links, away, from_all, lacks
-from gateway.web.partitions.market import CommonInstruments, Json, page_by_symbol
+from gateway.web.partitions.market import Json, PartitionedInstruments, page_by_symbol
 from gateway.web.v1.days import DayHandlers
 from gateway.web.v1.market import BookList, HistoryList, MarketHandlers, QuoteList
 from gateway.web.v1.models import InstrumentAnswer
@@ -72,7 +72,7 @@ class PartitionedStatus(TradingStatus, kw_only=True):
 
 
 async def list_instruments(
-    links: Links, handlers: MarketHandlers, instruments: CommonInstruments, call: Call
+    links: Links, handlers: MarketHandlers, instruments: PartitionedInstruments, call: Call
 ) -> PlacedInstrumentList:
     """GET /v1/instruments."""
     _, missing = await instruments.by_partition(fresh_s=0.5)
@@ -83,7 +83,7 @@ async def list_instruments(
     return PlacedInstrumentList(rows, lacks(missing))
 
 
-class CommonStatusHandlers(TradingStatusHandlers):
+class PartitionedStatusHandlers(TradingStatusHandlers):
     """The page's banners and its status view."""
 
     def __init__(self, links: Links, nodes: Sequence[Mapping[int, Address]]) -> None:
@@ -131,7 +131,7 @@ class CommonStatusHandlers(TradingStatusHandlers):
         return [row for rows in await from_all(own, ask) for row in rows]
 
 
-class CommonTickHandlers(TickHandlers):
+class PartitionedTickHandlers(TickHandlers):
     """Past trades and quotes from the post-trade process of each instrument."""
 
     def __init__(self, links: Links, dates: Dates, currency: Currency) -> None:
@@ -150,7 +150,7 @@ class CommonTickHandlers(TickHandlers):
         return msgspec.json.encode(page)
 
 
-class CommonDayHandlers(DayHandlers):
+class PartitionedDayHandlers(DayHandlers):
     """A day has the files of all partitions. Those of partition 1 start with `partition-1-`."""
 
     def __init__(self, links: Links, bytes_per_s: int) -> None:

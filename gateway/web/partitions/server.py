@@ -33,12 +33,16 @@ from gateway.web.market_data import MarketData
 from gateway.web.old_lists import OldLists
 from gateway.web.partitions import account_routes as of_account
 from gateway.web.partitions import market_routes as of_market
-from gateway.web.partitions.firm_routes import CommonFirmHandlers
+from gateway.web.partitions.firm_routes import PartitionedFirmHandlers
 from gateway.web.partitions.links import Link, Links, PartitionEntry
-from gateway.web.partitions.lookup import CommonLookup
-from gateway.web.partitions.market import CommonFacts, CommonInstruments, CommonMarketData
-from gateway.web.partitions.stream import CommonStream
-from gateway.web.partitions.trading import CommonTrading
+from gateway.web.partitions.lookup import PartitionedLookup
+from gateway.web.partitions.market import (
+    PartitionedFacts,
+    PartitionedInstruments,
+    PartitionedMarketData,
+)
+from gateway.web.partitions.stream import PartitionedStream
+from gateway.web.partitions.trading import PartitionedTrading
 from gateway.web.post_trade import PostTrade
 from gateway.web.server import WebGateway, WebSite
 from gateway.web.settings import PartitionSettings, WebGatewaySettings
@@ -60,10 +64,10 @@ _WITH_POSITIONS: Final = (
 logger = logging.getLogger(__name__)
 
 
-class CommonWebGateway(WebGateway):
+class PartitionedWebGateway(WebGateway):
     """Users, logins and the end of access (gateway/cut_off.py) depend on home alone."""
 
-    _site: CommonWebSite
+    _site: PartitionedWebSite
 
     def __init__(
         self,
@@ -83,8 +87,8 @@ class CommonWebGateway(WebGateway):
     def _needs_every_tick(self) -> bool:
         return True  # the outage of each partition counts ticks
 
-    def _new_site(self) -> CommonWebSite:
-        return CommonWebSite(self.settings, self._new_cluster, self._threads, self._further)
+    def _new_site(self) -> PartitionedWebSite:
+        return PartitionedWebSite(self.settings, self._new_cluster, self._threads, self._further)
 
     async def _prepare(self, cluster: ClusterClient) -> None:
         self._opening = [asyncio.create_task(self._open_link(x)) for x in self._site.further]
@@ -166,12 +170,12 @@ class CommonWebGateway(WebGateway):
             await self._site.close_links()
 
 
-class CommonWebSite(WebSite):
+class PartitionedWebSite(WebSite):
     """The handlers of one partition, above a layer that routes and merges."""
 
     entry: PartitionEntry
-    instruments: CommonInstruments
-    _stream_type = CommonStream
+    instruments: PartitionedInstruments
+    _stream_type = PartitionedStream
 
     def __init__(
         self,
@@ -186,17 +190,24 @@ class CommonWebSite(WebSite):
     def _new_entry(self, journal: Journal, connect: Callable[..., ClusterClient]) -> PartitionEntry:
         return PartitionEntry(HOME, journal, connect)
 
-    def _new_sources(self) -> tuple[CommonTrading, MarketData, CommonInstruments, CommonFacts]:
+    def _new_sources(
+        self,
+    ) -> tuple[PartitionedTrading, MarketData, PartitionedInstruments, PartitionedFacts]:
         settings, feed = self.settings, MarketData(self.settings.marketdata)
         home = Link(self.entry, self.accounts, self._old_lists, self._post_trade, feed)
         self.further = [self._new_link(n, own) for n, own in enumerate(settings.partitions, 1)]
         self.links = links = Links([home, *self.further])
-        self._lookup = CommonLookup(links)
+        self._lookup = PartitionedLookup(links)
         nodes = [settings.nodes, *(each.nodes for each in settings.partitions)]
-        self._statuses = of_market.CommonStatusHandlers(links, nodes)
-        instruments = CommonInstruments(links, settings.company_names)
-        trading = CommonTrading(links, self._lookup)
-        return trading, CommonMarketData(links), instruments, CommonFacts(links, instruments)
+        self._statuses = of_market.PartitionedStatusHandlers(links, nodes)
+        instruments = PartitionedInstruments(links, settings.company_names)
+        trading = PartitionedTrading(links, self._lookup)
+        return (
+            trading,
+            PartitionedMarketData(links),
+            instruments,
+            PartitionedFacts(links, instruments),
+        )
 
     def _new_link(self, number: int, own: PartitionSettings) -> Link:
         make_folder(own.data_dir)
@@ -223,15 +234,15 @@ class CommonWebSite(WebSite):
         links, lookup, dates = self.links, self._lookup, self.dates
         post_trades = [each.post_trade for each in links]
         handlers = (
-            of_account.CommonStatementHandlers(links, lookup, dates),
-            of_account.CommonActivityHandlers(lookup, dates),
-            of_account.CommonConfirmationHandlers(links),
-            of_account.CommonFeeHandlers(links),
-            of_account.CommonAllocationHandlers(links),
-            of_market.CommonTickHandlers(links, dates, Currency(self._ask_node, dates, UTC)),
-            of_market.CommonDayHandlers(links, self.settings.download_bytes_per_s),
+            of_account.PartitionedStatementHandlers(links, lookup, dates),
+            of_account.PartitionedActivityHandlers(lookup, dates),
+            of_account.PartitionedConfirmationHandlers(links),
+            of_account.PartitionedFeeHandlers(links),
+            of_account.PartitionedAllocationHandlers(links),
+            of_market.PartitionedTickHandlers(links, dates, Currency(self._ask_node, dates, UTC)),
+            of_market.PartitionedDayHandlers(links, self.settings.download_bytes_per_s),
             PortfolioHistoryHandlers(lookup, self._facts, post_trades, dates),
-            CommonFirmHandlers(links),
+            PartitionedFirmHandlers(links),
             self._statuses,
         )
         every = (*super()._routes(), *(route for each in handlers for route in each.routes()))

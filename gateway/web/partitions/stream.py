@@ -38,7 +38,7 @@ class _Subscription(Subscription, forbid_unknown_fields=True):
 _decode: Final = msgspec.json.Decoder(_Subscription).decode
 
 
-class CommonStream(Stream):
+class PartitionedStream(Stream):
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._calls: dict[str, dict[UpdateFeed, MarginCall]] = {}

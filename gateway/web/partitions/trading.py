@@ -18,7 +18,7 @@ from gateway.web.trading import Canceled, Entered, OrderChange, OrderRequest, Tr
 from matching.types import DAY
 
 
-class CommonTrading(Trading):
+class PartitionedTrading(Trading):
     """Passes each request to the Trading of one partition, or of all."""
 
     def __init__(self, links: Links, lookup: Lookup) -> None:

@@ -219,7 +219,7 @@ class V2Member(WebMember, V2Trader):
     pass
 
 
-class MergedOrderStream(OrderStream):
+class PartitionedOrderStream(OrderStream):
     """Its position has a number for each partition."""
 
     world: Partitioned
@@ -241,7 +241,7 @@ class MergedOrderStream(OrderStream):
         return seen, expected
 
 
-class MergedTradeUpdates(TradeUpdates):
+class PartitionedTradeUpdates(TradeUpdates):
     """It cannot resume, so it starts while nobody trades, and has no earlier events."""
 
     world: Partitioned
@@ -272,10 +272,10 @@ def members_of(world: Partitioned) -> list[Client]:
         V1Member(world, "ann1", "ACC1"),
         V2Member(world, "ann2", "ACC1"),
         V1Member(world, "bob1", "ACC2"),
-        *(MergedOrderStream(world, account) for account in USERS),
+        *(PartitionedOrderStream(world, account) for account in USERS),
     ]
 
 
 def streams_of(world: Partitioned) -> list[Client]:
     """They must stay open, which they cannot through a restore."""
-    return [MergedTradeUpdates(world, "ACC1"), *map(Ticks, world.parts)]
+    return [PartitionedTradeUpdates(world, "ACC1"), *map(Ticks, world.parts)]

@@ -91,7 +91,7 @@ class Partition(World):
         await admin.submit_operator_command(addresses, command, operator="operator")
 
 
-class MergedTruth(Truth):
+class PartitionedTruth(Truth):
     """The orders of all partitions, in the order of their times."""
 
     def __init__(self, parts: Sequence[Partition]) -> None:
@@ -129,7 +129,7 @@ class Partitioned(World):
         self.folder, self.symbols = folder, list(SYMBOLS)
         self.parts = [Partition(self, each, folder) for each in config.all_partitions()]
         self.exchange.partitions[1:] = [each.exchange for each in self.parts[1:]]
-        self.truth = MergedTruth(self.parts)
+        self.truth = PartitionedTruth(self.parts)
         self.is_in_doubt = False
         """Whether a restore may undo the requests that are sent now."""
         self.doubtful: set[str] = set()

@@ -36,7 +36,7 @@ static bool is_opening(PyObject *frame)
 
 /* False for an entry that changes the rules, the clients or the cluster, follows a gap in the
  * numbers of events, or cannot be read, and for a service without compiled code. */
-bool read_entry(Steady *way, int64_t index, Entry *entry)
+bool read_entry(FastPath *way, int64_t index, Entry *entry)
 {
     PyObject *logged = entry_at(way, index);
     Text command = logged ? text_of_bytes(PyTuple_GET_ITEM(logged, 0)) : NO_TEXT;
@@ -71,7 +71,7 @@ bool read_entry(Steady *way, int64_t index, Entry *entry)
 /* --- the replica --- */
 
 /* The record of a client, if it is that of this incarnation. */
-static PyObject *record_of(const Steady *way, PyObject *client_id, PyObject *incarnation)
+static PyObject *record_of(const FastPath *way, PyObject *client_id, PyObject *incarnation)
 {
     PyObject *record = PyDict_GetItem(MY(Replica, clients), client_id);
     PyObject *current = record ? OF(record, ClientRecord, incarnation) : NULL;
@@ -79,7 +79,7 @@ static PyObject *record_of(const Steady *way, PyObject *client_id, PyObject *inc
 }
 
 /* Replica._take_new, for a frame whose commands are exactly the next ones of its client. */
-static bool take_all_as_new(Steady *way, PyObject *frame, int64_t count)
+static bool take_all_as_new(FastPath *way, PyObject *frame, int64_t count)
 {
     PyObject *client_id = OF(frame, ClientFrame, client_id), *clients = MY(Replica, clients);
     if (PyUnicode_GET_LENGTH(client_id) == 0)
@@ -98,7 +98,7 @@ static bool take_all_as_new(Steady *way, PyObject *frame, int64_t count)
 }
 
 /* Replica.apply. With `costs_ns` it measures each frame, from `cpu_ns` on. */
-static PyObject *apply_frames(Steady *way, const Entry *entry, int64_t *costs_ns, int64_t cpu_ns)
+static PyObject *apply_frames(FastPath *way, const Entry *entry, int64_t *costs_ns, int64_t cpu_ns)
 {
     PyObject *events = INSTANCE(PackedEvents), *now_ns = WHOLE(entry->time_ns);
     int64_t first_event_seq = whole(MY(Replica, next_event_seq));
@@ -134,7 +134,7 @@ static const Events *events_of(PyObject *batch)
     return (const Events *)OF(batch, AppliedBatch, events);
 }
 
-static PyObject *stored_record(Steady *way, PyObject *batch)
+static PyObject *stored_record(FastPath *way, PyObject *batch)
 {
     size_t count = events_of(batch)->count;
     uint8_t array[LONGEST_HEAD];
@@ -153,7 +153,7 @@ static PyObject *stored_record(Steady *way, PyObject *batch)
 }
 
 /* Drop the oldest records in memory, beyond (records, events, bytes). */
-static void forget_old_records(Steady *way)
+static void forget_old_records(FastPath *way)
 {
     PyObject *recent = MY(EventStore, _recent), *limits = MY(EventStore, _recent_limits);
     int64_t oldest = whole(MY(EventStore, next_event_seq)) - whole(PyTuple_GET_ITEM(limits, 1));
@@ -169,7 +169,7 @@ static void forget_old_records(Steady *way)
 }
 
 /* EventStore.append */
-static void store_events(Steady *way, PyObject *batch)
+static void store_events(FastPath *way, PyObject *batch)
 {
     int64_t count = (int64_t)events_of(batch)->count;
     if (count > way->events_per_record) {
@@ -198,7 +198,7 @@ static void store_events(Steady *way, PyObject *batch)
 /* --- the applier --- */
 
 /* NodeTrace.select */
-static PyObject *sampled_commands(Steady *way, PyObject *frames, PyObject *time_ns)
+static PyObject *sampled_commands(FastPath *way, PyObject *frames, PyObject *time_ns)
 {
     PyObject *trace = MY(Applier, _trace), *clients = MY(Replica, clients);
     for (Py_ssize_t i = 0; trace != Py_None && i < PyTuple_GET_SIZE(frames); i++) {
@@ -218,7 +218,7 @@ typedef struct {
 } Times;
 
 /* Applier.apply, after the replica. Returns the time of its end. */
-static double store_and_sink(Steady *way, const Entry *entry, PyObject *batch, Times times)
+static double store_and_sink(FastPath *way, const Entry *entry, PyObject *batch, Times times)
 {
     PyObject *time_ns = OF(batch, AppliedBatch, time_ns), *sink;
     PyObject *sampled = sampled_commands(way, entry->frames, time_ns);
@@ -241,7 +241,7 @@ static double store_and_sink(Steady *way, const Entry *entry, PyObject *batch, T
 /* --- the clients --- */
 
 /* EventStream.send_live. `events` is empty for a client that only gets an answer. */
-static void send_live(Steady *way, PyObject *stream, PyObject *batch, PyObject *events)
+static void send_live(FastPath *way, PyObject *stream, PyObject *batch, PyObject *events)
 {
     if (!is_true(OF(stream, EventStream, _is_live)))
         return;
@@ -267,7 +267,7 @@ static void send_live(Steady *way, PyObject *stream, PyObject *batch, PyObject *
 
 /* Add the streams of a frame's client to `concerned`. False unless each of its connections is
  * served, and in the current incarnation. */
-static bool add_answered(Steady *way, PyObject *frame, PyObject *concerned)
+static bool add_answered(FastPath *way, PyObject *frame, PyObject *concerned)
 {
     PyObject *client_id = OF(frame, ClientFrame, client_id), *connection;
     PyObject *connections = PyDict_GetItem(MY(ClientSlots, _by_name), client_id);
@@ -284,7 +284,7 @@ static bool add_answered(Steady *way, PyObject *frame, PyObject *concerned)
 }
 
 /* ClientPort.publish */
-static void publish(Steady *way, PyObject *frames, PyObject *batch)
+static void publish(FastPath *way, PyObject *frames, PyObject *batch)
 {
     PyObject *concerned =
         SEND(OF(batch, AppliedBatch, events), deliver, OF(batch, AppliedBatch, first_event_seq),
@@ -308,7 +308,7 @@ static void publish(Steady *way, PyObject *frames, PyObject *batch)
 }
 
 /* Whether Leadership.continue_service has something to do. */
-static bool service_continues(Steady *way, PyObject *time_ns)
+static bool service_continues(FastPath *way, PyObject *time_ns)
 {
     return SEND(way->service, urgent_command, time_ns) != Py_None ||
            SEND(way->service, continuation) != Py_None || MY(ServiceTimer, _timer) != Py_None ||
@@ -316,7 +316,7 @@ static bool service_continues(Steady *way, PyObject *time_ns)
 }
 
 /* Leadership.apply_and_publish */
-static void apply_and_publish(Steady *way, const Entry *entry, double begun_s)
+static void apply_and_publish(FastPath *way, const Entry *entry, double begun_s)
 {
     Times times = {real(MY(Leadership, _counted_proposed_s)), real(MY(Leadership, _counted_s)),
                    begun_s};
@@ -343,7 +343,7 @@ static void apply_and_publish(Steady *way, const Entry *entry, double begun_s)
 }
 
 /* NodeCore._apply */
-void apply_entry(Steady *way, const Entry *entry)
+void apply_entry(FastPath *way, const Entry *entry)
 {
     double begun_s = read_clock(way, way->monotonic);
     if (is_leader(way))

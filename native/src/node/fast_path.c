@@ -1,4 +1,4 @@
-/* The object of the steady way, and the calls by which Python enters it. native/core.pyi and
+/* The object of the fast path, and the calls by which Python enters it. native/core.pyi and
  * cluster/fast_path.py have their contracts. */
 #include "fast_path.h"
 
@@ -11,7 +11,7 @@ enum { FRAMES_AT_ONCE = 64 };
 
 /* --- the start and the end of each call --- */
 
-static void release(Steady *way, size_t held_count)
+static void release(FastPath *way, size_t held_count)
 {
     while (way->held_count > held_count) {
         PyObject *object = way->held[--way->held_count];
@@ -21,7 +21,7 @@ static void release(Steady *way, size_t held_count)
 
 /* Stop the node if Python has raised, and release what was held since `held_count`. Returns a new
  * reference to `result`, or NULL for an exception that no handler is meant to catch. */
-static PyObject *leave(Steady *way, size_t held_count, PyObject *result)
+static PyObject *leave(FastPath *way, size_t held_count, PyObject *result)
 {
     if (has_raised() && PyErr_ExceptionMatches(PyExc_Exception)) {
         PyObject *error = catch_exception(way);
@@ -39,7 +39,7 @@ static PyObject *flag(bool value)
 
 /* --- messages --- */
 
-static bool take_from_peer(Steady *way, PyObject *peer, PyObject *epoch, Text body)
+static bool take_from_peer(FastPath *way, PyObject *peer, PyObject *epoch, Text body)
 {
     AppendEntries entries;
     Acknowledgement answer;
@@ -51,7 +51,7 @@ static bool take_from_peer(Steady *way, PyObject *peer, PyObject *epoch, Text bo
     return read_append_entries(body, &entries) && take_next_entry(way, peer, &entries);
 }
 
-static bool take_from_client(Steady *way, PyObject *connection, Text body)
+static bool take_from_client(FastPath *way, PyObject *connection, Text body)
 {
     Submission message;
     return way->is_open && !has_raised() && read_submission(body, &message) &&
@@ -72,7 +72,7 @@ static Text behind(Text data, Text body)
     return (Text){body.at + body.size, data.size - LENGTH_BYTES - body.size};
 }
 
-static PyObject *rest_of(Steady *way, PyObject *data, Text rest)
+static PyObject *rest_of(FastPath *way, PyObject *data, Text rest)
 {
     return rest.size == text_of_bytes(data).size ? data : BYTES(rest.at, (Py_ssize_t)rest.size);
 }
@@ -87,7 +87,7 @@ static bool are_valid(PyObject *const *args, Py_ssize_t count, Py_ssize_t expect
     return false;
 }
 
-static PyObject *steady_peer_data(Steady *way, PyObject *const *args, Py_ssize_t count)
+static PyObject *steady_peer_data(FastPath *way, PyObject *const *args, Py_ssize_t count)
 {
     if (!are_valid(args, count, 2, node_layout._Link))
         return NULL;
@@ -104,7 +104,7 @@ static PyObject *steady_peer_data(Steady *way, PyObject *const *args, Py_ssize_t
     return leave(way, held_count, rest_of(way, args[1], data));
 }
 
-static PyObject *steady_peer_frame(Steady *way, PyObject *const *args, Py_ssize_t count)
+static PyObject *steady_peer_frame(FastPath *way, PyObject *const *args, Py_ssize_t count)
 {
     if (!are_valid(args, count, 3, &PyLong_Type))
         return NULL;
@@ -113,7 +113,7 @@ static PyObject *steady_peer_frame(Steady *way, PyObject *const *args, Py_ssize_
     return leave(way, held_count, flag(is_taken));
 }
 
-static PyObject *steady_client_data(Steady *way, PyObject *const *args, Py_ssize_t count)
+static PyObject *steady_client_data(FastPath *way, PyObject *const *args, Py_ssize_t count)
 {
     if (!are_valid(args, count, 2, node_layout.ClientConnection))
         return NULL;
@@ -136,7 +136,7 @@ static PyObject *steady_client_data(Steady *way, PyObject *const *args, Py_ssize
     return leave(way, held_count, rest_of(way, args[1], data));
 }
 
-static PyObject *steady_client_frame(Steady *way, PyObject *const *args, Py_ssize_t count)
+static PyObject *steady_client_frame(FastPath *way, PyObject *const *args, Py_ssize_t count)
 {
     if (!are_valid(args, count, 2, node_layout.ClientConnection))
         return NULL;
@@ -147,7 +147,7 @@ static PyObject *steady_client_frame(Steady *way, PyObject *const *args, Py_ssiz
     return leave(way, held_count, flag(is_taken));
 }
 
-static PyObject *steady_propose_turn(Steady *way, PyObject *Py_UNUSED(none))
+static PyObject *steady_propose_turn(FastPath *way, PyObject *Py_UNUSED(none))
 {
     size_t held_count = way->held_count;
     set_flag(&MY(Leadership, _propose_scheduled), false);
@@ -157,7 +157,7 @@ static PyObject *steady_propose_turn(Steady *way, PyObject *Py_UNUSED(none))
 
 /* --- flushes --- */
 
-static PyObject *steady_flushed(Steady *way, PyObject *job)
+static PyObject *steady_flushed(FastPath *way, PyObject *job)
 {
     size_t held_count = way->held_count;
     bool is_taken = IS_A(job, FlushJob) && take_flush(way, job);
@@ -165,7 +165,7 @@ static PyObject *steady_flushed(Steady *way, PyObject *job)
 }
 
 /* Unlike the other calls, it raises what Python has raised. */
-static PyObject *steady_write(Steady *way, PyObject *job)
+static PyObject *steady_write(FastPath *way, PyObject *job)
 {
     if (job == Py_None || job != MY(Journal, _running) || !only_writes(way, job))
         return PyErr_Format(PyExc_ValueError, "this is not the running flush, or it needs a file");
@@ -177,7 +177,7 @@ static PyObject *steady_write(Steady *way, PyObject *job)
 
 /* --- the object --- */
 
-static PyObject *steady_open(Steady *way, PyObject *Py_UNUSED(none))
+static PyObject *steady_open(FastPath *way, PyObject *Py_UNUSED(none))
 {
     PyObject *core = MY(Consensus, _core), *timer = MY(Consensus, _timer);
     if (!IS_A(core, RaftCore) || !IS_A(timer, ElectionTimer))
@@ -188,7 +188,7 @@ static PyObject *steady_open(Steady *way, PyObject *Py_UNUSED(none))
     Py_RETURN_NONE;
 }
 
-static PyObject *steady_close(Steady *way, PyObject *Py_UNUSED(none))
+static PyObject *steady_close(FastPath *way, PyObject *Py_UNUSED(none))
 {
     way->is_open = false;
     Py_RETURN_NONE;
@@ -220,7 +220,7 @@ static PyObject *given(PyObject *keywords, const char *name, PyTypeObject *class
     PyObject *value = PyDict_GetItemString(keywords, name);
     if (value && PyObject_TypeCheck(value, class))
         return value;
-    PyErr_Format(PyExc_TypeError, "the steady way needs %s, a %s", name, class->tp_name);
+    PyErr_Format(PyExc_TypeError, "the fast path needs %s, a %s", name, class->tp_name);
     return Py_None;
 }
 
@@ -228,7 +228,7 @@ static PyObject *steady_new(PyTypeObject *class, PyObject *Py_UNUSED(args), PyOb
 {
     if (keywords == NULL || node_layout.Consensus == NULL)
         return PyErr_Format(PyExc_TypeError, "call learn_classes first, and give keywords");
-    Steady *way = allocated(class->tp_alloc(class, 0));
+    FastPath *way = allocated(class->tp_alloc(class, 0));
 #define X(Class) way->Class = Py_NewRef(given(keywords, #Class, node_layout.Class));
     PARTS(X)
 #undef X
@@ -253,7 +253,7 @@ static PyObject *steady_new(PyTypeObject *class, PyObject *Py_UNUSED(args), PyOb
 }
 
 /* The way needs no tp_clear: each of its cycles passes through a part. */
-static int steady_traverse(Steady *way, visitproc visit, void *arg)
+static int steady_traverse(FastPath *way, visitproc visit, void *arg)
 {
 #define X(name) Py_VISIT(way->name);
     PARTS(X)
@@ -262,7 +262,7 @@ static int steady_traverse(Steady *way, visitproc visit, void *arg)
     return 0;
 }
 
-static void steady_dealloc(Steady *way)
+static void steady_dealloc(FastPath *way)
 {
     PyObject_GC_UnTrack(way);
 #define X(name) Py_DECREF(way->name);
@@ -274,17 +274,17 @@ static void steady_dealloc(Steady *way)
 }
 
 // clang-format off
-static PyTypeObject SteadyType = {
+static PyTypeObject FastPathType = {
     PyVarObject_HEAD_INIT(NULL, 0)
-    .tp_name = "native.core.Steady",
-    .tp_basicsize = sizeof(Steady),
+    .tp_name = "native.core.FastPath",
+    .tp_basicsize = sizeof(FastPath),
     .tp_flags = Py_TPFLAGS_DEFAULT | Py_TPFLAGS_HAVE_GC,
     .tp_new = steady_new,
     .tp_traverse = (traverseproc)steady_traverse,
     .tp_dealloc = (destructor)steady_dealloc,
     .tp_members = (PyMemberDef[]){
-        {"is_open", T_BOOL, offsetof(Steady, is_open), READONLY, NULL},
-        {"entries", T_ULONGLONG, offsetof(Steady, entries), READONLY, NULL},
+        {"is_open", T_BOOL, offsetof(FastPath, is_open), READONLY, NULL},
+        {"entries", T_ULONGLONG, offsetof(FastPath, entries), READONLY, NULL},
         {0},
     },
     .tp_methods = (PyMethodDef[]){
@@ -303,7 +303,7 @@ static PyTypeObject SteadyType = {
 };
 // clang-format on
 
-bool add_steady(PyObject *module)
+bool add_fast_path(PyObject *module)
 {
     PyObject *slots = allocated(PyList_New(0));
 #define X(Class, name) #Class, #name,
@@ -314,5 +314,5 @@ bool add_steady(PyObject *module)
     Py_SETREF(slots, allocated(PyList_AsTuple(slots)));
     bool ok = PyModule_AddObjectRef(module, "NODE_SLOTS", slots) == 0;
     Py_DECREF(slots);
-    return ok && PyModule_AddType(module, &SteadyType) == 0;
+    return ok && PyModule_AddType(module, &FastPathType) == 0;
 }

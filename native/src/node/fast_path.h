@@ -1,13 +1,13 @@
-/* The steady way of a batch through a node: read, validate, append, send, sync, acknowledge,
+/* The fast path of a batch through a node: read, validate, append, send, sync, acknowledge,
  * commit, apply, store, publish. docs/internals/compiled-core.md follows one batch through it.
  *
- *   fast_path.c          the object, and the calls by which Python enters it
- *   wire.c     the three messages that it reads, and the two that it writes
- *   queue.c    leader: commands wait, and become a batch
- *   raft.c     entries go to the followers, and are acknowledged and committed
- *   journal.c  records and flushes
- *   apply.c    replica, event store, sinks, and the frames of the clients
- *   shell.c    all that leaves the object: clocks, timers, sockets and the disk
+ *   fast_path.c     the object, and the calls by which Python enters it
+ *   wire.c          the three messages that it reads, and the two that it writes
+ *   queue.c         leader: commands wait, and become a batch
+ *   raft.c          entries go to the followers, and are acknowledged and committed
+ *   journal.c       records and flushes
+ *   apply.c         replica, event store, sinks, and the frames of the clients
+ *   shell.c         all that leaves the object: clocks, timers, sockets and the disk
  *
  * The way keeps no copy of a node's state. It reads and writes the slots of the Python objects, so
  * either side can continue where the other has stopped. Each function names its reference in
@@ -161,10 +161,10 @@ typedef struct {
 #undef X
     size_t edge_count;
     double edges_s[TIMING_EDGES_MAX];
-} Steady;
+} FastPath;
 
-/* Adds the class Steady, and NODE_SLOTS. */
-bool add_steady(PyObject *module);
+/* Adds the class FastPath, and NODE_SLOTS. */
+bool add_fast_path(PyObject *module);
 
 /* --- fields --- */
 
@@ -234,7 +234,7 @@ static inline void set_real(PyObject **field, double value)
  * and nothing is sent or written. The exception then stops the node. */
 
 /* Takes over the reference. NULL, the result of a call that has raised, becomes None. */
-static inline PyObject *hold(Steady *way, PyObject *object)
+static inline PyObject *hold(FastPath *way, PyObject *object)
 {
     if (unlikely(object == NULL))
         return Py_None;
@@ -247,9 +247,9 @@ static inline bool has_raised(void)
     return unlikely(PyErr_Occurred() != NULL);
 }
 
-PyObject *invoke_function(Steady *way, PyObject *function, PyObject **arguments, size_t count);
-PyObject *invoke_method(Steady *way, PyObject *name, PyObject **arguments, size_t count);
-PyObject *make_tuple(Steady *way, PyTypeObject *class, PyObject **items, size_t count);
+PyObject *invoke_function(FastPath *way, PyObject *function, PyObject **arguments, size_t count);
+PyObject *invoke_method(FastPath *way, PyObject *name, PyObject **arguments, size_t count);
+PyObject *make_tuple(FastPath *way, PyTypeObject *class, PyObject **items, size_t count);
 
 #define LISTED(...)                                                                                \
     (PyObject *[]){__VA_ARGS__}, sizeof((PyObject *[]){__VA_ARGS__}) / sizeof(void *)
@@ -272,7 +272,7 @@ PyObject *make_tuple(Steady *way, PyTypeObject *class, PyObject **items, size_t 
     hold(way, allocated(PyBytes_FromStringAndSize((const char *)(start), size)))
 
 /* The items of a deque or a set as a list. */
-static inline PyObject *list_of(Steady *way, PyObject *items)
+static inline PyObject *list_of(FastPath *way, PyObject *items)
 {
     return hold(way, allocated(has_raised() ? PyList_New(0) : PySequence_List(items)));
 }
@@ -325,53 +325,53 @@ typedef struct {
 bool read_append_entries(Text body, AppendEntries *message);
 bool read_acknowledgement(Text body, Acknowledgement *message);
 bool read_submission(Text body, Submission *message);
-PyObject *append_entries_frame(Steady *way, const AppendEntries *message);
-PyObject *acknowledgement_frame(Steady *way, const Acknowledgement *message);
+PyObject *append_entries_frame(FastPath *way, const AppendEntries *message);
+PyObject *acknowledgement_frame(FastPath *way, const Acknowledgement *message);
 
 /* --- queue.c --- */
 
-bool take_submission(Steady *way, PyObject *connection, const Submission *message);
-void propose_soon(Steady *way);
-void propose_next(Steady *way);
-void batch_committed(Steady *way);
-bool may_take_long(Steady *way);
-void learn_costs(Steady *way, PyObject *frames, const int64_t *costs_ns, int64_t total_ns);
-void log_reached(Steady *way, int64_t time_ns);
+bool take_submission(FastPath *way, PyObject *connection, const Submission *message);
+void propose_soon(FastPath *way);
+void propose_next(FastPath *way);
+void batch_committed(FastPath *way);
+bool may_take_long(FastPath *way);
+void learn_costs(FastPath *way, PyObject *frames, const int64_t *costs_ns, int64_t total_ns);
+void log_reached(FastPath *way, int64_t time_ns);
 
 /* --- raft.c --- */
 
 enum { FOLLOWER = 0, LEADER = 2 };
 
-static inline bool is_leader(const Steady *way)
+static inline bool is_leader(const FastPath *way)
 {
     return whole(RAFT(raftState)) == LEADER;
 }
 
-bool take_next_entry(Steady *way, PyObject *peer, const AppendEntries *message);
-bool take_acknowledgement(Steady *way, PyObject *peer, int64_t epoch,
+bool take_next_entry(FastPath *way, PyObject *peer, const AppendEntries *message);
+bool take_acknowledgement(FastPath *way, PyObject *peer, int64_t epoch,
                           const Acknowledgement *message);
-void propose(Steady *way, PyObject *payload);
-void advance(Steady *way);
+void propose(FastPath *way, PyObject *payload);
+void advance(FastPath *way);
 
 /* --- journal.c --- */
 
 enum { RECORD_BYTES = 25, MARK_BYTES = RECORD_BYTES + 8 };
 
-static inline int64_t last_index(const Steady *way)
+static inline int64_t last_index(const FastPath *way)
 {
     return whole(MY(Journal, first_index)) + PyList_GET_SIZE(MY(Journal, _entries)) - 1;
 }
 
-PyObject *entry_at(const Steady *way, int64_t index);
-int64_t term_at(const Steady *way, int64_t index);
-void add_entry(Steady *way, PyObject *command, int64_t index, int64_t term);
-PyObject *sync_mark(Steady *way, int64_t offset, int64_t segment_number);
-bool disk_is_idle(const Steady *way);
-bool flush_would_block(const Steady *way);
-void send_when_durable(Steady *way, PyObject *peer, PyObject *epoch, PyObject *frame);
-bool only_writes(const Steady *way, PyObject *job);
-void flush(Steady *way, bool at_once);
-bool take_flush(Steady *way, PyObject *job);
+PyObject *entry_at(const FastPath *way, int64_t index);
+int64_t term_at(const FastPath *way, int64_t index);
+void add_entry(FastPath *way, PyObject *command, int64_t index, int64_t term);
+PyObject *sync_mark(FastPath *way, int64_t offset, int64_t segment_number);
+bool disk_is_idle(const FastPath *way);
+bool flush_would_block(const FastPath *way);
+void send_when_durable(FastPath *way, PyObject *peer, PyObject *epoch, PyObject *frame);
+bool only_writes(const FastPath *way, PyObject *job);
+void flush(FastPath *way, bool at_once);
+bool take_flush(FastPath *way, PyObject *job);
 
 /* --- apply.c --- */
 
@@ -382,21 +382,21 @@ typedef struct {
 } Entry;
 
 size_t count_of_commands(Text commands, Text *shape);
-bool read_entry(Steady *way, int64_t index, Entry *entry);
-void apply_entry(Steady *way, const Entry *entry);
+bool read_entry(FastPath *way, int64_t index, Entry *entry);
+void apply_entry(FastPath *way, const Entry *entry);
 
 /* --- shell.c --- */
 
-double read_clock(Steady *way, PyObject *clock);
-int64_t read_clock_ns(Steady *way, PyObject *clock);
-void add_timing(Steady *way, PyObject *timings, double seconds);
-PyObject *clear_link(Steady *way, PyObject *peer);
-void send_to_peer(Steady *way, PyObject *link, PyObject *frame);
-void send_to_client(Steady *way, PyObject *stream, PyObject *frame);
-void let_others_run(const Steady *way);
-PyObject *catch_exception(Steady *way);
-void write_flush(Steady *way, PyObject *job);
-void run_flush(Steady *way, PyObject *job);
+double read_clock(FastPath *way, PyObject *clock);
+int64_t read_clock_ns(FastPath *way, PyObject *clock);
+void add_timing(FastPath *way, PyObject *timings, double seconds);
+PyObject *clear_link(FastPath *way, PyObject *peer);
+void send_to_peer(FastPath *way, PyObject *link, PyObject *frame);
+void send_to_client(FastPath *way, PyObject *stream, PyObject *frame);
+void let_others_run(const FastPath *way);
+PyObject *catch_exception(FastPath *way);
+void write_flush(FastPath *way, PyObject *job);
+void run_flush(FastPath *way, PyObject *job);
 
 /* The simulation checks each step. No other node has a watch. */
 #define WATCH(step, ...) (way->watch == Py_None ? Py_None : SEND(way->watch, step, ##__VA_ARGS__))

@@ -6,21 +6,21 @@ enum { ENTRY_RECORD = 1, SYNC_MARK_RECORD = 6, COMMIT_RECORD = 7 };
 enum { CRC_BYTES = 4, KIND_INDEX_TERM_BYTES = 17 };
 
 /* (command, index, term), or NULL if the log does not hold it. */
-PyObject *entry_at(const Steady *way, int64_t index)
+PyObject *entry_at(const FastPath *way, int64_t index)
 {
     PyObject *entries = MY(Journal, _entries);
     int64_t place = index - whole(MY(Journal, first_index));
     return place >= 0 && place < PyList_GET_SIZE(entries) ? PyList_GET_ITEM(entries, place) : NULL;
 }
 
-int64_t term_at(const Steady *way, int64_t index)
+int64_t term_at(const FastPath *way, int64_t index)
 {
     PyObject *entry = entry_at(way, index);
     return entry ? whole(PyTuple_GET_ITEM(entry, 2)) : NO_WHOLE;
 }
 
 /* encode_record, with the payload */
-static PyObject *record_of(Steady *way, uint8_t kind, int64_t index, int64_t term, Text payload)
+static PyObject *record_of(FastPath *way, uint8_t kind, int64_t index, int64_t term, Text payload)
 {
     Py_ssize_t size = RECORD_BYTES + (Py_ssize_t)payload.size;
     PyObject *record = BYTES(NULL, size);
@@ -35,20 +35,20 @@ static PyObject *record_of(Steady *way, uint8_t kind, int64_t index, int64_t ter
 }
 
 /* encode_mark */
-PyObject *sync_mark(Steady *way, int64_t offset, int64_t segment_number)
+PyObject *sync_mark(FastPath *way, int64_t offset, int64_t segment_number)
 {
     Text payload = {(const uint8_t *)"SYNCMARK", MARK_BYTES - RECORD_BYTES};
     return record_of(way, SYNC_MARK_RECORD, offset, segment_number, payload);
 }
 
-static void refuse_after_failure(Steady *way)
+static void refuse_after_failure(FastPath *way)
 {
     if (MY(Journal, _failure) != Py_None)
         SEND(way->Journal, _refuse_after_failure);
 }
 
 /* Journal._note */
-static void note(Steady *way, uint8_t kind, int64_t index, int64_t term, Text payload)
+static void note(FastPath *way, uint8_t kind, int64_t index, int64_t term, Text payload)
 {
     refuse_after_failure(way);
     PyObject *record = record_of(way, kind, index, term, payload);
@@ -59,30 +59,30 @@ static void note(Steady *way, uint8_t kind, int64_t index, int64_t term, Text pa
 }
 
 /* Journal.add, for the entry after the last one. */
-void add_entry(Steady *way, PyObject *command, int64_t index, int64_t term)
+void add_entry(FastPath *way, PyObject *command, int64_t index, int64_t term)
 {
     note(way, ENTRY_RECORD, index, term, text_of_bytes(command));
     if (!has_raised())
         append_to(MY(Journal, _entries), TUPLE(command, WHOLE(index), WHOLE(term)));
 }
 
-static bool is_flushing(const Steady *way)
+static bool is_flushing(const FastPath *way)
 {
     return whole(MY(DiskGate, _started)) != whole(MY(DiskGate, _done));
 }
 
-static bool needs_sync(const Steady *way)
+static bool needs_sync(const FastPath *way)
 {
     return PyList_GET_SIZE(MY(Journal, _buffer)) > 0;
 }
 
-bool disk_is_idle(const Steady *way)
+bool disk_is_idle(const FastPath *way)
 {
     return !is_flushing(way) && !needs_sync(way);
 }
 
 /* DiskGate.would_block */
-bool flush_would_block(const Steady *way)
+bool flush_would_block(const FastPath *way)
 {
     PyObject *running = MY(Journal, _running);
     int64_t waiting_bytes = whole(MY(Journal, _buffered_bytes));
@@ -92,13 +92,13 @@ bool flush_would_block(const Steady *way)
 }
 
 /* DiskGate.hold, for the first message since the disk was idle. */
-void send_when_durable(Steady *way, PyObject *peer, PyObject *epoch, PyObject *frame)
+void send_when_durable(FastPath *way, PyObject *peer, PyObject *epoch, PyObject *frame)
 {
     PyObject *ticket = WHOLE(whole(MY(DiskGate, _started)) + 1);
     SEND(MY(DiskGate, _messages), append, TUPLE(ticket, peer, epoch, frame));
 }
 
-static PyObject *take_buffer(Steady *way)
+static PyObject *take_buffer(FastPath *way)
 {
     PyObject *records = MY(Journal, _buffer);
     PyObject *data = BYTES(NULL, whole(MY(Journal, _buffered_bytes)));
@@ -115,7 +115,7 @@ static PyObject *take_buffer(Steady *way)
 }
 
 /* Journal.flush_begin */
-static PyObject *begin_flush(Steady *way)
+static PyObject *begin_flush(FastPath *way)
 {
     PyObject *committed = MY(Journal, _commit_index), *before = MY(Journal, _submitted);
     refuse_after_failure(way);
@@ -140,7 +140,7 @@ static PyObject *begin_flush(Steady *way)
 }
 
 /* Journal.only_writes */
-bool only_writes(const Steady *way, PyObject *job)
+bool only_writes(const FastPath *way, PyObject *job)
 {
     PyObject *segments = MY(SegmentWriter, _segments);
     Py_ssize_t count = PyList_GET_SIZE(segments), size = PyBytes_GET_SIZE(OF(job, FlushJob, data));
@@ -153,7 +153,7 @@ bool only_writes(const Steady *way, PyObject *job)
 }
 
 /* DiskGate.flush */
-void flush(Steady *way, bool at_once)
+void flush(FastPath *way, bool at_once)
 {
     PyObject *job = is_flushing(way) || !needs_sync(way) ? NULL : begin_flush(way);
     if (job == NULL)
@@ -168,7 +168,7 @@ void flush(Steady *way, bool at_once)
 
 /* The link on which a held (ticket, peer, epoch, frame) may leave after the running flush. NULL if
  * there is none, or if Python has made the message. */
-static PyObject *link_for(Steady *way, PyObject *held)
+static PyObject *link_for(FastPath *way, PyObject *held)
 {
     bool is_served = whole(PyTuple_GET_ITEM(held, 0)) == whole(MY(DiskGate, _started));
     if (!is_served || !PyBytes_Check(PyTuple_GET_ITEM(held, 3)))
@@ -179,7 +179,7 @@ static PyObject *link_for(Steady *way, PyObject *held)
 }
 
 /* DiskGate._flushed, Journal.flush_end and Consensus._durable, after a quick flush. */
-bool take_flush(Steady *way, PyObject *job)
+bool take_flush(FastPath *way, PyObject *job)
 {
     if (!way->is_open || job != MY(Journal, _running) || OF(job, FlushJob, done) != Py_True ||
         MY(Journal, _failure) != Py_None || is_true(MY(DiskGate, _is_behind)) ||

@@ -5,7 +5,7 @@
 /* --- the time of the log --- */
 
 /* NodeClock.now_ns */
-static PyObject *next_time(Steady *way)
+static PyObject *next_time(FastPath *way)
 {
     int64_t offset_ns = whole(MY(NodeClock, _offset_ns)), last_ns = whole(MY(NodeClock, _last_ns));
     if (!is_true(MY(NodeClock, agrees)) || Py_MAX(Py_ABS(offset_ns), last_ns) >= WHOLE_MAX)
@@ -23,7 +23,7 @@ static PyObject *next_time(Steady *way)
 }
 
 /* NodeClock.log_reached */
-void log_reached(Steady *way, int64_t time_ns)
+void log_reached(FastPath *way, int64_t time_ns)
 {
     if (time_ns > whole(MY(NodeClock, _last_ns))) {
         set_flag(&MY(NodeClock, knows_time), true);
@@ -35,14 +35,14 @@ void log_reached(Steady *way, int64_t time_ns)
 
 /* --- commands in --- */
 
-static bool is_gateway(const Steady *way, PyObject *client_id)
+static bool is_gateway(const FastPath *way, PyObject *client_id)
 {
     return PyUnicode_GET_LENGTH(client_id) > 0 &&
            PyUnicode_Tailmatch(client_id, way->tool_prefix, 0, PY_SSIZE_T_MAX, -1) == 0;
 }
 
 /* Sequencer.add. Returns false for a client that it does not know. */
-static bool add_frame(Steady *way, PyObject *frame)
+static bool add_frame(FastPath *way, PyObject *frame)
 {
     PyObject *client_id = OF(frame, ClientFrame, client_id);
     PyObject *client = PyDict_GetItem(MY(Sequencer, _clients), client_id);
@@ -65,7 +65,7 @@ static bool add_frame(Steady *way, PyObject *frame)
 }
 
 /* Leadership._queue, except for `propose_soon`. */
-static void queue(Steady *way, PyObject *frame)
+static void queue(FastPath *way, PyObject *frame)
 {
     PyObject *now_s = CALL_BARE(way->monotonic), *trace = MY(Applier, _trace);
     if (whole(MY(Sequencer, pending_bytes)) == 0)
@@ -79,7 +79,7 @@ static void queue(Steady *way, PyObject *frame)
         SEND(way->Sequencer, add, frame);
 }
 
-void propose_soon(Steady *way)
+void propose_soon(FastPath *way)
 {
     if (!is_true(MY(Leadership, _propose_scheduled))) {
         set_flag(&MY(Leadership, _propose_scheduled), true);
@@ -88,7 +88,7 @@ void propose_soon(Steady *way)
 }
 
 /* ClientConnection._submit, for commands of sessions that need no substitute. */
-bool take_submission(Steady *way, PyObject *connection, const Submission *message)
+bool take_submission(FastPath *way, PyObject *connection, const Submission *message)
 {
     PyObject *hello = OF(connection, ClientConnection, hello);
     PyObject *stream = OF(connection, ClientConnection, stream);
@@ -116,7 +116,7 @@ bool take_submission(Steady *way, PyObject *connection, const Submission *messag
 /* --- a batch --- */
 
 /* _Client.command_ns */
-static double command_ns(const Steady *way, PyObject *client, PyObject *shape)
+static double command_ns(const FastPath *way, PyObject *client, PyObject *shape)
 {
     PyObject *sums = PyDict_GetItem(OF(client, _Client, costs), shape);
     double cost_ns = sums ? real(PyTuple_GET_ITEM(sums, 0)) / real(PyTuple_GET_ITEM(sums, 1))
@@ -126,7 +126,7 @@ static double command_ns(const Steady *way, PyObject *client, PyObject *shape)
 
 /* Append the waiting frames of a client to `all`. False unless they are whole, and take less than
  * `share_ns` by measurements that still count. */
-static bool fits_share(Steady *way, PyObject *client, double share_ns, int64_t now_ns,
+static bool fits_share(FastPath *way, PyObject *client, double share_ns, int64_t now_ns,
                        PyObject *all)
 {
     if (now_ns - whole(OF(client, _Client, active_ns)) > way->remembered_ns)
@@ -151,7 +151,7 @@ static int by_arrival(const void *one, const void *other)
 
 /* All waiting frames in the order of their arrival, if they are those of gateways and each gateway
  * needs less than its share of an entry. Else NULL. */
-static PyObject *all_that_wait(Steady *way, int64_t now_ns)
+static PyObject *all_that_wait(FastPath *way, int64_t now_ns)
 {
     PyObject *clients = MY(Sequencer, _waiting), *client_id, *client;
     if (now_ns >= whole(MY(Sequencer, _forget_at_ns)) ||
@@ -171,7 +171,7 @@ static PyObject *all_that_wait(Steady *way, int64_t now_ns)
 }
 
 /* Sequencer.take_batch */
-static PyObject *take_batch(Steady *way, PyObject *now_ns)
+static PyObject *take_batch(FastPath *way, PyObject *now_ns)
 {
     PyObject *clients = MY(Sequencer, _waiting), *client;
     if (!has_items(clients))
@@ -195,7 +195,7 @@ static PyObject *take_batch(Steady *way, PyObject *now_ns)
 }
 
 /* Whether the leader has nothing to do but to propose what the clients have sent. */
-static bool only_serves(const Steady *way)
+static bool only_serves(const FastPath *way)
 {
     return way->is_open && is_leader(way) && MY(Leadership, _transfer_to) == Py_None &&
            MY(Leadership, _stop) == Py_None && whole(MY(RaftCore, stop_index)) == 0 &&
@@ -203,7 +203,7 @@ static bool only_serves(const Steady *way)
 }
 
 /* Leadership._propose_next */
-void propose_next(Steady *way)
+void propose_next(FastPath *way)
 {
     if (is_true(MY(Leadership, _in_flight)))
         return;
@@ -229,7 +229,7 @@ void propose_next(Steady *way)
 }
 
 /* Leadership.committed */
-void batch_committed(Steady *way)
+void batch_committed(FastPath *way)
 {
     if (!is_true(MY(Leadership, _in_flight)) || whole(RAFT(raftCommitIndex)) != last_index(way)) {
         SEND(way->Leadership, committed);
@@ -245,7 +245,7 @@ void batch_committed(Steady *way)
 }
 
 /* Leadership.may_take_long */
-bool may_take_long(Steady *way)
+bool may_take_long(FastPath *way)
 {
     bool is_slow = is_true(MY(Leadership, _service_is_slow)) || !is_true(MY(Leadership, _is_quick));
     if (whole(MY(Replica, applied_commands)) >= whole(MY(Leadership, _ask_service_at)))
@@ -254,7 +254,7 @@ bool may_take_long(Steady *way)
 }
 
 /* Sequencer.measured */
-void learn_costs(Steady *way, PyObject *frames, const int64_t *costs_ns, int64_t total_ns)
+void learn_costs(FastPath *way, PyObject *frames, const int64_t *costs_ns, int64_t total_ns)
 {
     int64_t of_frames_ns = 0;
     for (Py_ssize_t i = 0; i < PyTuple_GET_SIZE(frames); i++)

@@ -2,24 +2,24 @@
  * explain the rules A4, A5 and E2. harness/simulation/mutations.py takes the rules out in turn. */
 #include "fast_path.h"
 
-static int64_t current_term(const Steady *way)
+static int64_t current_term(const FastPath *way)
 {
     return whole(RAFT(raftCurrentTerm));
 }
 
-static int64_t commit_index(const Steady *way)
+static int64_t commit_index(const FastPath *way)
 {
     return whole(RAFT(raftCommitIndex));
 }
 
 /* E1: whether a message comes from a voter of this epoch. */
-static bool is_from_voter(const Steady *way, PyObject *peer, int64_t era)
+static bool is_from_voter(const FastPath *way, PyObject *peer, int64_t era)
 {
     return era == whole(MY(Epochs, current)) && PySet_Contains(MY(VoterLinks, ids), peer) == 1;
 }
 
 /* RaftCore.commit */
-static void commit(Steady *way, int64_t index)
+static void commit(FastPath *way, int64_t index)
 {
     if (index > commit_index(way)) {
         PyObject *number = WHOLE(index);
@@ -31,14 +31,14 @@ static void commit(Steady *way, int64_t index)
 
 /* --- the leader sends --- */
 
-static bool has_unannounced_commit(const Steady *way)
+static bool has_unannounced_commit(const FastPath *way)
 {
     return is_leader(way) && commit_index(way) > whole(MY(RaftCore, _announced_index));
 }
 
 /* The links to those of `peers` that are connected, in their order. NULL unless each of them lacks
  * no entry and has read all that was sent, and the terms of the message fit. */
-static PyObject *level_links(Steady *way, PyObject *peers)
+static PyObject *level_links(FastPath *way, PyObject *peers)
 {
     if (!is_exact(current_term(way)) || !is_exact(term_at(way, last_index(way))))
         return NULL;
@@ -56,7 +56,7 @@ static PyObject *level_links(Steady *way, PyObject *peers)
 }
 
 /* Send the commit index, and the last entry if its `command` is given. */
-static void send_to_all(Steady *way, PyObject *links, PyObject *command)
+static void send_to_all(FastPath *way, PyObject *links, PyObject *command)
 {
     int64_t previous = last_index(way) - (command != NULL);
     AppendEntries message = {
@@ -77,14 +77,14 @@ static void send_to_all(Steady *way, PyObject *links, PyObject *command)
     set(&MY(RaftCore, _announced_index), RAFT(raftCommitIndex));
 }
 
-static void defer_heartbeat(Steady *way)
+static void defer_heartbeat(FastPath *way)
 {
     double now_s = read_clock(way, way->raft_time);
     set_real(&RAFT(newAppendEntriesTime), now_s + real(MY(RaftCore, _heartbeat_s)));
 }
 
 /* RaftCore.send_entries */
-static void announce(Steady *way)
+static void announce(FastPath *way)
 {
     PyObject *links = level_links(way, list_of(way, RAFT(otherNodes)));
     if (links == NULL) {
@@ -95,7 +95,7 @@ static void announce(Steady *way)
     send_to_all(way, links, NULL);
 }
 
-static void cancel_announcement(Steady *way)
+static void cancel_announcement(FastPath *way)
 {
     if (MY(Consensus, _announcement) != Py_None) {
         SEND(MY(Consensus, _announcement), cancel);
@@ -104,7 +104,7 @@ static void cancel_announcement(Steady *way)
 }
 
 /* Consensus.propose and RaftCore.append */
-void propose(Steady *way, PyObject *payload)
+void propose(FastPath *way, PyObject *payload)
 {
     Text batch = text_of_bytes(payload);
     PyObject *peers = list_of(way, RAFT(connectedNodes)), *links = level_links(way, peers);
@@ -130,7 +130,7 @@ void propose(Steady *way, PyObject *payload)
 /* --- every node applies --- */
 
 /* Consensus._apply and RaftCore.apply_committed, for one entry. */
-static void apply(Steady *way)
+static void apply(FastPath *way)
 {
     Entry entry;
     int64_t index = commit_index(way);
@@ -170,7 +170,7 @@ static void apply(Steady *way)
 /* --- the leader commits --- */
 
 /* The last entry that enough peers have for a majority with the leader; 0 if there is none. */
-static int64_t held_by_peers(const Steady *way)
+static int64_t held_by_peers(const FastPath *way)
 {
     PyObject *matches = MY(RaftCore, match_indexes), *one, *other;
     int64_t best = 0, needed = whole(MY(RaftCore, _others_needed));
@@ -185,7 +185,7 @@ static int64_t held_by_peers(const Steady *way)
 }
 
 /* Consensus._advance and RaftCore.advance */
-void advance(Steady *way)
+void advance(FastPath *way)
 {
     int64_t own_index = way->in_memory ? last_index(way) : whole(MY(Journal, durable_index));
     int64_t index = Py_MIN(own_index, held_by_peers(way)); /* A5 */
@@ -199,14 +199,14 @@ void advance(Steady *way)
     apply(way);
 }
 
-static void raise_to(Steady *way, PyObject *by_peer, PyObject *peer, int64_t index)
+static void raise_to(FastPath *way, PyObject *by_peer, PyObject *peer, int64_t index)
 {
     if (index > whole(PyDict_GetItem(by_peer, peer)))
         put(by_peer, peer, WHOLE(index));
 }
 
 /* guard.acknowledgement_counts and RaftCore.acknowledged */
-bool take_acknowledgement(Steady *way, PyObject *peer, int64_t epoch,
+bool take_acknowledgement(FastPath *way, PyObject *peer, int64_t epoch,
                           const Acknowledgement *message)
 {
     bool counts = message->term == current_term(way) && message->epoch == epoch; /* A4 */
@@ -228,7 +228,7 @@ enum { FEW_ORDERS_BYTES = 256 };
 #define TIMER(name) MY(ElectionTimer, name)
 
 /* ElectionTimer.heard_leader */
-static void restart_timeout(Steady *way, PyObject *leader, double now_s)
+static void restart_timeout(FastPath *way, PyObject *leader, double now_s)
 {
     if (whole(leader) != whole(TIMER(leader_id))) {
         SEND(way->ElectionTimer, heard_leader, leader, REAL(now_s));
@@ -258,7 +258,7 @@ static void restart_timeout(Steady *way, PyObject *leader, double now_s)
 }
 
 /* Consensus._heard_leader */
-static void heard_leader(Steady *way, PyObject *leader, const AppendEntries *message)
+static void heard_leader(FastPath *way, PyObject *leader, const AppendEntries *message)
 {
     double now_s = read_clock(way, way->loop_time);
     PyObject *position = TUPLE(WHOLE(message->term), WHOLE(message->commit_index), REAL(now_s));
@@ -269,7 +269,7 @@ static void heard_leader(Steady *way, PyObject *leader, const AppendEntries *mes
 }
 
 /* RaftCore.follows */
-static bool follows(const Steady *way, PyObject *peer, const AppendEntries *message)
+static bool follows(const FastPath *way, PyObject *peer, const AppendEntries *message)
 {
     return whole(RAFT(raftLeader)) == whole(peer) && whole(RAFT(raftState)) == FOLLOWER &&
            message->term == current_term(way) && message->previous_index == last_index(way) &&
@@ -277,7 +277,7 @@ static bool follows(const Steady *way, PyObject *peer, const AppendEntries *mess
 }
 
 /* Consensus._acknowledge */
-static void acknowledge(Steady *way, PyObject *peer, PyObject *link)
+static void acknowledge(FastPath *way, PyObject *peer, PyObject *link)
 {
     Acknowledgement message = {
         .next_index = last_index(way) + 1,
@@ -293,7 +293,7 @@ static void acknowledge(Steady *way, PyObject *peer, PyObject *link)
 }
 
 /* Consensus._take_next_entry. Heartbeats and a disk that is behind are left to Python. */
-bool take_next_entry(Steady *way, PyObject *peer, const AppendEntries *message)
+bool take_next_entry(FastPath *way, PyObject *peer, const AppendEntries *message)
 {
     bool commits = message->commit_index > commit_index(way);
     if (!(message->has_entry || commits) || !is_from_voter(way, peer, message->era) ||

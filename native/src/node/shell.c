@@ -1,4 +1,4 @@
-/* All that leaves the steady way: calls of Python, clocks, sockets and the disk.
+/* All that leaves the fast path: calls of Python, clocks, sockets and the disk.
  *
  * Clocks, timers and transports are objects of the node's runtime, so the simulation and TLS need
  * no code of their own. In a live node they are functions of CPython and uvloop, which run no
@@ -8,7 +8,7 @@
 #include <sched.h>
 #include <unistd.h>
 
-PyObject *invoke_function(Steady *way, PyObject *function, PyObject **arguments, size_t count)
+PyObject *invoke_function(FastPath *way, PyObject *function, PyObject **arguments, size_t count)
 {
     if (has_raised())
         return Py_None;
@@ -16,7 +16,7 @@ PyObject *invoke_function(Steady *way, PyObject *function, PyObject **arguments,
 }
 
 /* The arguments start with the object. It is held, because the method may replace its field. */
-PyObject *invoke_method(Steady *way, PyObject *name, PyObject **arguments, size_t count)
+PyObject *invoke_method(FastPath *way, PyObject *name, PyObject **arguments, size_t count)
 {
     if (has_raised())
         return Py_None;
@@ -24,7 +24,7 @@ PyObject *invoke_method(Steady *way, PyObject *name, PyObject **arguments, size_
     return hold(way, PyObject_VectorcallMethod(name, arguments, count, NULL));
 }
 
-PyObject *make_tuple(Steady *way, PyTypeObject *class, PyObject **items, size_t count)
+PyObject *make_tuple(FastPath *way, PyTypeObject *class, PyObject **items, size_t count)
 {
     Py_ssize_t size = (Py_ssize_t)count;
     PyObject *tuple = class == &PyTuple_Type ? PyTuple_New(size) : class->tp_alloc(class, size);
@@ -34,19 +34,19 @@ PyObject *make_tuple(Steady *way, PyTypeObject *class, PyObject **items, size_t 
     return hold(way, tuple);
 }
 
-double read_clock(Steady *way, PyObject *clock)
+double read_clock(FastPath *way, PyObject *clock)
 {
     return real(CALL_BARE(clock));
 }
 
-int64_t read_clock_ns(Steady *way, PyObject *clock)
+int64_t read_clock_ns(FastPath *way, PyObject *clock)
 {
     PyObject *now_ns = CALL_BARE(clock);
     return now_ns == Py_None ? 0 : whole(now_ns);
 }
 
 /* Timings.add */
-void add_timing(Steady *way, PyObject *timings, double seconds)
+void add_timing(FastPath *way, PyObject *timings, double seconds)
 {
     size_t low = 0, high = way->edge_count;
     while (low < high) {
@@ -62,7 +62,7 @@ void add_timing(Steady *way, PyObject *timings, double seconds)
 
 /* The connection to a peer, if the system has taken all that was written to it. Else NULL: the
  * bounds on what waits for a peer are in Python. */
-PyObject *clear_link(Steady *way, PyObject *peer)
+PyObject *clear_link(FastPath *way, PyObject *peer)
 {
     PyObject *link = PyDict_GetItem(way->links, peer);
     if (link == NULL || OF(link, PeerLink, transport) == Py_None)
@@ -72,27 +72,27 @@ PyObject *clear_link(Steady *way, PyObject *peer)
 }
 
 /* PeerNetwork.send */
-void send_to_peer(Steady *way, PyObject *link, PyObject *frame)
+void send_to_peer(FastPath *way, PyObject *link, PyObject *frame)
 {
     set_flag(&OF(link, PeerLink, sent), true);
     SEND(OF(link, PeerLink, transport), write, frame);
 }
 
-void send_to_client(Steady *way, PyObject *stream, PyObject *frame)
+void send_to_client(FastPath *way, PyObject *stream, PyObject *frame)
 {
     SEND(OF(stream, EventStream, transport), write, frame);
 }
 
 /* Before work for which nobody waits. If the nodes share cores, the process that has just been
  * woken may need this one. */
-void let_others_run(const Steady *way)
+void let_others_run(const FastPath *way)
 {
     if (way->is_live)
         sched_yield();
 }
 
 /* The descriptor of the newest segment, or -1 if its object must make the calls. */
-static int descriptor_of_journal(const Steady *way)
+static int descriptor_of_journal(const FastPath *way)
 {
 #ifdef __linux__
     PyObject *file = MY(SegmentWriter, _file);
@@ -102,7 +102,7 @@ static int descriptor_of_journal(const Steady *way)
     return -1;
 }
 
-static void write_at(Steady *way, int64_t offset, PyObject *data)
+static void write_at(FastPath *way, int64_t offset, PyObject *data)
 {
     int descriptor = descriptor_of_journal(way);
     Text text = text_of_bytes(data);
@@ -113,7 +113,7 @@ static void write_at(Steady *way, int64_t offset, PyObject *data)
         SEND(MY(SegmentWriter, _file), write_at, WHOLE(offset), data);
 }
 
-static void sync_data(Steady *way)
+static void sync_data(FastPath *way)
 {
     int descriptor = descriptor_of_journal(way);
     if (descriptor < 0 || has_raised()) {
@@ -132,7 +132,7 @@ static void sync_data(Steady *way)
 }
 
 /* The exception that was raised, which no longer is. */
-PyObject *catch_exception(Steady *way)
+PyObject *catch_exception(FastPath *way)
 {
     PyObject *class, *error, *traceback;
     PyErr_Fetch(&class, &error, &traceback);
@@ -145,7 +145,7 @@ PyObject *catch_exception(Steady *way)
 }
 
 /* Journal.flush_run and SegmentWriter.append, for a job that only writes. */
-void write_flush(Steady *way, PyObject *job)
+void write_flush(FastPath *way, PyObject *job)
 {
     PyObject *segments = MY(SegmentWriter, _segments), *data = OF(job, FlushJob, data);
     PyObject *segment = PyList_GET_ITEM(segments, PyList_GET_SIZE(segments) - 1);
@@ -173,7 +173,7 @@ void write_flush(Steady *way, PyObject *job)
 }
 
 /* FlushThread.run. Any other flusher makes its own calls. */
-void run_flush(Steady *way, PyObject *job)
+void run_flush(FastPath *way, PyObject *job)
 {
     if (!way->is_live) {
         SEND(MY(DiskGate, _flusher), run, job);

@@ -1,4 +1,4 @@
-/* The messages of the steady way: cluster/codec.py is the reference.
+/* The messages of the fast path: cluster/codec.py is the reference.
  *
  * A reader accepts a message only with its keys in the order in which a node writes them, and with
  * numbers from 0 to below WHOLE_MAX. Everything else is left to Python, valid or not. */
@@ -129,7 +129,7 @@ static uint8_t *begin_frame(PyObject **frame, size_t most)
     return content_of(*frame) + LENGTH_BYTES;
 }
 
-static PyObject *end_frame(Steady *way, PyObject *frame, const uint8_t *end)
+static PyObject *end_frame(FastPath *way, PyObject *frame, const uint8_t *end)
 {
     Py_ssize_t size = end - content_of(frame);
     store_big(content_of(frame), (uint64_t)size - LENGTH_BYTES, LENGTH_BYTES);
@@ -147,7 +147,7 @@ static uint8_t *write_digits(uint8_t *at, int64_t value)
 }
 
 /* RaftCore._message, with the era of VoterLinks.stamp. */
-PyObject *append_entries_frame(Steady *way, const AppendEntries *message)
+PyObject *append_entries_frame(FastPath *way, const AppendEntries *message)
 {
     PyObject *frame;
     bool has_standby = message->standby != NO_WHOLE, has_era = message->era != NO_WHOLE;
@@ -169,7 +169,7 @@ PyObject *append_entries_frame(Steady *way, const AppendEntries *message)
 }
 
 /* guard.answer, as Consensus._acknowledge and VoterLinks.stamp complete it. */
-PyObject *acknowledgement_frame(Steady *way, const Acknowledgement *message)
+PyObject *acknowledgement_frame(FastPath *way, const Acknowledgement *message)
 {
     PyObject *frame;
     bool has_era = message->era != NO_WHOLE;

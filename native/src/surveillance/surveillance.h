@@ -5,11 +5,11 @@
  * state. So the rules and the checkpoints are the same with and without it, and Python can take any
  * single event. A function that returns false has left its event to Python.
  *
- *   surveillance.c          the loop, the fields of events, calls of Python
- *   books.c    the displayed books
- *   orders.c   entries, cancels and replaces
- *   trades.c   executions, and who trades with whom
- *   screens.c  whether a rule needs to be asked
+ *   surveillance.c  the loop, the fields of events, calls of Python
+ *   books.c         the displayed books
+ *   orders.c        entries, cancels and replaces
+ *   trades.c        executions, and who trades with whom
+ *   screens.c       whether a rule needs to be asked
  */
 #pragma once
 
