@@ -21,7 +21,6 @@ from gateway.web.journal_queries import Fill, OrderFilter, Page, Reach, Span, Us
 from gateway.web.old_lists import OldLists
 from gateway.web.order_entry import Request, WebOrderEntry, new_name
 from gateway.web.orders import ADOPTED, PENDING, Order
-from gateway.web.portfolio import numbered_report
 from matching.types import BUY, MARKET, SELL
 from oms.accounts.statement import Line
 from oms.commands import (
@@ -32,9 +31,10 @@ from oms.commands import (
     EnterNotionalOrder,
     EnterOrder,
     Leg,
+    QueryAccount,
     QueryAccountOrders,
 )
-from oms.events import AccountReported, OrderListed
+from oms.events import AccountReported, EventKind, OrderListed
 from oms.linked_orders import Link
 from oms.state.users import web_session
 from oms.state.work import ORDERS_PER_PAGE
@@ -287,3 +287,16 @@ def _pending(account: str, request: Request, positions: dict[str, int]) -> Order
     progress = 0, 0, 0, PENDING
     history = 0, sent_ns, 0, sent_ns, 0, 0, sent_ns
     return Order(0, account, *request.key, symbol, *values, *progress, terms, 0, *history)
+
+
+async def numbered_report(entry: WebOrderEntry, account: str) -> tuple[int, AccountReported]:
+    """The report of an account, and the number of its event. Raises ApiError without a majority."""
+    query = QueryAccount(int(CommandKind.QUERY_ACCOUNT), web_session(account), 0, new_name())
+    events = await entry.ask(query, query.request_id)
+    reports = [
+        AccountReported(*each) for _, each in events if each[0] == EventKind.ACCOUNT_REPORTED
+    ]
+    if not reports:
+        raise ApiError(Code.NOT_FOUND, f"the exchange has no account {account}")
+    positions = tuple(row for report in reports for row in report.positions)
+    return events[0][0], reports[0]._replace(positions=positions)

@@ -20,16 +20,17 @@ from cluster.server.reader_share import ReaderShare
 from marketdata.arrivals import ARRIVALS_MAX
 from marketdata.depth import InstrumentBook
 from marketdata.glimpse import GlimpseCounters
-from marketdata.http.bar_pages import BarPages
+from marketdata.http.bar_pages import BarPages, symbols_of
 from marketdata.http.index_pages import IndexPages
-from marketdata.http.listing_page import listings_page
 from marketdata.http.quotes import QuotePages, known_book, levels_as_json, positive, price_text
 from marketdata.http.ticks import TickStream
 from marketdata.live_books import LiveBooks
+from marketdata.nodes import Nodes
 from marketdata.rerequest import ReRequestCounters
 from marketdata.settings import DEFAULT_DEPTH, MAX_DEPTH
 from marketdata.stream import ItchStream
 from marketdata.trades import TradePrint
+from oms.accounts.limits import Status
 from oms.local_time import time_text
 from oms.price import format_price
 from protocols.itch50 import NS_PER_DAY, dated
@@ -282,3 +283,24 @@ def error_as_json(request: web.BaseRequest, error: web.HTTPError) -> web.Respons
     """The answer for an error."""
     allowed = {"Allow": error.headers["Allow"]} if "Allow" in error.headers else None
     return web.json_response({"error": error.text}, status=error.status, headers=allowed)
+
+
+async def listings_page(nodes: Nodes, request: web.Request) -> web.Response:
+    """The named instruments that exist, as the leader has them now."""
+    listings = await nodes.listings(list(symbols_of(request)))
+    if listings is None:
+        raise web.HTTPServiceUnavailable(text="The nodes do not answer; try again.")
+    rows = [
+        {
+            "symbol": each.symbol,
+            "tickSize": format_price(each.tick_size),
+            "lotSize": each.lot_size,
+            "maxQuantity": each.max_quantity,
+            "priceBandBps": each.price_band_bps,
+            "status": Status(each.status).name,
+            "previousClose": format_price(each.previous_close),
+            "adjustedThrough": each.adjusted_through,
+        }
+        for each in listings
+    ]
+    return web.json_response({"listings": rows})

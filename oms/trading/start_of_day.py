@@ -13,9 +13,10 @@ from typing import Final
 
 from matching.types import BUY, SELL
 from oms.events import Event, EventKind, SystemEventCode
+from oms.state.customers_idle import ledger_of_customers, let_rest
 from oms.state.exchange_state import ExchangeState
+from oms.state.work import OF_A_TASK, JobKind
 from oms.trading import reports, settlement_cash
-from oms.trading.customers_idle import rest_customers
 from oms.trading.fee_changes import start_fee_day
 from oms.trading.market_change_stages import StageKind, StageRun, Stages, next_of, stage, stage_of
 from oms.trading.partition_limit_shares import use_next_weights
@@ -35,6 +36,10 @@ _ORDER_UNITS: Final = 5
 _SESSION_UNITS: Final = 15
 _ACCOUNT_UNITS: Final = 5
 _RESTRICTION_UNITS: Final = 20
+_CUSTOMER_UNITS: Final = 25
+_COUNT_ACCOUNTS: Final = frozenset(
+    {JobKind.STATE_OPENING, JobKind.STATE_CLOSING, JobKind.WATCH_LOSSES, *OF_A_TASK}
+)
 
 
 def first_day(state: ExchangeState) -> list[Event]:
@@ -167,3 +172,36 @@ def _count_restriction(turn: StageRun) -> Stages:
     if days := turn.listing.short_sale_days:
         turn.events += restrict_short_sales(turn.state, turn.listing, days - 1)
     return ()
+
+
+def rest_customers(state: ExchangeState) -> Stages:
+    if not state.customers.accounts:
+        return ()
+    return (stage(StageKind.REST_CUSTOMERS, len(ledger_of_customers(state).roster)),)
+
+
+@stage_of(StageKind.REST_CUSTOMERS)
+def _rest_some(turn: StageRun, left: int) -> Stages:
+    """The first `left` accounts remain. The stage goes backwards, because the last account takes
+    the place of one that leaves. If other work is under way, the rest waits for the next day."""
+    state = turn.state
+    if _has_cursors(state):
+        return ()
+    first = max(left - turn.items(_CUSTOMER_UNITS), 0)
+    visited = ledger_of_customers(state).roster[first:left]
+    customers = [each for each in visited if each.name in state.customers.accounts]
+    let_rest(state, customers)
+    turn.spend(len(visited) + (_CUSTOMER_UNITS - 1) * len(customers))
+    return (stage(StageKind.REST_CUSTOMERS, first),) if first else ()
+
+
+def _has_cursors(state: ExchangeState) -> bool:
+    """Whether work is under way that remembers the place of an account or of a session."""
+    of_operators = state.work.waiting.get((JobKind.FOLLOW_OPERATORS, ""), ())
+    return (
+        ledger_of_customers(state).sweep is not None
+        or bool(state.cancels.waiting)
+        or any(task.needs.ledger for task in state.tasks.open.values())
+        or any(kind in _COUNT_ACCOUNTS for kind, _ in state.work.waiting)
+        or any(each[0] == StageKind.REPORT_EMERGENCY for each in of_operators)
+    )

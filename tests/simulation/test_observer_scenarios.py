@@ -6,7 +6,7 @@ import pytest
 
 from cluster.interface import NodeRole
 from cluster.new_history import TERM_STEP
-from cluster.node.observer_status import observer_facts
+from cluster.node.node import observer_facts
 from harness.simulation.member import Member
 from harness.simulation.options import Options
 from harness.simulation.run import Run, as_it_was

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import closing
 from functools import partial
 from operator import attrgetter
 from typing import Any, Final
@@ -16,7 +17,6 @@ from cluster.tools import admin
 from exchange.commands.accounts.members import move_accounts, remove_clients
 from exchange.commands.compliance.approvals import rule_text, warn_of_one_person
 from exchange.commands.compliance.reference import apply_names
-from exchange.commands.config.web_gateways import make_certificates, start_and_stop
 from exchange.commands.nodes import (
     act,
     act_in_parts,
@@ -39,10 +39,13 @@ from exchange.commands.users.signup import apply_signup
 from exchange.config.differences import INSTRUMENT_RULES, ORDER_LIMITS, has_other_routing
 from exchange.config.fair_access import other_rules
 from exchange.config.file import Config, reference_data
+from exchange.config.process_table import WEB
 from exchange.config.risk import ledger_command
 from exchange.config.routing import routing_command
-from exchange.config.settings import first_grants
-from exchange.output import listed, report, warn
+from exchange.config.settings import AUTHORITY, first_grants
+from exchange.output import listed, report, say, warn
+from exchange.roll.control import SupervisorLink
+from gateway.control import Refused
 from oms.commands import (
     AddReferenceData,
     ChangeAccounts,
@@ -67,6 +70,8 @@ _KYC_TEXTS: Final = (
     ("only operators set KYC states", "the provider's webhook sets KYC states"),
 )
 """For each rule of [kyc], while it is off and while it is on."""
+_PATIENCE_S: Final = 900.0
+"""A new gateway reads all users, and the events that the nodes have."""
 
 
 @acting_verb(cli, "config apply", "exchange config apply --reason 'NEWCO is listed'")
@@ -263,3 +268,33 @@ def _check_taken(config: Config, wanted: dict[str, Any]) -> None:
                 f"the exchange has not applied {listed(left)}: see `exchange config check`"
             )
         system.sleep(_AGAIN_S)
+
+
+def make_certificates(config: Config) -> None:
+    """Give each new gateway a certificate, if the key of the development authority is here."""
+    folder = config.tls.certificates
+    if config.tls.authority is None or not (folder / AUTHORITY).with_suffix(".key").exists():
+        return
+    for name in (each.name_in_certificate for each in config.processes(WEB)):
+        if not (folder / f"{name}.pem").exists():
+            from exchange.certificates import add_certificate
+
+            try:
+                say(f"made {add_certificate(folder, name)}")
+            except OSError as error:
+                raise Failed(f"no certificate was created for {name}: {error}") from error
+
+
+def start_and_stop(config: Config) -> tuple[list[str], list[str]]:
+    """Have the `exchange up` of this machine, if there is one, run the gateways of its file.
+    Returns the names of those that it has added, and removed."""
+    running = {each.stem for each in (config.data_dir / "run").glob(f"{WEB.name}-*.pid")}
+    if running == {each.name for each in config.processes(WEB)}:
+        return [], []
+    try:
+        with closing(SupervisorLink(config.data_dir, _PATIENCE_S)) as link:
+            return link.apply_web_gateways()
+    except (FileNotFoundError, ConnectionRefusedError):
+        return [], []
+    except (Refused, OSError) as error:
+        raise Failed(f"`exchange up` has not changed the web gateways: {error}") from error
