@@ -20,14 +20,14 @@ from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
 
-from cluster.reader import Position, ReadBatch
-from matching.types import BUY, SELL
-from oms.accounts.limits import AccountType
-from oms.events import BookingReason, Event, EventKind, Occasion
-from posttrade.ledger import questions
-from posttrade.ledger.writer import LedgerWriter
-from posttrade.store.connect import read_store
-from posttrade.store.database import Location
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.events import BookingReason, Event, EventKind, Occasion
+from replicated_exchange.posttrade.ledger import questions
+from replicated_exchange.posttrade.ledger.writer import LedgerWriter
+from replicated_exchange.posttrade.store.connect import read_store
+from replicated_exchange.posttrade.store.database import Location
 
 TRADE_DATE, SETTLEMENT_DATE = 2027_01_04, 2027_01_05
 PRICE = 50_0000

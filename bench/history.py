@@ -12,17 +12,17 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.reader import Position, ReadBatch
-from marketdata.feed import ItchFeed
-from marketdata.feed_orders import new_orders
-from oms.state_machine import ExchangeStateMachine
-from posttrade.history.database import reading
-from posttrade.history.export import export
-from posttrade.history.files import Files, offered_types
-from posttrade.history.pages import Selection, page
-from posttrade.history.recorder import KINDS, Recorder
-from posttrade.history.rows import Series
-from posttrade.history.writer import HistoryWriter
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.feed_orders import new_orders
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.posttrade.history.database import reading
+from replicated_exchange.posttrade.history.export import export
+from replicated_exchange.posttrade.history.files import Files, offered_types
+from replicated_exchange.posttrade.history.pages import Selection, page
+from replicated_exchange.posttrade.history.recorder import KINDS, Recorder
+from replicated_exchange.posttrade.history.rows import Series
+from replicated_exchange.posttrade.history.writer import HistoryWriter
 
 _DATE, _START_NS = "2026-01-05", 1_767_605_400 * 10**9
 _STEP_NS: Final = 1_000_000

@@ -14,12 +14,12 @@ from datetime import date, timedelta
 from pathlib import Path
 from typing import Any, Final
 
-from posttrade import tables
-from posttrade.reports import lists, questions, sums
-from posttrade.reports.selection import Selection
-from posttrade.store import schema, upkeep
-from posttrade.store.connect import connect
-from posttrade.store.database import Location
+from replicated_exchange.posttrade import tables
+from replicated_exchange.posttrade.reports import lists, questions, sums
+from replicated_exchange.posttrade.reports.selection import Selection
+from replicated_exchange.posttrade.store import schema, upkeep
+from replicated_exchange.posttrade.store.connect import connect
+from replicated_exchange.posttrade.store.database import Location
 
 DAYS: Final = 20
 ACCOUNTS: Final = 500

@@ -21,13 +21,13 @@ from random import Random
 from tempfile import TemporaryDirectory
 from typing import Final
 
-import native
-from cluster.codec import pack
-from cluster.reader import Position, ReadBatch
-from matching.types import BUY, DAY, SELL, TimeInForce
-from native.events import NumberedEvents
-from oms.events import BookingReason, CancelReason, Event, EventKind, Liquidity
-from posttrade.surveillance.writer import AlertWriter
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.matching.types import BUY, DAY, SELL, TimeInForce
+from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.oms.events import BookingReason, CancelReason, Event, EventKind, Liquidity
+from replicated_exchange.posttrade.surveillance.writer import AlertWriter
 
 START_NS: Final = 1_799_071_200 * 10**9
 EVENT_NS: Final = 20_000

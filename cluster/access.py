@@ -11,9 +11,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
-import native
-from cluster.codec import TOOL_PREFIX, safe_repr
-from cluster.service import Event, Service, ServiceAccess
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import TOOL_PREFIX, safe_repr
+from replicated_exchange.cluster.service import Event, Service, ServiceAccess
 
 Names = frozenset[str]
 """The DNS names in a certificate."""

@@ -23,13 +23,13 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from cluster.codec import ClientFrame, decode_batch, encode_batch, pack_commands
-from cluster.failed_entry import Rehearsal, failure_of
-from cluster.service import Command, Service
-from cluster.storage import marker
-from cluster.storage.disk import RealDisk
-from cluster.storage.journal import Journal
-from cluster.storage.replay import Entry
+from replicated_exchange.cluster.codec import ClientFrame, decode_batch, encode_batch, pack_commands
+from replicated_exchange.cluster.failed_entry import Rehearsal, failure_of
+from replicated_exchange.cluster.service import Command, Service
+from replicated_exchange.cluster.storage import marker
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.cluster.storage.replay import Entry
 
 _PIECES_TRIED: Final = 2_000
 _PIECE_NS: Final = 1_000_000

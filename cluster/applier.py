@@ -10,13 +10,13 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, Protocol
 
-import native
-from cluster.access import Grant, narrowed
-from cluster.interface import AppliedBatch, EventSink
-from cluster.machine import system
-from cluster.machine.garbage import EVENTS_PER_COLLECTION
-from cluster.snapshots.node_storage import EVENTS, NodeStorage
-from cluster.traces import NodeTrace
+from replicated_exchange import native
+from replicated_exchange.cluster.access import Grant, narrowed
+from replicated_exchange.cluster.interface import AppliedBatch, EventSink
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.garbage import EVENTS_PER_COLLECTION
+from replicated_exchange.cluster.snapshots.node_storage import EVENTS, NodeStorage
+from replicated_exchange.cluster.traces import NodeTrace
 
 RECENT_COMMITS: Final = 4_096
 

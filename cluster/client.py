@@ -18,8 +18,8 @@ from enum import StrEnum
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
-import native
-from cluster.codec import (
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import (
     CLAIMED,
     FROM_OLDEST_EVENT,
     MAX_CLIENT_FRAME_BYTES,
@@ -44,25 +44,31 @@ from cluster.codec import (
     unpack,
     unpack_commands,
 )
-from cluster.codec import COMMANDS_PER_FRAME as COMMANDS_PER_FRAME  # noqa: PLC0414
-from cluster.directory import NodeDirectory, note_members, voters_among
-from cluster.errors import ClientRefused as ClientRefused  # noqa: PLC0414
-from cluster.errors import InvalidCommand
-from cluster.identity import listed
-from cluster.machine import system
-from cluster.machine.timings import Timings
-from cluster.reader import EventReader, Position
-from cluster.resolver import Resolver
-from cluster.server import bugs
-from cluster.server.failures import report_failure, reports_disk_errors
-from cluster.server.tls import HANDSHAKE_TIMEOUT_S, PeerRefused, PeerWarnings, dial_options, reason
-from cluster.service import Command, Event
-from cluster.settings import Address
-from cluster.tcp import TcpConnection
-from cluster.ticks import EARLY_S, until_tick_s
-from cluster.traces import ClientTrace
-from cluster.waits import wait_at_most
-from native.events import NumberedEvents
+from replicated_exchange.cluster.codec import COMMANDS_PER_FRAME as COMMANDS_PER_FRAME  # noqa: PLC0414
+from replicated_exchange.cluster.directory import NodeDirectory, note_members, voters_among
+from replicated_exchange.cluster.errors import ClientRefused as ClientRefused  # noqa: PLC0414
+from replicated_exchange.cluster.errors import InvalidCommand
+from replicated_exchange.cluster.identity import listed
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.timings import Timings
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.cluster.resolver import Resolver
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.server.failures import report_failure, reports_disk_errors
+from replicated_exchange.cluster.server.tls import (
+    HANDSHAKE_TIMEOUT_S,
+    PeerRefused,
+    PeerWarnings,
+    dial_options,
+    reason,
+)
+from replicated_exchange.cluster.service import Command, Event
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.tcp import TcpConnection
+from replicated_exchange.cluster.ticks import EARLY_S, until_tick_s
+from replicated_exchange.cluster.traces import ClientTrace
+from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.native.events import NumberedEvents
 
 _COMMAND_BYTES_MAX: Final = MAX_CLIENT_FRAME_BYTES - 32
 """Of the commands in one frame, which also has a few bytes of its own."""

@@ -27,9 +27,9 @@ import logging
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
-import native
-from cluster.guarded_clock import duration_text
-from cluster.runtime import Network, Runtime, Timer
+from replicated_exchange import native
+from replicated_exchange.cluster.guarded_clock import duration_text
+from replicated_exchange.cluster.runtime import Network, Runtime, Timer
 
 MESSAGES: Final = ("clock_request", "clock")
 """Messages between nodes that belong here."""

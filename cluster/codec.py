@@ -19,8 +19,8 @@ from typing import Any, Final, NamedTuple
 import msgpack
 import msgspec
 
-from cluster.service import Command, Service
-from native.events import NumberedEvents
+from replicated_exchange.cluster.service import Command, Service
+from replicated_exchange.native.events import NumberedEvents
 
 PROTOCOL_VERSION: Final = 1
 BATCH_VERSION: Final = 2

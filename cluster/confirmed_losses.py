@@ -10,12 +10,12 @@ import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from cluster.codec import REASON_LENGTH
-from cluster.gaps import Gap
-from cluster.membership import Membership
-from cluster.new_history import is_restored
-from cluster.replica import Action
-from cluster.service import Command
+from replicated_exchange.cluster.codec import REASON_LENGTH
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.membership import Membership
+from replicated_exchange.cluster.new_history import is_restored
+from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.service import Command
 
 _REASON: Final = re.compile(r"confirm-restore ([0-9]{1,19}) ([0-9]{1,19})(?:: (.*))?", re.DOTALL)
 

@@ -15,31 +15,36 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Protocol
 
-from cluster.access import Grant, Names
-from cluster.applier import Applier, CommandKeeper
-from cluster.consensus.epochs import Site
-from cluster.consensus.founding import Founding
-from cluster.consensus.member import Consensus
-from cluster.gaps import Gaps
-from cluster.hash_points import StateHashes
-from cluster.identity import Identity, Introductions, check_identity, listed
-from cluster.interface import EventSink, LeaderTask, NodeRole
-from cluster.leader.leadership import Clients, Leadership
-from cluster.leader.member_changes import MemberChanges, WaitingSite
-from cluster.machine import system
-from cluster.member_view import MemberView
-from cluster.membership import Membership
-from cluster.replica import ClientRecord
-from cluster.runtime import Runtime
-from cluster.service import Service
-from cluster.settings import NodeSettings
-from cluster.snapshots.node_storage import NodeStorage, check_shard
-from cluster.snapshots.replay_check import Replay
-from cluster.storage.epoch_entries import is_void
-from cluster.storage.marker import counts_as_voter, read_marker, remove_marker, write_marker
-from cluster.storage.segment import JournalError
-from cluster.traces import NodeTrace
-from cluster.upgrades import Upgrades
+from replicated_exchange.cluster.access import Grant, Names
+from replicated_exchange.cluster.applier import Applier, CommandKeeper
+from replicated_exchange.cluster.consensus.epochs import Site
+from replicated_exchange.cluster.consensus.founding import Founding
+from replicated_exchange.cluster.consensus.member import Consensus
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.hash_points import StateHashes
+from replicated_exchange.cluster.identity import Identity, Introductions, check_identity, listed
+from replicated_exchange.cluster.interface import EventSink, LeaderTask, NodeRole
+from replicated_exchange.cluster.leader.leadership import Clients, Leadership
+from replicated_exchange.cluster.leader.member_changes import MemberChanges, WaitingSite
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.member_view import MemberView
+from replicated_exchange.cluster.membership import Membership
+from replicated_exchange.cluster.replica import ClientRecord
+from replicated_exchange.cluster.runtime import Runtime
+from replicated_exchange.cluster.service import Service
+from replicated_exchange.cluster.settings import NodeSettings
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage, check_shard
+from replicated_exchange.cluster.snapshots.replay_check import Replay
+from replicated_exchange.cluster.storage.epoch_entries import is_void
+from replicated_exchange.cluster.storage.marker import (
+    counts_as_voter,
+    read_marker,
+    remove_marker,
+    write_marker,
+)
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.cluster.traces import NodeTrace
+from replicated_exchange.cluster.upgrades import Upgrades
 
 logger = logging.getLogger(__name__)
 

@@ -15,13 +15,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from cluster.codec import CodecError, pack
-from cluster.machine import system
-from cluster.machine.checksum import crc32c
-from cluster.machine.folders import make_folder
-from cluster.membership import Member, Membership, membership_of, with_addresses
-from cluster.server.small_files import write_file
-from cluster.settings import Address
+from replicated_exchange.cluster.codec import CodecError, pack
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.checksum import crc32c
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.membership import Member, Membership, membership_of, with_addresses
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.settings import Address
 
 FILE_NAME: Final = "nodes.json"
 _VERSION: Final = 1

@@ -12,13 +12,13 @@ import logging
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
-from cluster.identity import listed
-from cluster.runtime import Runtime, Timer
-from cluster.snapshots.node_storage import NodeStorage
-from cluster.ticks import until_tick_s
+from replicated_exchange.cluster.identity import listed
+from replicated_exchange.cluster.runtime import Runtime, Timer
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
+from replicated_exchange.cluster.ticks import until_tick_s
 
 if TYPE_CHECKING:
-    from cluster.core import NodeCore
+    from replicated_exchange.cluster.core import NodeCore
 
 _TICK_S: Final = 0.2
 _LOOK_EVERY_S: Final = 1.0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from cluster.codec import Refusal
+from replicated_exchange.cluster.codec import Refusal
 
 NOT_LISTENING: Final = "nothing listens at this address"
 NO_NODE_ANSWERS: Final = "no node answers: is the exchange up?"

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cluster.codec import (
+from replicated_exchange.cluster.codec import (
     MARK_STATE,
     CodecError,
     batch_payload,
@@ -20,18 +20,18 @@ from cluster.codec import (
     given_command,
     unpack_commands,
 )
-from cluster.errors import RUNBOOK, Superseded
-from cluster.interface import AppliedBatch
-from cluster.machine.forks import ChildCrashed, ChildFailed, in_child
-from cluster.replica import Replica
-from cluster.service import Command, Service
-from cluster.snapshots.rebuild import read_journal
-from cluster.snapshots.store import SnapshotStore, restore
-from cluster.storage.day_files import DayFileError
-from cluster.storage.disk import RealDisk
-from cluster.storage.event_store import EventStoreError
-from cluster.storage.replay import Entry
-from cluster.storage.segment import JournalError
+from replicated_exchange.cluster.errors import RUNBOOK, Superseded
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.machine.forks import ChildCrashed, ChildFailed, in_child
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.service import Command, Service
+from replicated_exchange.cluster.snapshots.rebuild import read_journal
+from replicated_exchange.cluster.snapshots.store import SnapshotStore, restore
+from replicated_exchange.cluster.storage.day_files import DayFileError
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.event_store import EventStoreError
+from replicated_exchange.cluster.storage.replay import Entry
+from replicated_exchange.cluster.storage.segment import JournalError
 
 OF_THE_MACHINE: Final = (
     CodecError,

@@ -14,8 +14,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
 
 ORIGIN_NS: Final = 1_735_689_600 * 1_000_000_000
 """2025-01-01T00:00:00Z."""

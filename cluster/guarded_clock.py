@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from cluster.machine.system import System, current
+from replicated_exchange.cluster.machine.system import System, current
 
 WAIT_NS: Final = 300 * 10**9
 """A jump is followed after this time for each day, or part of a day, that it spans."""

@@ -17,12 +17,12 @@ from functools import partial
 from operator import attrgetter
 from typing import Final
 
-from cluster.codec import MARK_STATE, NO_HASH, ClientFrame, pack_commands
-from cluster.machine.forks import Done
-from cluster.replica import Replica, StateMark
-from cluster.runtime import Runtime, Timer
-from cluster.server.limited_log import LimitedLog
-from cluster.service import Service
+from replicated_exchange.cluster.codec import MARK_STATE, NO_HASH, ClientFrame, pack_commands
+from replicated_exchange.cluster.machine.forks import Done
+from replicated_exchange.cluster.replica import Replica, StateMark
+from replicated_exchange.cluster.runtime import Runtime, Timer
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.cluster.service import Service
 
 MARKS_MAX: Final = 1_024
 """Marks that a node remembers, and that may wait on the leader."""

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any, Final, NamedTuple, Protocol
 
-from cluster.machine import system
-from cluster.machine.checksum import crc32c
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.checksum import crc32c
 
 ID_LENGTH_MAX: Final = 32
 

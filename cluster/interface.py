@@ -7,7 +7,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
-from cluster.service import Command, Event
+from replicated_exchange.cluster.service import Command, Event
 
 LeaderTask: TypeAlias = Callable[[Any, int, Sequence[str]], Sequence[Command]]
 """Produces the commands that a node's configuration adds to the log over time.

@@ -14,7 +14,7 @@ from contextlib import asynccontextmanager
 from ssl import SSLContext
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cluster.codec import (
+from replicated_exchange.cluster.codec import (
     MAX_FRAME_BYTES,
     CodecError,
     FrameKind,
@@ -23,10 +23,10 @@ from cluster.codec import (
     frame,
     refusal_of,
 )
-from cluster.errors import ClientRefused
-from cluster.machine import system
-from cluster.settings import Address
-from cluster.tcp import TcpConnection
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.tcp import TcpConnection
 
 PING_S: Final = 0.2
 IDLE_S: Final = 12.0

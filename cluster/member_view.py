@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from cluster.membership import Member, Membership, with_addresses
-from cluster.replica import Replica
-from cluster.settings import Address, NodeSettings
+from replicated_exchange.cluster.membership import Member, Membership, with_addresses
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.settings import Address, NodeSettings
 
 
 def configured_membership(settings: NodeSettings) -> Membership:

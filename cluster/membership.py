@@ -12,10 +12,10 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from cluster.codec import MEMBERS
-from cluster.identity import listed
-from cluster.machine.address import Address
-from cluster.service import Command
+from replicated_exchange.cluster.codec import MEMBERS
+from replicated_exchange.cluster.identity import listed
+from replicated_exchange.cluster.machine.address import Address
+from replicated_exchange.cluster.service import Command
 
 NOT_LEADING: Final = "is not the leader"
 """The refusal of a change by a node that cannot make it."""

@@ -18,9 +18,9 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import Final
 
-from cluster.codec import batch_payload
-from cluster.machine import system
-from cluster.storage.journal import Journal
+from replicated_exchange.cluster.codec import batch_payload
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.storage.journal import Journal
 
 SECOND: Final = 1 << 20
 """Terms per second of the clock: see exchange/backups/restore.py."""

@@ -15,9 +15,9 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Any, Final
 
-from cluster.identity import listed
-from cluster.membership import Member, Membership
-from cluster.settings import Address
+from replicated_exchange.cluster.identity import listed
+from replicated_exchange.cluster.membership import Member, Membership
+from replicated_exchange.cluster.settings import Address
 
 VOTERS_MIN: Final = 3
 VOTERS_MAX: Final = 7

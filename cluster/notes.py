@@ -13,15 +13,21 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster.client_port.note_board import PIECE_BYTES, PIECES_MAX, SINK, Heading, heading_of
-from cluster.codec import CodecError, FrameKind
-from cluster.directory import NodeDirectory
-from cluster.errors import ClientRefused
-from cluster.machine import system
-from cluster.reader import SILENCE_S, NodeConnection
-from cluster.resolver import Resolver
-from cluster.server.failures import report_failure
-from cluster.server.tls import dial_options
+from replicated_exchange.cluster.client_port.note_board import (
+    PIECE_BYTES,
+    PIECES_MAX,
+    SINK,
+    Heading,
+    heading_of,
+)
+from replicated_exchange.cluster.codec import CodecError, FrameKind
+from replicated_exchange.cluster.directory import NodeDirectory
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import SILENCE_S, NodeConnection
+from replicated_exchange.cluster.resolver import Resolver
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.tls import dial_options
 
 REPEAT_S: Final = 20.0
 """A node that has restarted has the notes again after this time."""

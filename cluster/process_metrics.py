@@ -6,8 +6,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from cluster.guarded_clock import current_guard
-from cluster.server import bugs
+from replicated_exchange.cluster.guarded_clock import current_guard
+from replicated_exchange.cluster.server import bugs
 
 _EXPIRY: Final = "exchange_certificate_expiry_timestamp_seconds"
 _JUMP: Final = "exchange_clock_jump_seconds"

@@ -17,8 +17,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
-import native
-from cluster.codec import (
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import (
     OLDER_PROGRAM,
     PROTOCOL_VERSION,
     CodecError,
@@ -28,16 +28,16 @@ from cluster.codec import (
     Standing,
     decode_log_answer,
 )
-from cluster.codec import Position as Position  # noqa: PLC0414
-from cluster.directory import note_members, voters_among
-from cluster.errors import ClientRefused, NoQuorum, Unreachable, no_node_answers
-from cluster.gaps import Gaps
-from cluster.kept_connections import QueryConnection, borrowed
-from cluster.resolver import Resolver
-from cluster.server.tls import dial_options, reason
-from cluster.service import Event
-from cluster.settings import Address
-from native.events import NumberedEvents
+from replicated_exchange.cluster.codec import Position as Position  # noqa: PLC0414
+from replicated_exchange.cluster.directory import note_members, voters_among
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable, no_node_answers
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.kept_connections import QueryConnection, borrowed
+from replicated_exchange.cluster.resolver import Resolver
+from replicated_exchange.cluster.server.tls import dial_options, reason
+from replicated_exchange.cluster.service import Event
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.native.events import NumberedEvents
 
 SILENCE_S: Final = 2.0
 """A node that does not answer for this long is given up."""

@@ -16,9 +16,9 @@ from itertools import chain
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
-import native
-from cluster.access import Grant, Role
-from cluster.codec import (
+from replicated_exchange import native
+from replicated_exchange.cluster.access import Grant, Role
+from replicated_exchange.cluster.codec import (
     GRANT,
     IDENTIFY,
     MARK_STATE,
@@ -35,14 +35,21 @@ from cluster.codec import (
     opening_number,
     unpack_commands,
 )
-from cluster.gaps import PER_MS, SHARD_NUMBERS, Gap, Gaps, clock_ms
-from cluster.identity import Identity
-from cluster.interface import AppliedBatch
-from cluster.membership import Membership, membership_of, summary_of
-from cluster.new_history import Loss
-from cluster.node_plans import added_member, planned
-from cluster.service import Command, Event, NewerSnapshot, Operation, Part, Service
-from native.events import PackedEvents
+from replicated_exchange.cluster.gaps import PER_MS, SHARD_NUMBERS, Gap, Gaps, clock_ms
+from replicated_exchange.cluster.identity import Identity
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.membership import Membership, membership_of, summary_of
+from replicated_exchange.cluster.new_history import Loss
+from replicated_exchange.cluster.node_plans import added_member, planned
+from replicated_exchange.cluster.service import (
+    Command,
+    Event,
+    NewerSnapshot,
+    Operation,
+    Part,
+    Service,
+)
+from replicated_exchange.native.events import PackedEvents
 
 CLIENTS_MAX: Final = 1024
 """Client records kept. Tools are evicted first, then the client that has been idle longest."""

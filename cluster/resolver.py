@@ -16,8 +16,8 @@ import ssl
 from collections.abc import Callable
 from typing import Any, Final
 
-from cluster.machine import system
-from cluster.settings import Address
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
 
 _PATIENCE_S: Final = 0.2
 """How long to wait for a new look-up when earlier addresses are known."""

@@ -11,13 +11,13 @@ import contextlib
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Protocol, TypeVar
 
-from cluster.fast_path import FastPath
-from cluster.identity import Introductions
-from cluster.machine import system
-from cluster.machine.forks import Done, Forks
-from cluster.settings import Address, NodeSettings
-from cluster.storage.journal import FlushDone, FlushJob, FlushThread, Journal
-from cluster.transport import PeerLink, PeerNetwork
+from replicated_exchange.cluster.fast_path import FastPath
+from replicated_exchange.cluster.identity import Introductions
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.forks import Done, Forks
+from replicated_exchange.cluster.settings import Address, NodeSettings
+from replicated_exchange.cluster.storage.journal import FlushDone, FlushJob, FlushThread, Journal
+from replicated_exchange.cluster.transport import PeerLink, PeerNetwork
 
 T = TypeVar("T")
 Message = dict[str, Any]

@@ -16,7 +16,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, ClassVar, NamedTuple, Self, TypeAlias
 
-from native.events import PackedEvents
+from replicated_exchange.native.events import PackedEvents
 
 Command: TypeAlias = tuple[Any, ...]
 Event: TypeAlias = tuple[Any, ...]

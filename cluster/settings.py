@@ -9,12 +9,12 @@ from typing import Annotated, Final, NamedTuple
 
 from msgspec import Meta
 
-from cluster.access import Grant
-from cluster.identity import Identity
-from cluster.machine.address import Address as Address  # noqa: PLC0414  its public name is here
-from cluster.membership import Membership, Safety
-from cluster.membership import WaitForDisk as WaitForDisk  # noqa: PLC0414
-from cluster.service import Command
+from replicated_exchange.cluster.access import Grant
+from replicated_exchange.cluster.identity import Identity
+from replicated_exchange.cluster.machine.address import Address as Address  # noqa: PLC0414  its public name is here
+from replicated_exchange.cluster.membership import Membership, Safety
+from replicated_exchange.cluster.membership import WaitForDisk as WaitForDisk  # noqa: PLC0414
+from replicated_exchange.cluster.service import Command
 
 HTTP_IDLE_S: Final = 15.0
 """An idle HTTP connection is closed after this time, because it uses a file descriptor."""

@@ -10,8 +10,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from cluster.client import ClusterClient
-from cluster.codec import Claim
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.codec import Claim
 
 WAITS: Final = "spare: "
 """Starts the answer of /readyz while a process waits for the name."""

@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from cluster.interface import NodeRole
-from cluster.machine import system
-from cluster.machine.timings import Pauses, Timings
+from replicated_exchange.cluster.interface import NodeRole
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.timings import Pauses, Timings
 
 CLOSE_ENTRIES: Final = 100
 """A node that lags by at most this many entries counts as level: under load some are always in

@@ -11,8 +11,8 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from msgspec import inspect
 
-import native
-from cluster.codec import (
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import (
     COMMANDS_PER_FRAME,
     GRANT,
     MARK_STATE,
@@ -26,7 +26,7 @@ from cluster.codec import (
     split_array,
     unpack,
 )
-from cluster.service import Service
+from replicated_exchange.cluster.service import Service
 
 # What a field of a shape allows (native/src/codecs/submissions.c).
 _NUMBER, _STR, _BIN, _NIL, _NUMBERS, _NIL_ITEMS, _SESSION = (1 << bit for bit in range(7))

@@ -1,5 +1,5 @@
 """The public name of the function that makes `tls` for ClusterClient and EventReader."""
 
-from cluster.server.tls import client_context
+from replicated_exchange.cluster.server.tls import client_context
 
 __all__ = ["client_context"]

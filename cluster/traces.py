@@ -14,13 +14,19 @@ from hashlib import blake2b
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-import native
-from cluster.codec import TOOL_PREFIX, ClientFrame, array_length, split_array, unpack
-from cluster.machine import system
-from cluster.service import Command
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import (
+    TOOL_PREFIX,
+    ClientFrame,
+    array_length,
+    split_array,
+    unpack,
+)
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.service import Command
 
 if TYPE_CHECKING:
-    from cluster.replica import ClientRecord
+    from replicated_exchange.cluster.replica import ClientRecord
 
 TRACES_QUERY: Final = "traces"
 """Asks a node for NodeTrace.page. It is for operators; a node without traces answers None."""

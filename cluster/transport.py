@@ -18,18 +18,30 @@ import logging
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Final
 
-import native
-from cluster.access import Names
-from cluster.codec import MAX_FRAME_BYTES as MAX_PEER_FRAME_BYTES
-from cluster.codec import CodecError, FrameReader, decode_raft_message, frame, safe_repr, unpack
-from cluster.fast_path import NO_FAST_PATH
-from cluster.identity import Introductions, PeerMismatch, PeerRemoved, read_introduction
-from cluster.machine.timings import PEER_STALL_FACTOR
-from cluster.resolver import Resolver
-from cluster.server.connection_slots import ConnectionSlots
-from cluster.server.failures import report_failure
-from cluster.server.limited_log import LimitedLog
-from cluster.server.tls import (
+from replicated_exchange import native
+from replicated_exchange.cluster.access import Names
+from replicated_exchange.cluster.codec import MAX_FRAME_BYTES as MAX_PEER_FRAME_BYTES
+from replicated_exchange.cluster.codec import (
+    CodecError,
+    FrameReader,
+    decode_raft_message,
+    frame,
+    safe_repr,
+    unpack,
+)
+from replicated_exchange.cluster.fast_path import NO_FAST_PATH
+from replicated_exchange.cluster.identity import (
+    Introductions,
+    PeerMismatch,
+    PeerRemoved,
+    read_introduction,
+)
+from replicated_exchange.cluster.machine.timings import PEER_STALL_FACTOR
+from replicated_exchange.cluster.resolver import Resolver
+from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.cluster.server.tls import (
     Listener,
     PeerRefused,
     PeerWarnings,
@@ -39,9 +51,9 @@ from cluster.server.tls import (
     node_name,
     server_context,
 )
-from cluster.settings import Address, TlsSettings
-from cluster.tcp import TcpConnection
-from cluster.ticks import until_tick_s
+from replicated_exchange.cluster.settings import Address, TlsSettings
+from replicated_exchange.cluster.tcp import TcpConnection
+from replicated_exchange.cluster.ticks import until_tick_s
 
 _VERSION: Final = 2
 _SEND_QUEUE_BYTES_MAX: Final = 256 << 20

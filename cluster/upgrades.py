@@ -9,12 +9,18 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 
-import native
-from cluster.codec import OPERATE, given_command, holds_commands, pack_commands, unpack_commands
-from cluster.identity import Introductions
-from cluster.membership import Membership, change_command
-from cluster.replica import Replica
-from cluster.service import Command, NewCommand
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import (
+    OPERATE,
+    given_command,
+    holds_commands,
+    pack_commands,
+    unpack_commands,
+)
+from replicated_exchange.cluster.identity import Introductions
+from replicated_exchange.cluster.membership import Membership, change_command
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.service import Command, NewCommand
 
 
 class TooNew(Exception):

@@ -11,18 +11,18 @@ from dataclasses import replace
 from pathlib import Path, PurePath
 from typing import Any, Final
 
-from cluster.access import EVERYBODY
-from cluster.server.small_files import write_file
-from cluster.settings import Address
-from exchange.config.file import Config, load
-from exchange.config.keys import keys_of, toml_text
-from exchange.config.members import DropCopySessionSection
-from exchange.config.process_table import MARKET_DATA, NODE, Process
-from exchange.config.sections import Addresses
-from exchange.config.text import default_text
-from exchange.monitoring.files import File, Setup, files, watched
-from exchange.new_folder import RETENTIONS, SPARES, WITH_ARCHIVE, new_config
-from marketdata.settings import LOOPBACK
+from replicated_exchange.cluster.access import EVERYBODY
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.file import Config, load
+from replicated_exchange.exchange.config.keys import keys_of, toml_text
+from replicated_exchange.exchange.config.members import DropCopySessionSection
+from replicated_exchange.exchange.config.process_table import MARKET_DATA, NODE, Process
+from replicated_exchange.exchange.config.sections import Addresses
+from replicated_exchange.exchange.config.text import default_text
+from replicated_exchange.exchange.monitoring.files import File, Setup, files, watched
+from replicated_exchange.exchange.new_folder import RETENTIONS, SPARES, WITH_ARCHIVE, new_config
+from replicated_exchange.marketdata.settings import LOOPBACK
 
 PATH: Final = Path(__file__).with_name("exchange.toml")
 MONITORING: Final = PATH.with_name("monitoring")

@@ -14,16 +14,28 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from cluster.server.small_files import write_file
-from cluster.settings import Address
 from deploy.configuration import PATH as USUAL_PATH
 from deploy.configuration import container_text, service_of, spares_targets
-from exchange.config.file import Config, load
-from exchange.config.keys import ConfigError
-from exchange.config.partitions import PartitionSection, even_ranges, table_text, usual_ports
-from exchange.config.process_table import MARKET_DATA, NODE, POST_TRADE, PROCESSES, RELAY, Process
-from exchange.new_folder import new_config
-from oms.commands.partitions import PARTITIONS_MAX
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.file import Config, load
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.partitions import (
+    PartitionSection,
+    even_ranges,
+    table_text,
+    usual_ports,
+)
+from replicated_exchange.exchange.config.process_table import (
+    MARKET_DATA,
+    NODE,
+    POST_TRADE,
+    PROCESSES,
+    RELAY,
+    Process,
+)
+from replicated_exchange.exchange.new_folder import new_config
+from replicated_exchange.oms.commands.partitions import PARTITIONS_MAX
 
 FOLDER: Final = USUAL_PATH.with_name("partitions")
 _USUAL_COMPOSE: Final = USUAL_PATH.parent.with_name("docker-compose.yml")

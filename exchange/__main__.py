@@ -1,5 +1,5 @@
-"""`python -m exchange` is the command `exchange`."""
+"""`python -m exchange` is the name that releases up to 0.4 gave the command."""
 
-from exchange.cli import main
+from replicated_exchange.exchange.cli import main
 
 main()

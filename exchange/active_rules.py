@@ -10,16 +10,16 @@ import asyncio
 from contextlib import suppress
 from typing import Any, Final
 
-from cluster.resolver import Resolver
-from cluster.settings import Address
-from cluster.tools import admin
-from exchange.config.file import Config
-from exchange.config.partitions import check_against_node
-from exchange.config.process_table import Process
-from exchange.config.settings import client_tls, node_addresses
-from exchange.exchange_ids import configured_exchange
-from exchange.machine_clock import hear_leader
-from oms.version import RULES_VERSION
+from replicated_exchange.cluster.resolver import Resolver
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.partitions import check_against_node
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.machine_clock import hear_leader
+from replicated_exchange.oms.version import RULES_VERSION
 
 _ANSWER_S: Final = 0.5
 """Nodes that do not answer delay the start of a process by this time."""

@@ -7,13 +7,13 @@ import re
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from cluster.machine import system
-from cluster.server import bugs
-from exchange.config.file import Config
-from exchange.config.process_table import NODE, Process
-from exchange.config.settings import has_https
-from exchange.http_client import metrics_of
-from exchange.output import counted
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import NODE, Process
+from replicated_exchange.exchange.config.settings import has_https
+from replicated_exchange.exchange.http_client import metrics_of
+from replicated_exchange.exchange.output import counted
 
 _TIMEOUT_S: Final = 1.0
 _WARNING_S: Final = 24 * 3600

@@ -28,15 +28,15 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from cluster.server.admission.tls import ListenerTls, listener_context
-from cluster.server.small_files import write_file
-from cluster.server.tls import TlsError, check_private, client_context, reason
-from cluster.settings import TlsSettings
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.settings import AUTHORITY, MEMBERS
-from marketdata.settings import LOOPBACK
+from replicated_exchange.cluster.server.admission.tls import ListenerTls, listener_context
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.server.tls import TlsError, check_private, client_context, reason
+from replicated_exchange.cluster.settings import TlsSettings
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import AUTHORITY, MEMBERS
+from replicated_exchange.marketdata.settings import LOOPBACK
 
 VALID_FOR = timedelta(days=730)
 CLOCKS_DIFFER_BY = timedelta(hours=1)

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-from exchange.installation import exit_unless_whole
-from exchange.loading import loading, skip_last_collections
-
-exit_unless_whole()  # before an import finds a foreign package
+from replicated_exchange.exchange.loading import loading, skip_last_collections
 
 with loading():
     import io
     import sys
 
-    from exchange.command_tree import cli
-    from exchange.exit_codes import exit_code_of
+    from replicated_exchange.exchange.command_tree import cli
+    from replicated_exchange.exchange.exit_codes import exit_code_of
 
 __all__ = ["cli", "main"]
 

@@ -1,4 +1,5 @@
-"""Writes what is generated from the commands: `python -m exchange.command_reference`."""
+"""Writes what is generated from the commands: `python -m
+replicated_exchange.exchange.command_reference`."""
 
 from __future__ import annotations
 
@@ -11,10 +12,10 @@ from typing import Final
 
 import click
 
-from exchange import command_index, command_tree
-from exchange.command_tree import all_commands
+from replicated_exchange.exchange import command_index, command_tree
+from replicated_exchange.exchange.command_tree import all_commands
 
-_ROOT: Final = Path(__file__).parents[1]
+_ROOT: Final = Path(__file__).resolve().parents[1]
 _SHARED: Final = {
     "--config": "The folder or the file of the exchange. The default is the nearest exchange.toml.",
     "--json": "Print JSON on stdout.",
@@ -24,7 +25,7 @@ _SHARED: Final = {
 _INTRODUCTION: Final = """\
 # Commands
 
-`python -m exchange.command_reference` generates this page from the code. `exchange COMMAND --help`
+`make reference` generates this page from the code. `exchange COMMAND --help`
 shows the same text. [Rules of the command line](command-line.md) explains exit codes, numbers,
 dates and JSON.
 

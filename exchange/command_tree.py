@@ -16,15 +16,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from exchange import VERSION, command_index
-from exchange.command_list import COMMANDS
-from exchange.loading import loading
+from replicated_exchange.exchange import VERSION, command_index
+from replicated_exchange.exchange.command_list import COMMANDS
+from replicated_exchange.exchange.loading import loading
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
 _OF_HIGHER_LAYERS: Final = (
-    *(f"harness.commands.{name}" for name in ("demo", "bench", "simulate")),
+    *(f"replicated_exchange.harness.commands.{name}" for name in ("demo", "bench", "simulate")),
     *(
         f"replicated_exchange.commands.{name}"
         for name in ("play", "backtest", "strategy", "traders")
@@ -132,7 +132,9 @@ def _listed_in(group: str) -> dict[str, str]:
 
 @cache
 def _import(module: str) -> None:
-    system = sys.modules.get("cluster.machine.system")  # no exchange is embedded without it
+    system = sys.modules.get(
+        "replicated_exchange.cluster.machine.system"
+    )  # no exchange is embedded without it
     with loading() if system is None or system.owns_process() else contextlib.nullcontext():
         imported = import_module(module)
     if module in _OF_HIGHER_LAYERS:
@@ -143,7 +145,7 @@ def _import(module: str) -> None:
 def _import_all() -> None:
     from pkgutil import walk_packages
 
-    package = import_module("exchange.commands")
+    package = import_module("replicated_exchange.exchange.commands")
     for each in walk_packages(package.__path__, f"{package.__name__}."):
         _import(each.name)
     for name in _OF_HIGHER_LAYERS:
@@ -169,7 +171,7 @@ def all_commands() -> dict[str, click.Command]:
 
 def _show_version(ctx: click.Context, param: click.Parameter, is_wanted: bool) -> None:
     if is_wanted and not ctx.resilient_parsing:
-        import native
+        from replicated_exchange import native
 
         build = f"\nThe core is not compiled: {native.WHY_NOT}" if native.WHY_NOT else ", compiled"
         click.echo(f"{ctx.info_name}, version {VERSION}{build}")

@@ -1,6 +1,6 @@
 """Certificates for containers: each process's folder gets only its own keys.
 
-python -m exchange.container_certificates FOLDER
+python -m replicated_exchange.exchange.container_certificates FOLDER
 
 FOLDER contains a folder for each process of exchange.toml that runs in a container (`node-1`,
 `p1-relay` ...), mounted as tls.certificates, and `authority` for the development authority.
@@ -14,12 +14,18 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from cluster.access import OPERATOR
-from cluster.server.small_files import is_missing_or_empty, write_file
-from exchange.certificates import Issued, issue, load_authority, make_authority, save
-from exchange.config.file import Config, load
-from exchange.config.process_table import NODE
-from exchange.config.settings import AUTHORITY, certificate_names
+from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.cluster.server.small_files import is_missing_or_empty, write_file
+from replicated_exchange.exchange.certificates import (
+    Issued,
+    issue,
+    load_authority,
+    make_authority,
+    save,
+)
+from replicated_exchange.exchange.config.file import Config, load
+from replicated_exchange.exchange.config.process_table import NODE
+from replicated_exchange.exchange.config.settings import AUTHORITY, certificate_names
 
 AUTHORITY_FOLDER: Final = "authority"
 _KEY_MODE: Final = 0o640

@@ -1,6 +1,6 @@
 """The keys of logins and second factors, for two containers of a page that each have a volume.
 
-python -m exchange.container_keys FOLDER
+python -m replicated_exchange.exchange.container_keys FOLDER
 
 FOLDER has `web` and `operations`, each with the data folders of those containers. A folder that
 lacks a key gets that of another folder, or all get a new one. No key is ever replaced.
@@ -12,8 +12,8 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from cluster.server.small_files import PRIVATE, is_missing_or_empty, write_file
-from gateway.http.tokens import read_or_make_key
+from replicated_exchange.cluster.server.small_files import PRIVATE, is_missing_or_empty, write_file
+from replicated_exchange.gateway.http.tokens import read_or_make_key
 
 _PAGES: Final = ("web", "operations")
 _KEYS: Final = ("logins", "factors")

@@ -17,20 +17,20 @@ from itertools import starmap
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster.machine.folders import make_folder
-from cluster.server.small_files import PRIVATE, write_file
-from cluster.storage.database import open_to_read
-from exchange.config.file import Config
-from exchange.data_files import ASIDE, SPARE_RECORDS
-from exchange.output import joined
-from oms.commands import as_tuples
-from posttrade.consumer import Unavailable
-from posttrade.exports.short_codes import FILE_NAME as REGISTER
-from posttrade.exports.short_codes import Key, open_short_codes
-from posttrade.notifications import erasure as notifications
-from posttrade.notifications.database import Database
-from posttrade.notifications.erasure import ErasedUser
-from posttrade.notifications.settings import FILE_NAME as NOTIFICATIONS
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
+from replicated_exchange.cluster.storage.database import open_to_read
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.data_files import ASIDE, SPARE_RECORDS
+from replicated_exchange.exchange.output import joined
+from replicated_exchange.oms.commands import as_tuples
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.exports.short_codes import FILE_NAME as REGISTER
+from replicated_exchange.posttrade.exports.short_codes import Key, open_short_codes
+from replicated_exchange.posttrade.notifications import erasure as notifications
+from replicated_exchange.posttrade.notifications.database import Database
+from replicated_exchange.posttrade.notifications.erasure import ErasedUser
+from replicated_exchange.posttrade.notifications.settings import FILE_NAME as NOTIFICATIONS
 
 MARKS: Final = "erasures"
 FORMAT: Final = 1

@@ -14,26 +14,26 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from cluster.codec import CodecError, pack, unpack
-from cluster.directory import FILE_NAME as NODES_FILE
-from cluster.directory import node_folders, read_learned
-from cluster.errors import no_node_answers
-from cluster.machine import system
-from cluster.machine.folders import make_folder
-from cluster.server.small_files import write_file
-from cluster.server.tls import TlsError, client_context, node_name
-from cluster.settings import TlsSettings
-from cluster.snapshots.install import checked
-from cluster.storage.database import open_to_read
-from cluster.storage.day_files import HEADER_BYTES
-from cluster.storage.disk import RealDisk
-from cluster.storage.marker import find_marker
-from cluster.storage.segment import JournalError
-from cluster.tools import admin
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.settings import any_client_tls, node_addresses, tls_problem
-from exchange.data_files import ASIDE, STORE_FILE
+from replicated_exchange.cluster.codec import CodecError, pack, unpack
+from replicated_exchange.cluster.directory import FILE_NAME as NODES_FILE
+from replicated_exchange.cluster.directory import node_folders, read_learned
+from replicated_exchange.cluster.errors import no_node_answers
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.server.tls import TlsError, client_context, node_name
+from replicated_exchange.cluster.settings import TlsSettings
+from replicated_exchange.cluster.snapshots.install import checked
+from replicated_exchange.cluster.storage.database import open_to_read
+from replicated_exchange.cluster.storage.day_files import HEADER_BYTES
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.marker import find_marker
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import any_client_tls, node_addresses, tls_problem
+from replicated_exchange.exchange.data_files import ASIDE, STORE_FILE
 
 FILE_NAME: Final = "exchange-id"
 _VERSION: Final = 1
@@ -113,7 +113,7 @@ def has_own_archive(config: Config) -> bool:
 def _exchanges_of_records(config: Config) -> dict[Path, str]:
     """The exchange of the store in the data folder, and of an archive in a folder, if they have
     events. An archive that `exchange reset` has left in place does not count."""
-    from posttrade.archive.manifest import MANIFESTS, Damaged, decode_manifest  # noqa: PLC0415
+    from replicated_exchange.posttrade.archive.manifest import MANIFESTS, Damaged, decode_manifest  # noqa: PLC0415
 
     found, store, archive = {}, config.data_dir / STORE_FILE, config.archive.folder
     with suppress(sqlite3.Error, OSError):

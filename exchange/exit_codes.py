@@ -10,7 +10,7 @@ from typing import Final
 
 import click
 
-from exchange.command_tree import cli
+from replicated_exchange.exchange.command_tree import cli
 
 _EXIT_USAGE: Final = 2
 _EXIT_INTERRUPTED: Final = 130
@@ -37,14 +37,14 @@ def _explain(error: BaseException) -> int:
     import asyncio
     import traceback
 
-    from cluster.errors import NO_NODE_ANSWERS, InvalidCommand
-    from cluster.machine import system
-    from cluster.tools.admin import NoQuorum, Unreachable
-    from exchange.commands import options
-    from exchange.config.exposure import Unsafe
-    from exchange.config.keys import ConfigError
-    from exchange.output import program, say
-    from posttrade.consumer import OutOfReach
+    from replicated_exchange.cluster.errors import NO_NODE_ANSWERS, InvalidCommand
+    from replicated_exchange.cluster.machine import system
+    from replicated_exchange.cluster.tools.admin import NoQuorum, Unreachable
+    from replicated_exchange.exchange.commands import options
+    from replicated_exchange.exchange.config.exposure import Unsafe
+    from replicated_exchange.exchange.config.keys import ConfigError
+    from replicated_exchange.exchange.output import program, say
+    from replicated_exchange.posttrade.consumer import OutOfReach
 
     def end(sentence: str, code: int) -> int:
         if sentence.endswith(NO_NODE_ANSWERS):

@@ -16,12 +16,12 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from cluster.errors import RUNBOOK, EntryFailed
-from cluster.machine import system
-from exchange.config.file import Config
+from replicated_exchange.cluster.errors import RUNBOOK, EntryFailed
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.config.file import Config
 
 if TYPE_CHECKING:
-    from cluster.failed_entry import Rehearsal
+    from replicated_exchange.cluster.failed_entry import Rehearsal
 
 IF_ALL_STOP: Final = f"If the nodes stop again at each start, see {RUNBOOK}"
 
@@ -31,9 +31,9 @@ logger = logging.getLogger(__name__)
 @contextmanager
 def rehearsal_of(folder: Path) -> Iterator[Rehearsal]:
     """A node's state with a publisher that sends nothing. Raises JournalError, OSError."""
-    from cluster.failed_entry import Rehearsal  # noqa: PLC0415  only nodes load these
-    from exchange.service.replicated import ExchangeService  # noqa: PLC0415
-    from marketdata.publisher import SINK_NAME, ItchPublisher  # noqa: PLC0415
+    from replicated_exchange.cluster.failed_entry import Rehearsal  # noqa: PLC0415  only nodes load these
+    from replicated_exchange.exchange.service.replicated import ExchangeService  # noqa: PLC0415
+    from replicated_exchange.marketdata.publisher import SINK_NAME, ItchPublisher  # noqa: PLC0415
 
     with tempfile.TemporaryDirectory() as scratch:
         yield Rehearsal(
@@ -83,7 +83,7 @@ def noting_failure(config: Config, node_id: int) -> Iterator[None]:
 
 def _try_entries(folder: Path) -> None:
     """The start itself reports a folder that cannot be read."""
-    from cluster.storage.segment import JournalError  # noqa: PLC0415
+    from replicated_exchange.cluster.storage.segment import JournalError  # noqa: PLC0415
 
     with suppress(JournalError, OSError), rehearsal_of(folder) as rehearsal:
         if failed := rehearsal.first_failure():

@@ -1,8 +1,8 @@
 """A health check that starts quickly, for containers without curl.
 
-python -m exchange.healthcheck                                  the processes of this container
-python -m exchange.healthcheck http://127.0.0.1:7201/healthz    one address
-python -m exchange.healthcheck --remember FILE                  the first form, with a cache
+python -m replicated_exchange.exchange.healthcheck [URL | --remember FILE]
+
+Without a URL, it checks the processes of this container. FILE is a cache of their addresses.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from exchange.config.file import Config
-    from exchange.config.process_table import Process
+    from replicated_exchange.exchange.config.file import Config
+    from replicated_exchange.exchange.config.process_table import Process
 
 TIMEOUT_S = 2.0
 _REASON_BYTES = 500
@@ -48,8 +48,8 @@ def check(url: str, timeout_s: float = TIMEOUT_S) -> str:
 def own_urls() -> tuple[Path, list[str]]:
     """The folder of the pid files, and the /healthz URL of every process of ./exchange.toml that
     runs here. Raises ValueError if there is none, or ConfigError."""
-    from exchange.config.file import load
-    from exchange.processes import running_pid
+    from replicated_exchange.exchange.config.file import load
+    from replicated_exchange.exchange.processes import running_pid
 
     config = load(None)
     running = [
@@ -65,7 +65,7 @@ def own_urls() -> tuple[Path, list[str]]:
 
 def url_of(config: Config, process: Process) -> str:
     """The /healthz URL of a process, on its own machine."""
-    from exchange.config.settings import has_https
+    from replicated_exchange.exchange.config.settings import has_https
 
     host, port = config.bind_of(process, process.kind.http)
     scheme = "https" if has_https(config, process) else "http"

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
-from cluster.settings import Address
+from replicated_exchange.cluster.settings import Address
 
 CONNECT_ERRORS: Final = (OSError,)
 """TimeoutError is one of them."""
@@ -97,7 +97,7 @@ async def reload_gateway(
 ) -> dict[str, list[str]]:
     """Make the gateway with this data folder read its file; returns gateway.reload.Changes by name.
     Raises Refused, or one of CONNECT_ERRORS if the gateway is not listening."""
-    from gateway.control import Refused
+    from replicated_exchange.gateway.control import Refused
 
     answer = await _post(folder, "remove" if only_removes else "reload", {}, timeout_s)
     if answer.status != 200:
@@ -107,8 +107,8 @@ async def reload_gateway(
 
 
 async def _post(folder: Path, route: str, body: dict[str, str], timeout_s: float) -> _Answer:
-    from cluster.server.http_library import aiohttp
-    from gateway.control import FILE_NAME, short_name
+    from replicated_exchange.cluster.server.http_library import aiohttp
+    from replicated_exchange.gateway.control import FILE_NAME, short_name
 
     timeout = aiohttp.ClientTimeout(total=timeout_s)
     with short_name(folder / FILE_NAME) as name:

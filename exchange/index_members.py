@@ -11,12 +11,12 @@ from typing import Annotated, Any, Final, NamedTuple
 
 import click
 
-from exchange.config.csv_file import Member, read_csv_members
-from exchange.config.file import read_table
-from exchange.config.keys import LABEL, SYMBOL, ConfigError, Kind
-from exchange.output import warn
-from oms.price import BASIS_POINTS
-from oms.state.indices import HIGHEST_SHARES
+from replicated_exchange.exchange.config.csv_file import Member, read_csv_members
+from replicated_exchange.exchange.config.file import read_table
+from replicated_exchange.exchange.config.keys import LABEL, SYMBOL, ConfigError, Kind
+from replicated_exchange.exchange.output import warn
+from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.oms.state.indices import HIGHEST_SHARES
 
 _EXAMPLE: Final = 'a first line "symbol,shares,free_float", then lines such as "AAPL,5000000,85%"'
 _WORD: Final = re.compile(

@@ -10,17 +10,17 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cluster.codec import batch_payload
-from cluster.replica import Replica
-from cluster.snapshots.rebuild import Rebuilt
-from cluster.storage.disk import RealDisk
-from cluster.storage.replay import recover
-from cluster.tools.verify import verify
-from exchange.service.replicated import ExchangeService
-from matching.order_book import OrderBook
-from matching.types import Side
-from oms.events import EventKind, OrderAccepted
-from oms.state.order_state import Order
+from replicated_exchange.cluster.codec import batch_payload
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.snapshots.rebuild import Rebuilt
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.replay import recover
+from replicated_exchange.cluster.tools.verify import verify
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.matching.order_book import OrderBook
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.events import EventKind, OrderAccepted
+from replicated_exchange.oms.state.order_state import Order
 
 
 class ReplayedJournal(NamedTuple):

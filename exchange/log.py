@@ -20,7 +20,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final, Protocol
 
-from cluster.server.plain_text import plain
+from replicated_exchange.cluster.server.plain_text import plain
 
 FILE_BYTES: Final = 64 << 20
 FILES_KEPT: Final = 3
@@ -162,6 +162,10 @@ class BackgroundHandler(logging.Handler):
         return _encode(self.format(record))
 
 
+def _short_name(record: logging.LogRecord) -> str:
+    return record.name.removeprefix("replicated_exchange.")
+
+
 class UtcFormatter(logging.Formatter):
     """2026-01-31T09:30:00.123Z INFO cluster.consensus.raft: message."""
 
@@ -170,12 +174,13 @@ class UtcFormatter(logging.Formatter):
     default_msec_format = "%s.%03dZ"
 
     def __init__(self) -> None:
-        super().__init__("%(asctime)s %(levelname)s %(name)s: %(message)s")
+        super().__init__("%(asctime)s %(levelname)s %(short_name)s: %(message)s")
 
     def formatMessage(self, record: logging.LogRecord) -> str:
         """Escape control characters, so that a client's name cannot break a line. A traceback
         follows unchanged."""
         record.message = plain(record.message)
+        record.short_name = _short_name(record)
         return super().formatMessage(record)
 
 
@@ -192,7 +197,7 @@ class JsonFormatter(UtcFormatter):
             "time": self.formatTime(record),
             "level": record.levelname.lower(),
             "process": self._process,
-            "logger": record.name,
+            "logger": _short_name(record),
         }
         message, most = record.getMessage(), _LINE_CHARACTERS_MAX
         trace = self.formatException(record.exc_info) if record.exc_info else ""

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from exchange.log import FILES_KEPT
+from replicated_exchange.exchange.log import FILES_KEPT
 
 _BLOCK_BYTES: Final = 1 << 16
 """Also the longest line; a longer one is read in pieces."""

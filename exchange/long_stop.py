@@ -6,13 +6,13 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from cluster.clock import LONG_STOP_NS
-from cluster.codec import CodecError, batch_payload, batch_time_ns
-from cluster.machine import system
-from cluster.snapshots.store import SnapshotError, SnapshotStore
-from cluster.storage.disk import RealDisk
-from cluster.storage.replay import recover
-from cluster.storage.segment import JournalError
+from replicated_exchange.cluster.clock import LONG_STOP_NS
+from replicated_exchange.cluster.codec import CodecError, batch_payload, batch_time_ns
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.snapshots.store import SnapshotError, SnapshotStore
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.replay import recover
+from replicated_exchange.cluster.storage.segment import JournalError
 
 
 def long_stop_ns(folders: list[Path]) -> int:

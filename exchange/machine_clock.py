@@ -15,16 +15,21 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.guarded_clock import GUARDS, ClockState, GuardedClock, current_guard
-from cluster.machine import system
-from cluster.server.failures import report_failure
-from cluster.server.small_files import write_file
-from cluster.ticks import until_tick_s
-from cluster.tools import admin
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.settings import client_tls, node_addresses
-from exchange.processes import running_pid
+from replicated_exchange.cluster.guarded_clock import (
+    GUARDS,
+    ClockState,
+    GuardedClock,
+    current_guard,
+)
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.ticks import until_tick_s
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.processes import running_pid
 
 _LOOK_S: Final = 1.0
 _ASK_S: Final = 5.0

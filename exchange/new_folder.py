@@ -8,21 +8,25 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.identity import new_cluster_id
-from cluster.machine import system
-from cluster.server.admission.passwords import MAX_CASELESS_LENGTH, PasswordHash, hash_password
-from cluster.server.small_files import PRIVATE, write_file
-from cluster.server.tls import client_name
-from cluster.settings import Address
-from exchange.config.file import FILE_NAME, Config, parse, resolved
-from exchange.config.keys import ConfigError, toml_text
-from exchange.config.members import MarketDataSessionSection
-from exchange.config.partitions import new_tables
-from exchange.config.process_table import LISTENERS
-from exchange.config.risk import with_us_margin
-from exchange.config.settings import AUTHORITY, MEMBERS, certificate_names
-from exchange.config.text import default_text
-from marketdata.settings import ITCH, LOOPBACK
+from replicated_exchange.cluster.identity import new_cluster_id
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.passwords import (
+    MAX_CASELESS_LENGTH,
+    PasswordHash,
+    hash_password,
+)
+from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
+from replicated_exchange.cluster.server.tls import client_name
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.file import FILE_NAME, Config, parse, resolved
+from replicated_exchange.exchange.config.keys import ConfigError, toml_text
+from replicated_exchange.exchange.config.members import MarketDataSessionSection
+from replicated_exchange.exchange.config.partitions import new_tables
+from replicated_exchange.exchange.config.process_table import LISTENERS
+from replicated_exchange.exchange.config.risk import with_us_margin
+from replicated_exchange.exchange.config.settings import AUTHORITY, MEMBERS, certificate_names
+from replicated_exchange.exchange.config.text import default_text
+from replicated_exchange.marketdata.settings import ITCH, LOOPBACK
 
 SYMBOLS: Final = "symbols.csv"
 _PAYMENT_LIMIT: Final = 10_000_000
@@ -171,7 +175,9 @@ def write_exchange_folder(
         folder.mkdir(parents=True, exist_ok=True)
         (folder / Config().data_dir).mkdir(mode=0o700, exist_ok=True)  # orders, members' addresses
         if tls:
-            from exchange.certificates import make_certificates  # slow to import, rarely needed
+            from replicated_exchange.exchange.certificates import (
+                make_certificates,  # slow to import, rarely needed
+            )
 
             # The drop copy gateway gets one for readers that are added later.
             names = {client_name(each.fix.drop_copy_id) for each in config.all_partitions()}

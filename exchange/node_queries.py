@@ -7,15 +7,18 @@ from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from typing import Any
 
-from cluster.errors import ClientRefused, Unreachable
-from cluster.reader import EventReader, Position
-from cluster.settings import Address
-from cluster.tools import admin
-from gateway.all_partitions.nodes import Partitions
-from gateway.all_partitions.nodes import is_refusal as is_refusal  # noqa: PLC0414
-from gateway.days import DAY_EVENTS, start_of_two_days
-from oms.events import Event
-from oms.state.replicated_configuration import ReplicatedConfiguration, read_configuration
+from replicated_exchange.cluster.errors import ClientRefused, Unreachable
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.gateway.all_partitions.nodes import Partitions
+from replicated_exchange.gateway.all_partitions.nodes import is_refusal as is_refusal  # noqa: PLC0414
+from replicated_exchange.gateway.days import DAY_EVENTS, start_of_two_days
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.state.replicated_configuration import (
+    ReplicatedConfiguration,
+    read_configuration,
+)
 
 
 async def configuration(

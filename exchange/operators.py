@@ -15,13 +15,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.access import OPERATOR
-from cluster.server.small_files import PRIVATE, write_file
-from cluster.server.tls import client_name
-from exchange.certificates import add_certificate
-from exchange.config.file import FILE_NAME, LISTS, TABLES, Config
-from exchange.config.keys import keys_of
-from exchange.config.settings import AUTHORITY, certificate_names
+from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
+from replicated_exchange.cluster.server.tls import client_name
+from replicated_exchange.exchange.certificates import add_certificate
+from replicated_exchange.exchange.config.file import FILE_NAME, LISTS, TABLES, Config
+from replicated_exchange.exchange.config.keys import keys_of
+from replicated_exchange.exchange.config.settings import AUTHORITY, certificate_names
 
 _NAME: Final = re.compile("[A-Za-z0-9_-]{1,20}")
 

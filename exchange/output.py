@@ -18,10 +18,10 @@ from typing import Any, Final, NamedTuple
 
 import click
 
-from cluster.server.plain_text import plain
-from exchange.config.file import FILE_NAME, Config
-from exchange.config.keys import keys_of, several
-from exchange.config.location import nearest_folder
+from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.exchange.config.file import FILE_NAME, Config
+from replicated_exchange.exchange.config.keys import keys_of, several
+from replicated_exchange.exchange.config.location import nearest_folder
 
 LONGEST_LIST: Final = 20
 """Longer lists are truncated in tables and sentences; --json is complete."""
@@ -125,7 +125,7 @@ def print_table(
 ) -> None:
     """Print a table on stdout, or one line if it has no rows. Long cells wrap. Cells may hold
     untrusted text, so markup in them is not interpreted."""
-    from exchange.table_style import styled
+    from replicated_exchange.exchange.table_style import styled
 
     if not rows:
         tell(f"{title}: none")

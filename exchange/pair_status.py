@@ -7,11 +7,11 @@ import asyncio
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from cluster.spares import IS_READY, WAITS
-from exchange.config.file import Config
-from exchange.config.process_table import Process
-from exchange.output import counted, joined
-from exchange.pairs import doubted_sessions, holds_name, pair_of, reasons_of
+from replicated_exchange.cluster.spares import IS_READY, WAITS
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.output import counted, joined
+from replicated_exchange.exchange.pairs import doubted_sessions, holds_name, pair_of, reasons_of
 
 GUIDE: Final = "docs/operate/spares.md"
 

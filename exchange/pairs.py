@@ -7,12 +7,12 @@ import asyncio
 import re
 from collections.abc import Callable, Iterable, Mapping
 
-from cluster.spares import IS_READY, WAITS
-from exchange.config.file import Config
-from exchange.config.process_table import Process
-from exchange.config.settings import has_https
-from exchange.config.sites import WAITS_FOR_SITE
-from exchange.http_client import CONNECT_ERRORS, get_text, readiness
+from replicated_exchange.cluster.spares import IS_READY, WAITS
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.config.settings import has_https
+from replicated_exchange.exchange.config.sites import WAITS_FOR_SITE
+from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_text, readiness
 
 Reasons = Mapping[str, str]
 """For each process by its name, the reason why it does not serve; "" if it serves."""

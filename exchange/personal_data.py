@@ -19,9 +19,9 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from cluster.machine import system
-from cluster.machine.folders import make_folder
-from cluster.server.small_files import PRIVATE, write_file
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
 
 RECORDS: Final = "personal-data"
 KEYS: Final = "personal-keys"

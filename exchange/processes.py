@@ -13,13 +13,13 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from cluster.machine import system
-from cluster.machine.build import run_module
-from cluster.machine.folders import has_left
-from cluster.server.tls import is_node_name
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import NODE, WEB, Process
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.machine.folders import has_left
+from replicated_exchange.cluster.server.tls import is_node_name
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import NODE, WEB, Process
 
 PR_SET_PDEATHSIG = 1
 _EMBEDDED = b" embedded\n"
@@ -37,7 +37,7 @@ def find_process(config: Config, name: str) -> Process:
 def command_line(config: Config, process: Process, *, supervised: bool) -> list[str]:
     """The command line that starts `process` with this Python. A supervised process logs only to
     its file and ends with its parent."""
-    line = [*run_module("exchange"), *process.verb]
+    line = [*run_module("replicated_exchange"), *process.verb]
     if config.source is not None:
         line += ["--config", str(config.source)]
     if config.partition:
@@ -50,7 +50,14 @@ def command_line(config: Config, process: Process, *, supervised: bool) -> list[
 def traders_line(config: Config, *words: str) -> list[str]:
     """The command line of simulated traders that end with this process."""
     file = [] if config.source is None else ["--config", str(config.source)]
-    return [*run_module("exchange"), "traders", *file, "--supervised", str(os.getpid()), *words]
+    return [
+        *run_module("replicated_exchange"),
+        "traders",
+        *file,
+        "--supervised",
+        str(os.getpid()),
+        *words,
+    ]
 
 
 def check_data_dir(config: Config) -> None:

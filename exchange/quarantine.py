@@ -9,7 +9,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster.amendment import (
+from replicated_exchange.cluster.amendment import (
     apply_with_work,
     avoids_failure,
     each_that_helps,
@@ -17,22 +17,22 @@ from cluster.amendment import (
     was_passed,
     with_remedies,
 )
-from cluster.codec import batch_payload
-from cluster.errors import RUNBOOK
-from cluster.failed_entry import FailedEntry, Rehearsal, commands_in
-from cluster.machine.forks import in_child
-from cluster.snapshots.node_storage import EVENTS
-from cluster.snapshots.rebuild import read_journal
-from cluster.storage.day_files import DayFileError, blocks_from
-from cluster.storage.disk import RealDisk
-from cluster.storage.event_store import EVENT_FILES
-from cluster.storage.replay import Entry
-from exchange.backups.holdings import answering_nodes, holding_of
-from exchange.config.file import Config
-from exchange.failed_nodes import rehearsal_of
-from exchange.service.replicated import ExchangeService
-from oms.commands import Command
-from oms.remedies import REMEDY_KINDS, is_narrow, remedies, remedy_text
+from replicated_exchange.cluster.codec import batch_payload
+from replicated_exchange.cluster.errors import RUNBOOK
+from replicated_exchange.cluster.failed_entry import FailedEntry, Rehearsal, commands_in
+from replicated_exchange.cluster.machine.forks import in_child
+from replicated_exchange.cluster.snapshots.node_storage import EVENTS
+from replicated_exchange.cluster.snapshots.rebuild import read_journal
+from replicated_exchange.cluster.storage.day_files import DayFileError, blocks_from
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.event_store import EVENT_FILES
+from replicated_exchange.cluster.storage.replay import Entry
+from replicated_exchange.exchange.backups.holdings import answering_nodes, holding_of
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.failed_nodes import rehearsal_of
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.remedies import REMEDY_KINDS, is_narrow, remedies, remedy_text
 
 _DISK: Final = RealDisk()
 _ORDERS_TRIED: Final = 100_000

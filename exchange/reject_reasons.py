@@ -1,4 +1,5 @@
-"""Generates docs/reference/reject-reasons.md: `python -m exchange.reject_reasons`.
+"""Generates docs/reference/reject-reasons.md: `python -m
+replicated_exchange.exchange.reject_reasons`.
 
 Meanings and remedies are the docstrings in oms/events/codes.py. The codes come from the tables
 with which the gateways answer.
@@ -14,18 +15,18 @@ from enum import IntEnum
 from itertools import pairwise
 from typing import Final
 
-from gateway.fix.application.texts import REJECT_CODES
-from gateway.http.errors import TITLES, status_of
-from gateway.ouch.outbound import CANCEL_REASONS, REJECT_REASONS
-from gateway.web.refusals import code_of
-from oms.events import CancelReason, RejectReason
+from replicated_exchange.gateway.fix.application.texts import REJECT_CODES
+from replicated_exchange.gateway.http.errors import TITLES, status_of
+from replicated_exchange.gateway.ouch.outbound import CANCEL_REASONS, REJECT_REASONS
+from replicated_exchange.gateway.web.refusals import code_of
+from replicated_exchange.oms.events import CancelReason, RejectReason
 
 _PAGE: Final = """\
 # Reject reasons, cancel reasons and error codes
 
 This page says why an order was [rejected](#reject-reasons) or [canceled](#cancel-reasons), or why
 a [REST request failed](#rest-error-codes), and what to do about it.
-`python -m exchange.reject_reasons` generates it from the code.
+`make reference` generates it from the code.
 
 Several reasons share one code in FIX and OUCH. FIX explains each case in Text(58), but OUCH has no
 text. An operator finds the exact reason of any order with `exchange orders`.

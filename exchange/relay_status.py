@@ -6,9 +6,9 @@ import asyncio
 from contextlib import suppress
 from typing import Any, Final
 
-from exchange.config.file import Config
-from exchange.config.process_table import RELAY, Process
-from exchange.http_client import CONNECT_ERRORS, get_json
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import RELAY, Process
+from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json
 
 _TIMEOUT_S: Final = 1.0
 

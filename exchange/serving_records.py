@@ -8,11 +8,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.machine import system
-from exchange.config.file import Config
-from exchange.config.process_table import POST_TRADE, Process
-from exchange.data_files import POST_TRADE_FOLDERS, SERVED_MARK
-from exchange.http_client import CONNECT_ERRORS, get_json
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import POST_TRADE, Process
+from replicated_exchange.exchange.data_files import POST_TRADE_FOLDERS, SERVED_MARK
+from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json
 
 STANDBY_PATH: Final = "/standby"
 """In place of /status, while the process waits."""

@@ -12,13 +12,18 @@ import dataclasses
 import json
 from typing import Final, NamedTuple
 
-from cluster.client_port.note_board import DIGESTS
-from cluster.notes import Notes, pack_note
-from exchange.config.file import FILE_NAME, Config
-from exchange.config.keys import ConfigError, several
-from exchange.config.settings import any_client_tls, node_addresses
-from exchange.config.shared_keys import Digests, differing_keys, digests_of, with_present_clients
-from exchange.exchange_ids import has_own_archive
+from replicated_exchange.cluster.client_port.note_board import DIGESTS
+from replicated_exchange.cluster.notes import Notes, pack_note
+from replicated_exchange.exchange.config.file import FILE_NAME, Config
+from replicated_exchange.exchange.config.keys import ConfigError, several
+from replicated_exchange.exchange.config.settings import any_client_tls, node_addresses
+from replicated_exchange.exchange.config.shared_keys import (
+    Digests,
+    differing_keys,
+    digests_of,
+    with_present_clients,
+)
+from replicated_exchange.exchange.exchange_ids import has_own_archive
 
 REMEDY: Final = "Correct the file that is wrong, and restart the processes of its site"
 _NAMED_MAX: Final = 20

@@ -10,24 +10,32 @@ import contextlib
 from itertools import islice
 from pathlib import Path
 
-from cluster.codec import batch_payload, decode_batch, given_command, unpack_commands
-from cluster.machine import system
-from cluster.snapshots.rebuild import read_journal
-from cluster.snapshots.store import SnapshotStore
-from cluster.storage.disk import RealDisk
-from cluster.storage.segment import JournalError
-from cluster.tools import admin
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.settings import client_tls, feed_settings, node_addresses
-from exchange.node_queries import configuration
-from exchange.processes import running_pid
-from exchange.service.replicated import ExchangeService
-from marketdata.message_store import stored_session
-from oms.commands import CONFIGURATION_COMMANDS
-from oms.state.replicated_configuration import ReplicatedConfiguration, replicated_configuration
-from oms.state.snapshots.snapshot import restore_without_orders
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.cluster.codec import (
+    batch_payload,
+    decode_batch,
+    given_command,
+    unpack_commands,
+)
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.snapshots.rebuild import read_journal
+from replicated_exchange.cluster.snapshots.store import SnapshotStore
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import client_tls, feed_settings, node_addresses
+from replicated_exchange.exchange.node_queries import configuration
+from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.marketdata.message_store import stored_session
+from replicated_exchange.oms.commands import CONFIGURATION_COMMANDS
+from replicated_exchange.oms.state.replicated_configuration import (
+    ReplicatedConfiguration,
+    replicated_configuration,
+)
+from replicated_exchange.oms.state.snapshots.snapshot import restore_without_orders
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 
 def stored_configuration(folder: Path) -> ReplicatedConfiguration | None:

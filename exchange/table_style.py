@@ -7,9 +7,9 @@ from collections.abc import Callable, Sequence
 from datetime import datetime, tzinfo
 from typing import Any, Final, NamedTuple
 
-from cluster.server.plain_text import plain
-from exchange.typed_numbers import is_identifier
-from posttrade.headings import heading
+from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.exchange.typed_numbers import is_identifier
+from replicated_exchange.posttrade.headings import heading
 
 _TEXTS: Final = frozenset(
     """account buyer certificate field firm group identity key name note operator owner reason

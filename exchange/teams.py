@@ -14,16 +14,16 @@ from itertools import count
 from pathlib import Path
 from typing import Annotated, Any, Final, NamedTuple
 
-from cluster.machine import system
-from cluster.server.plain_text import no_formula
-from cluster.server.small_files import PRIVATE, write_file
-from exchange.config.csv_file import Warn, read_csv_members
-from exchange.config.file import read_table
-from exchange.config.keys import ConfigError, Kind, matching, several
-from exchange.config.text_file import read_text_file
-from gateway.http.api_keys import new_key
-from oms.operators.competition import LONGEST_TEAM_NAME, is_team_name
-from oms.state.competition import TEAMS_MAX
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.plain_text import no_formula
+from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
+from replicated_exchange.exchange.config.csv_file import Warn, read_csv_members
+from replicated_exchange.exchange.config.file import read_table
+from replicated_exchange.exchange.config.keys import ConfigError, Kind, matching, several
+from replicated_exchange.exchange.config.text_file import read_text_file
+from replicated_exchange.gateway.http.api_keys import new_key
+from replicated_exchange.oms.operators.competition import LONGEST_TEAM_NAME, is_team_name
+from replicated_exchange.oms.state.competition import TEAMS_MAX
 
 _LONGEST_ACCOUNT: Final = 12
 _PASSWORD_LETTERS: Final = "".join(sorted(set(string.ascii_lowercase) - set("ilo")))

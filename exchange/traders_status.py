@@ -9,11 +9,11 @@ import os
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.machine import system
-from cluster.server.small_files import write_file
-from exchange.config.file import Config
-from exchange.output import config_words, listed, program
-from exchange.processes import embedding_pid
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import config_words, listed, program
+from replicated_exchange.exchange.processes import embedding_pid
 
 NAME: Final = "traders"
 """Of the verb, the log and the pid file."""

@@ -7,10 +7,10 @@ import sys
 from collections.abc import Mapping
 from typing import Final
 
-from cluster.machine.cores import pin
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import Process
-from exchange.config.tuning import Tuning, ranges_text
+from replicated_exchange.cluster.machine.cores import pin
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.config.tuning import Tuning, ranges_text
 
 _TUNABLES: Final = "GLIBC_TUNABLES"
 _HUGE_PAGES: Final = "glibc.malloc.hugetlb"

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TypeAlias, TypeVar
 
-from native.events import NumberedEvents
-from oms.events import Event
-from oms.events.users import ALL_WEB_SESSIONS
-from oms.state.users import web_session
+from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.events.users import ALL_WEB_SESSIONS
+from replicated_exchange.oms.state.users import web_session
 
 Reader = TypeVar("Reader")
 

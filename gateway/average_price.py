@@ -6,7 +6,7 @@ import re
 from fractions import Fraction
 from typing import Final, NamedTuple
 
-from oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.price import HIGHEST_PRICE
 
 _PRICE: Final = re.compile(r"[0-9]{1,12}(?:\.[0-9]{0,20})?|\.[0-9]{1,20}")
 _UNITS: Final = 10_000

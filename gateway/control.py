@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from cluster.server.http_library import web
+    from replicated_exchange.cluster.server.http_library import web
 
 FILE_NAME: Final = "control.sock"
 
@@ -68,7 +68,7 @@ class Control:
 
     async def start(self) -> None:
         """Start listening. Raises OSError if the socket cannot be created."""
-        from cluster.server.http_library import web
+        from replicated_exchange.cluster.server.http_library import web
 
         application = web.Application(client_max_size=_MAX_BODY_BYTES)
         for page, order in self._orders.items():
@@ -99,7 +99,7 @@ class Control:
 
 
 async def _handle_reload(reload: Reload, only_removes: bool, request: web.Request) -> web.Response:
-    from cluster.server.http_library import web
+    from replicated_exchange.cluster.server.http_library import web
 
     try:
         return web.json_response(await reload(only_removes))
@@ -109,7 +109,7 @@ async def _handle_reload(reload: Reload, only_removes: bool, request: web.Reques
 
 
 async def _handle_order(page: str, order: Order, request: web.Request) -> web.Response:
-    from cluster.server.http_library import web
+    from replicated_exchange.cluster.server.http_library import web
 
     try:
         name = str((await request.json())["session"])

@@ -7,10 +7,10 @@ from contextlib import suppress
 from datetime import tzinfo
 from typing import Any
 
-from cluster.machine import system
-from gateway.dates import Dates
-from oms.calendar import Calendar
-from oms.identifiers import DEFAULT_CURRENCY
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.identifiers import DEFAULT_CURRENCY
 
 
 class Currency:

@@ -8,8 +8,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 
-from cluster.client import ClusterClient
-from cluster.machine import system
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.machine import system
 
 logger = logging.getLogger(__name__)
 

@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 from datetime import tzinfo
 from typing import Any, Final
 
-from cluster.machine import system
-from oms.calendar import Calendar, TradeDateFacts
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.oms.calendar import Calendar, TradeDateFacts
 
 REFRESH_S: Final = 5.0
 """A gateway learns of a change of the zone within this time."""

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.reader import EventReader, Position
-from oms.events import EventKind, SystemEventCode
-from oms.events.table import Category, decode
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.oms.events import EventKind, SystemEventCode
+from replicated_exchange.oms.events.table import Category, decode
 
 DAY_EVENTS: Final[dict[str, Any]] = {
     "categories": (Category.MARKET,),

@@ -17,10 +17,10 @@ from prometheus_client.core import (
 )
 from prometheus_client.registry import Collector
 
-import native
-from cluster.machine import system
-from cluster.machine.timings import Timings
-from cluster.server.disk_reserve import RESERVE
+from replicated_exchange import native
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.timings import Timings
+from replicated_exchange.cluster.server.disk_reserve import RESERVE
 
 _LATENCY_BUCKETS_S: Final = (
     0.0005, 0.001, 0.002, 0.003, 0.005, 0.0075, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10,

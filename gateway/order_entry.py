@@ -7,12 +7,16 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
-from cluster.client import ClusterClient, QueueFull
-from cluster.server.admission.password_checks import PasswordChecks, RunAside, a_turn_later
-from gateway.outage import OutageMonitor
-from gateway.read_ahead import ReadAhead
-from oms.commands import CloseSession, CommandKind
-from oms.events import Event
+from replicated_exchange.cluster.client import ClusterClient, QueueFull
+from replicated_exchange.cluster.server.admission.password_checks import (
+    PasswordChecks,
+    RunAside,
+    a_turn_later,
+)
+from replicated_exchange.gateway.outage import OutageMonitor
+from replicated_exchange.gateway.read_ahead import ReadAhead
+from replicated_exchange.oms.commands import CloseSession, CommandKind
+from replicated_exchange.oms.events import Event
 
 Settings = TypeVar("Settings")
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster.client import ConnectionState
-from oms.commands import (
+from replicated_exchange.cluster.client import ConnectionState
+from replicated_exchange.oms.commands import (
     NO_DAY,
     ChangeOrder,
     ClosePosition,

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
-from cluster.client import ClusterClient, ConnectionState
-from oms.commands import HOME
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState
+from replicated_exchange.oms.commands import HOME
 
 REFRESH_S: Final = 0.5
 

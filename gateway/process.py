@@ -15,25 +15,25 @@ from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 
 from prometheus_client import generate_latest
 
-from cluster import process_metrics
-from cluster.client import ClusterClient, ConnectionState
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.machine import system
-from cluster.node.metrics import CONTENT_TYPE
-from cluster.server.admission.password_checks import CheckThreads
-from cluster.server.admission.tls import client_listener
-from cluster.server.disk_reserve import RESERVE
-from cluster.server.failures import handle_failures
-from cluster.server.http_library import web
-from cluster.server.http_server import HttpServer, in_turn
-from cluster.server.reader_share import ReaderShare
-from cluster.server.tls import Listener
-from cluster.settings import Address
-from gateway.cut_off import CutOffMonitor
-from gateway.metrics import GatewayMetrics
-from gateway.settings import ProcessSettings
-from gateway.ticker import Ticker
+from replicated_exchange.cluster import process_metrics
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.node.metrics import CONTENT_TYPE
+from replicated_exchange.cluster.server.admission.password_checks import CheckThreads
+from replicated_exchange.cluster.server.admission.tls import client_listener
+from replicated_exchange.cluster.server.disk_reserve import RESERVE
+from replicated_exchange.cluster.server.failures import handle_failures
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.http_server import HttpServer, in_turn
+from replicated_exchange.cluster.server.reader_share import ReaderShare
+from replicated_exchange.cluster.server.tls import Listener
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.cut_off import CutOffMonitor
+from replicated_exchange.gateway.metrics import GatewayMetrics
+from replicated_exchange.gateway.settings import ProcessSettings
+from replicated_exchange.gateway.ticker import Ticker
 
 _AHEAD: Final = (Refusal.NOT_YET, Refusal.OTHER_HISTORY)
 

@@ -17,9 +17,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final, NamedTuple
 
-from cluster.client import ClusterClient, ConnectionState
-from gateway.control import Refused
-from gateway.order_entry import BaseOrderEntry, PastEvent
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState
+from replicated_exchange.gateway.control import Refused
+from replicated_exchange.gateway.order_entry import BaseOrderEntry, PastEvent
 
 _CREDENTIALS: Final = (
     "username",

@@ -7,12 +7,12 @@ from abc import abstractmethod
 from collections.abc import Callable
 from typing import Protocol
 
-from cluster.client import ClusterClient, EventBatch
-from gateway.control import FILE_NAME as CONTROL_SOCKET
-from gateway.control import Control
-from gateway.order_entry import BaseOrderEntry
-from gateway.process import ClusterFactory, GatewayProcess, OrderEntry, Settings
-from gateway.reload import Reloader
+from replicated_exchange.cluster.client import ClusterClient, EventBatch
+from replicated_exchange.gateway.control import FILE_NAME as CONTROL_SOCKET
+from replicated_exchange.gateway.control import Control
+from replicated_exchange.gateway.order_entry import BaseOrderEntry
+from replicated_exchange.gateway.process import ClusterFactory, GatewayProcess, OrderEntry, Settings
+from replicated_exchange.gateway.reload import Reloader
 
 
 class SessionEntry(OrderEntry, Protocol):

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cluster.server.admission.tls import ListenerTls
-from cluster.settings import Address, Text
+from replicated_exchange.cluster.server.admission.tls import ListenerTls
+from replicated_exchange.cluster.settings import Address, Text
 
 ACCOUNT: Final = Text(12, "ACC1")
 CUT_OFF_AFTER_S: Final = 300

@@ -20,8 +20,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import StrEnum
 from typing import Any, TypeAlias
 
-from cluster.codec import array_head, pack
-from cluster.server import bugs
+from replicated_exchange.cluster.codec import array_head, pack
+from replicated_exchange.cluster.server import bugs
 
 
 class Form(StrEnum):

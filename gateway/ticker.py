@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from cluster.ticks import until_tick_s
-from gateway.outage import TICKS_PER_S
+from replicated_exchange.cluster.ticks import until_tick_s
+from replicated_exchange.gateway.outage import TICKS_PER_S
 
 _TICK_S: Final = 1 / TICKS_PER_S
 _IDLE_TICK_S: Final = 0.5

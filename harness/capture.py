@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cluster.settings import Address
-from exchange.config.file import Config
-from exchange.config.settings import line_settings
-from marketdata.depth import MarketDepth
-from marketdata.receiver import FeedReceiver
-from marketdata.settings import LineSettings
-from marketdata.tools.validator import StreamValidator
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.settings import line_settings
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.receiver import FeedReceiver
+from replicated_exchange.marketdata.settings import LineSettings
+from replicated_exchange.marketdata.tools.validator import StreamValidator
 
 EVERY_TRADE = 10_000_000
 

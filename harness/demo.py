@@ -13,13 +13,18 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
-from exchange.output import print_table, program, say
-from harness.drill import Drill
-from harness.local import WITH_POST_TRADE, WITH_WEB, new_local_exchange, wait_for
-from harness.report import check_stopped, settle
-from harness.trading.reconcile import fills, shortened
-from harness.trading.traders import OuchTrader, Trader
-from harness.users import add_user
+from replicated_exchange.exchange.output import print_table, program, say
+from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.local import (
+    WITH_POST_TRADE,
+    WITH_WEB,
+    new_local_exchange,
+    wait_for,
+)
+from replicated_exchange.harness.report import check_stopped, settle
+from replicated_exchange.harness.trading.reconcile import fills, shortened
+from replicated_exchange.harness.trading.traders import OuchTrader, Trader
+from replicated_exchange.harness.users import add_user
 from replicated_exchange.market.live.past import write_past
 
 SEED = 20_260_101

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 
-from cluster.machine import system
-from harness.capture import capture_of
-from harness.local import LocalExchange, wait_for
-from harness.report import check_running, check_stopped, settle
-from harness.trading.ledger import Ledger, first_answer_after
-from harness.trading.traders import Trader
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.capture import capture_of
+from replicated_exchange.harness.local import LocalExchange, wait_for
+from replicated_exchange.harness.report import check_running, check_stopped, settle
+from replicated_exchange.harness.trading.ledger import Ledger, first_answer_after
+from replicated_exchange.harness.trading.traders import Trader
 
 SYMBOLS = ("AAPL", "MSFT", "NVDA")
 CLIENTS = 4

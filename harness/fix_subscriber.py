@@ -9,13 +9,18 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
-from cluster.machine import system
-from cluster.settings import Address
-from harness.deadlines import scaled
-from harness.local import wait_for
-from protocols.fix import FixDecoder, FixEncoder, FixMessage, format_utc_timestamp
-from protocols.fix_dictionary import FIX44
-from protocols.fix_validation import FixDictionary
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.protocols.fix import (
+    FixDecoder,
+    FixEncoder,
+    FixMessage,
+    format_utc_timestamp,
+)
+from replicated_exchange.protocols.fix_dictionary import FIX44
+from replicated_exchange.protocols.fix_validation import FixDictionary
 
 _LONGEST_BYTES: Final = 1 << 24
 _ANSWER_S: Final = scaled(20.0)

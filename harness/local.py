@@ -14,31 +14,31 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from cluster.machine.build import run_module
-from cluster.settings import Address
-from cluster.tools.admin import state_hash
-from exchange import pairs
-from exchange.config import file as configuration
-from exchange.config.file import Config
-from exchange.config.keys import toml_text
-from exchange.config.partitions import ports_of_partitions
-from exchange.config.process_table import Process
-from exchange.config.settings import client_tls, node_addresses
-from exchange.http_client import leader_of, node_statuses
-from exchange.new_folder import SPARES, write_exchange_folder
-from exchange.output import say
-from exchange.processes import (
+from replicated_exchange.clients.tasks import wait_until_set
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.tools.admin import state_hash
+from replicated_exchange.embedded.ports import NoFreePorts, free_base_port
+from replicated_exchange.exchange import pairs
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.exchange.config.partitions import ports_of_partitions
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.http_client import leader_of, node_statuses
+from replicated_exchange.exchange.new_folder import SPARES, write_exchange_folder
+from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.processes import (
     command_line,
     find_process,
     has_started,
     running_pid,
     traders_line,
 )
-from exchange.traders_status import NAME as TRADERS
-from exchange.tuning import environment_of
-from harness.deadlines import on_this_loop, scaled, strict
-from replicated_exchange.clients.tasks import wait_until_set
-from replicated_exchange.embedded.ports import NoFreePorts, free_base_port
+from replicated_exchange.exchange.traders_status import NAME as TRADERS
+from replicated_exchange.exchange.tuning import environment_of
+from replicated_exchange.harness.deadlines import on_this_loop, scaled, strict
 
 READY_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 30.0
@@ -270,7 +270,7 @@ class LocalExchange(WatchedExchange):
         return self.ready
 
     def _command(self) -> list[str]:
-        return run_module("exchange") if self.program is None else [str(self.program)]
+        return run_module("replicated_exchange") if self.program is None else [str(self.program)]
 
     def _surroundings(self) -> dict[str, Any]:
         """Options of a new process. Another installation must not find the modules of this one in
@@ -334,7 +334,7 @@ class LocalExchange(WatchedExchange):
     def command_line(self, name: str) -> list[str]:
         """How a process is started one by one."""
         line = command_line(*self._found(name), supervised=True)
-        return [*self._command(), *line[len(run_module("exchange")) :]]
+        return [*self._command(), *line[len(run_module("replicated_exchange")) :]]
 
     async def spawn(self, name: str) -> asyncio.subprocess.Process:
         """Start a process, as an operator would, without waiting for it."""

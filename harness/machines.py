@@ -26,11 +26,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from exchange.config import file as configuration
-from exchange.config.keys import toml_text
-from exchange.config.sections import Addresses
-from exchange.new_folder import write_exchange_folder
-from harness.local import SeparateExchange, wait_for
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.exchange.config.sections import Addresses
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.harness.local import SeparateExchange, wait_for
 
 EDGE = 0
 """The machine of all processes except the nodes."""

@@ -8,11 +8,11 @@ from contextlib import contextmanager
 from typing import Any
 from unittest import mock
 
-from cluster.reader import EventReader
-from cluster.snapshots import node_storage
-from cluster.storage.event_store import EventStore
-from cluster.tools import admin
-from exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.snapshots import node_storage
+from replicated_exchange.cluster.storage.event_store import EventStore
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 
 POSITIONS_S = 1.3
 """The leader reports its position to an idle client once a second."""

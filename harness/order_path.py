@@ -1,4 +1,5 @@
-"""`python -m harness.order_path`: the source files that one FIX order runs through, per process.
+"""`python -m replicated_exchange.harness.order_path`: the source files that one FIX order runs
+through, per process.
 
 The tool starts `exchange up` with a profile hook in every process and sends orders one at a time.
 The hook notes each file in which a function is called between the bytes of an order and its first
@@ -19,12 +20,12 @@ from pathlib import Path
 from types import FrameType
 from unittest.mock import patch
 
-from harness.deadlines import scaled
-from harness.local import local_exchange
-from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import local_exchange
+from replicated_exchange.protocols.fix import FixMessage
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).parents[1]
 PACKAGES = (
     "native",
     "matching",
@@ -74,10 +75,11 @@ async def trace(folder: Path, *, trading: bool, orders: int = ORDERS) -> dict[st
     """Files by process for limit orders that trade at once, or for ones that rest."""
     (folder / "order").write_bytes(b"\0")
     (folder / "sitecustomize.py").write_text(
-        "from pathlib import Path\nfrom harness.order_path import install_hook\n"
+        "from pathlib import Path\n"
+        "from replicated_exchange.harness.order_path import install_hook\n"
         "install_hook(Path(__file__).parent)\n"
     )
-    with patch.dict(os.environ, PYTHONPATH=f"{folder}{os.pathsep}{ROOT}"):
+    with patch.dict(os.environ, PYTHONPATH=f"{folder}{os.pathsep}{ROOT.parent}"):
         async with local_exchange(folder / "exchange") as exchange:
             client_address = exchange.config.addresses.fix[0]
             with (folder / "order").open("r+b") as file, mmap.mmap(file.fileno(), 1) as under_way:

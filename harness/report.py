@@ -6,20 +6,20 @@ import contextlib
 from collections.abc import Sequence
 from typing import Any
 
-from exchange.http_client import get_json
-from exchange.journals import read_journals
-from harness.capture import FeedCapture
-from harness.deadlines import scaled
-from harness.local import LocalExchange, LocalExchangeError, wait_for
-from harness.trading.ledger import Ledger
-from harness.trading.reconcile import (
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.journals import read_journals
+from replicated_exchange.harness.capture import FeedCapture
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import LocalExchange, LocalExchangeError, wait_for
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.harness.trading.reconcile import (
     check_executions_on_feed,
     check_log,
     check_sessions,
     check_trades,
 )
-from marketdata.depth import PriceLevel
-from oms.price import format_price
+from replicated_exchange.marketdata.depth import PriceLevel
+from replicated_exchange.oms.price import format_price
 
 BOOK_DEPTH = 1_000
 SETTLE_TIMEOUT_S = 30.0

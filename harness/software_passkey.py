@@ -10,7 +10,7 @@ from typing import Any
 import cbor2
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from cluster.machine import system
+from replicated_exchange.cluster.machine import system
 
 PRESENT, VERIFIED, SYNCED, _HAS_KEY = 0x01, 0x04, 0x18, 0x40
 """Flags of the authenticator data."""

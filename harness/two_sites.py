@@ -26,12 +26,18 @@ from itertools import count
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.machine.build import run_module
-from exchange.config.file import FILE_NAME, Config, load
-from exchange.config.keys import toml_text
-from exchange.new_folder import write_exchange_folder
-from harness.local import COMMON_CHANGES, WITH_POST_TRADE, SeparateExchange
-from harness.machines import CLONE_NEWNET, NoMachines, call_libc, missing, namespace_of_this_thread
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.exchange.config.file import FILE_NAME, Config, load
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.harness.local import COMMON_CHANGES, WITH_POST_TRADE, SeparateExchange
+from replicated_exchange.harness.machines import (
+    CLONE_NEWNET,
+    NoMachines,
+    call_libc,
+    missing,
+    namespace_of_this_thread,
+)
 
 HOSTS: Final = {
     "east": "10.78.0.1",
@@ -79,7 +85,7 @@ def network() -> Iterator[Network]:
             stack.callback(os.close, namespaces[place])
             interfaces.append(_interface(host))
             stack.callback(os.close, interfaces[-1])
-        line = [*run_module("harness.two_sites"), *map(str, interfaces)]
+        line = [*run_module("replicated_exchange.harness.two_sites"), *map(str, interfaces)]
         pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
         router = stack.enter_context(
             subprocess.Popen(line, bufsize=0, pass_fds=interfaces, **pipes)
@@ -152,7 +158,7 @@ class Place(SeparateExchange):
 
     async def verb(self, *words: str) -> subprocess.CompletedProcess[str]:
         """Run a verb of `exchange` at this place."""
-        line = [*run_module("exchange"), *words, "--config", str(self.config.source)]
+        line = [*run_module("replicated_exchange"), *words, "--config", str(self.config.source)]
         child = await asyncio.create_subprocess_exec(
             *self._net.line(self.name, line),
             stdin=subprocess.DEVNULL,

@@ -5,13 +5,13 @@ from __future__ import annotations
 import secrets
 from typing import NamedTuple
 
-from cluster.server.admission.passwords import hash_password
-from cluster.tools import admin
-from exchange.config.settings import node_addresses
-from gateway.http.api_keys import NewKey, new_key
-from harness.local import LocalExchange
-from oms.commands import AddUser, CommandKind
-from oms.events.users import UserRole
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.gateway.http.api_keys import NewKey, new_key
+from replicated_exchange.harness.local import LocalExchange
+from replicated_exchange.oms.commands import AddUser, CommandKind
+from replicated_exchange.oms.events.users import UserRole
 
 
 class WebUser(NamedTuple):

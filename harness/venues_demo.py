@@ -11,19 +11,19 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.tools.admin import ask_leader
-from exchange.config.settings import node_addresses
-from exchange.output import print_table, program, say
-from harness.demo import on_interrupt
-from harness.local import (
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.cluster.tools.admin import ask_leader
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.output import print_table, program, say
+from replicated_exchange.harness.demo import on_interrupt
+from replicated_exchange.harness.local import (
     WITH_FIX_MARKET_DATA,
     WITH_POST_TRADE,
     LocalExchange,
     new_local_exchange,
     wait_for,
 )
-from protocols.fix import FixMessage
-from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.protocols.fix import FixMessage
 
 HERE: Final = "HOME"
 SYMBOL: Final = "AAPL"

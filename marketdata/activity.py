@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from cluster.client import ClusterClient
-from cluster.machine import system
-from cluster.waits import wait_at_most
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.waits import wait_at_most
 
 QUIET_S: Final = 2.5
 """Without a position for this long, the leader has had a quiet second."""

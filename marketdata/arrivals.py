@@ -10,7 +10,7 @@ from bisect import bisect_right
 from collections.abc import Callable
 from typing import Final
 
-import native
+from replicated_exchange import native
 
 ARRIVALS_MAX: Final = 200
 """Messages in one request."""

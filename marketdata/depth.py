@@ -20,13 +20,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from marketdata.feed_orders import FeedError as FeedError  # noqa: PLC0414  raised here
-from marketdata.feed_orders import Orders, new_orders, side_key
-from marketdata.trades import BookTrades, Trade, TradeTape
-from marketdata.trades import TradePrint as TradePrint  # noqa: PLC0414  returned here
-from protocols import itch50
-from protocols import itch50_messages as m
-from protocols.itch50_messages import EventCode, SideCode, TradingStateCode
+from replicated_exchange.marketdata.feed_orders import FeedError as FeedError  # noqa: PLC0414  raised here
+from replicated_exchange.marketdata.feed_orders import Orders, new_orders, side_key
+from replicated_exchange.marketdata.trades import BookTrades, Trade, TradeTape
+from replicated_exchange.marketdata.trades import TradePrint as TradePrint  # noqa: PLC0414  returned here
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols import itch50_messages as m
+from replicated_exchange.protocols.itch50_messages import EventCode, SideCode, TradingStateCode
 
 _decode_add = itch50.body_decoder("A")
 _decode_executed = itch50.body_decoder("E")

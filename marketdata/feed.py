@@ -40,17 +40,23 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-import native
-from cluster.gaps import Gap, Gaps, base_of
-from cluster.interface import AppliedBatch
-from matching.types import Side
-from native.events import PackedEvents
-from oms import events as e
-from oms.events import Event, EventKind, Liquidity, SystemEventCode, TradingState
-from oms.version import CURRENT_RULES, RULES
-from protocols import itch50
-from protocols import itch50_messages as m
-from protocols.itch50 import (
+from replicated_exchange import native
+from replicated_exchange.cluster.gaps import Gap, Gaps, base_of
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.matching.types import Side
+from replicated_exchange.native.events import PackedEvents
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    Liquidity,
+    SystemEventCode,
+    TradingState,
+)
+from replicated_exchange.oms.version import CURRENT_RULES, RULES
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols import itch50_messages as m
+from replicated_exchange.protocols.itch50 import (
     pack_add_order,
     pack_order_cancel,
     pack_order_delete,
@@ -58,7 +64,12 @@ from protocols.itch50 import (
     pack_order_replace,
     pack_trade,
 )
-from protocols.itch50_messages import HALT_REASONS, EventCode, Message, TradingStateCode
+from replicated_exchange.protocols.itch50_messages import (
+    HALT_REASONS,
+    EventCode,
+    Message,
+    TradingStateCode,
+)
 
 TRADING_STATES = {
     # ITCH has no state "closed"; for a receiver both mean that nothing trades.

@@ -23,11 +23,11 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-import native
-from matching.level_keys import LevelKeys
+from replicated_exchange import native
+from replicated_exchange.matching.level_keys import LevelKeys
 
 if TYPE_CHECKING:
-    from native import core
+    from replicated_exchange.native import core
 
 _BITS: Final = 32
 _LOW_BITS: Final = (1 << _BITS) - 1

@@ -10,8 +10,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Coroutine
 
-from marketdata.nodes import Nodes
-from marketdata.receiver import FeedReceiver
+from replicated_exchange.marketdata.nodes import Nodes
+from replicated_exchange.marketdata.receiver import FeedReceiver
 
 log = logging.getLogger(__name__)
 

@@ -18,13 +18,20 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from cluster.access import Names
-from cluster.machine import system
-from marketdata.depth import MarketDepth
-from marketdata.settings import GlimpseSettings
-from marketdata.soup_port import PIECE_BYTES, Logins, PortCounters, SoupConnection, SoupPort, Timer
-from protocols import itch50, soupbintcp
-from protocols.soupbintcp import LoginRejectReason, LoginRequest
+from replicated_exchange.cluster.access import Names
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.settings import GlimpseSettings
+from replicated_exchange.marketdata.soup_port import (
+    PIECE_BYTES,
+    Logins,
+    PortCounters,
+    SoupConnection,
+    SoupPort,
+    Timer,
+)
+from replicated_exchange.protocols import itch50, soupbintcp
+from replicated_exchange.protocols.soupbintcp import LoginRejectReason, LoginRequest
 
 BUSY_SHARE = 0.25
 """Maximum share of the time spent building snapshots."""

@@ -17,13 +17,13 @@ import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 
-from cluster.settings import Address
-from marketdata.depth import FeedError, MarketDepth
-from marketdata.receiver import FeedReceiver
-from marketdata.settings import LineSettings, each_of
-from protocols import itch50, soupbintcp
-from protocols.itch50 import ItchError
-from protocols.soupbintcp import Direction, PacketReader, SoupBinTCPError
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.marketdata.depth import FeedError, MarketDepth
+from replicated_exchange.marketdata.receiver import FeedReceiver
+from replicated_exchange.marketdata.settings import LineSettings, each_of
+from replicated_exchange.protocols import itch50, soupbintcp
+from replicated_exchange.protocols.itch50 import ItchError
+from replicated_exchange.protocols.soupbintcp import Direction, PacketReader, SoupBinTCPError
 
 HEARTBEAT_S = 1.0
 SILENCE_S = 15.0

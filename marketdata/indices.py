@@ -11,14 +11,14 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
 
-from cluster.machine import system
-from marketdata.activity import LogActivity
-from marketdata.candles.history import TradeHistory
-from marketdata.candles.index_candles import Sample
-from marketdata.nodes import Nodes
-from oms.events.indices import Weighting
-from oms.price import format_price
-from oms.queries.indices import IndexFacts, Levels
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.marketdata.activity import LogActivity
+from replicated_exchange.marketdata.candles.history import TradeHistory
+from replicated_exchange.marketdata.candles.index_candles import Sample
+from replicated_exchange.marketdata.nodes import Nodes
+from replicated_exchange.oms.events.indices import Weighting
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.queries.indices import IndexFacts, Levels
 
 INTERVAL_S: Final = 1.0
 SAMPLES_WAITING_MAX: Final = 10_000

@@ -9,10 +9,10 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from marketdata.instrument_facts import statistics_of_today
+from replicated_exchange.marketdata.instrument_facts import statistics_of_today
 
 if TYPE_CHECKING:
-    from oms.state.exchange_state import ExchangeState
+    from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 PAGE_INSTRUMENTS: Final = 250
 

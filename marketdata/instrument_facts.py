@@ -16,13 +16,13 @@ from contextlib import contextmanager
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from marketdata.depth import MarketDepth
-from marketdata.feed import directory_message, trading_action_message
-from marketdata.trades import packed
-from oms.state.trading_state import DayStatistics, Listing
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.feed import directory_message, trading_action_message
+from replicated_exchange.marketdata.trades import packed
+from replicated_exchange.oms.state.trading_state import DayStatistics, Listing
 
 if TYPE_CHECKING:
-    from oms.state.exchange_state import ExchangeState
+    from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 PAGE_INSTRUMENTS: Final = 1_000
 """Instruments in one answer, which a node builds between two batches."""

@@ -14,27 +14,27 @@ import logging
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Protocol
 
-from cluster.client import ClusterClient
-from cluster.gaps import Gap
-from cluster.machine import system
-from cluster.server.failures import report_failure
-from cluster.ticks import next_tick
-from marketdata.activity import LogActivity
-from marketdata.arrivals import Arrivals
-from marketdata.candles.history import TradeHistory
-from marketdata.candles.retention import expire_candles
-from marketdata.candles.store import file_name
-from marketdata.depth import FeedError, MarketDepth
-from marketdata.feed import FeedDates
-from marketdata.gap_filler import GapFiller
-from marketdata.indices import LiveIndices
-from marketdata.instrument_facts import awaiting_page, take_page
-from marketdata.message_store import MessageStore
-from marketdata.nodes import Nodes
-from marketdata.publisher import MAX_QUERY_MESSAGES
-from marketdata.receiver import FeedReceiver
-from marketdata.settings import MarketDataSettings
-from protocols.itch50 import NS_PER_DAY, ItchError, dated
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.ticks import next_tick
+from replicated_exchange.marketdata.activity import LogActivity
+from replicated_exchange.marketdata.arrivals import Arrivals
+from replicated_exchange.marketdata.candles.history import TradeHistory
+from replicated_exchange.marketdata.candles.retention import expire_candles
+from replicated_exchange.marketdata.candles.store import file_name
+from replicated_exchange.marketdata.depth import FeedError, MarketDepth
+from replicated_exchange.marketdata.feed import FeedDates
+from replicated_exchange.marketdata.gap_filler import GapFiller
+from replicated_exchange.marketdata.indices import LiveIndices
+from replicated_exchange.marketdata.instrument_facts import awaiting_page, take_page
+from replicated_exchange.marketdata.message_store import MessageStore
+from replicated_exchange.marketdata.nodes import Nodes
+from replicated_exchange.marketdata.publisher import MAX_QUERY_MESSAGES
+from replicated_exchange.marketdata.receiver import FeedReceiver
+from replicated_exchange.marketdata.settings import MarketDataSettings
+from replicated_exchange.protocols.itch50 import NS_PER_DAY, ItchError, dated
 
 POSITION_INTERVAL_S = 1.0
 REVISION_INTERVAL_S = 0.25

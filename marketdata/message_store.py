@@ -15,9 +15,9 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-import native
-from cluster.gaps import Gap
-from cluster.storage.day_files import (
+from replicated_exchange import native
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.storage.day_files import (
     BLOCK_BYTES,
     MAX_BYTES,
     SEGMENT_BYTES,
@@ -27,8 +27,8 @@ from cluster.storage.day_files import (
     read_files,
     stored_label,
 )
-from cluster.storage.disk import Disk, RealDisk
-from protocols.moldudp64 import frame, session_field, unframe
+from replicated_exchange.cluster.storage.disk import Disk, RealDisk
+from replicated_exchange.protocols.moldudp64 import frame, session_field, unframe
 
 MESSAGE_FILES: Final = FileKind(b"EXCHMSG\n", "itch-", ".messages")
 _REAL_DISK: Final = RealDisk()

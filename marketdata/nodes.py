@@ -10,19 +10,19 @@ from typing import Annotated, Any, Final, NamedTuple
 
 import msgspec
 
-from cluster.client import ClusterClient
-from cluster.gaps import Gap, Gaps
-from marketdata.depth import FeedError, MarketDepth
-from marketdata.feed import DatedMessage
-from marketdata.instrument_details import DetailsPage
-from marketdata.instrument_facts import FactsPage
-from marketdata.publisher import MAX_QUERY_MESSAGES, SINK_NAME
-from marketdata.snapshot_pieces import BooksFromPieces, Piece
-from oms.calendar import TradeDateFacts, ZoneChange
-from oms.queries.indices import Composition, Levels
-from oms.queries.public_facts import ListingFacts
-from oms.state.corporate_action_adjustments import Adjustment
-from protocols.itch50 import ItchError
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.gaps import Gap, Gaps
+from replicated_exchange.marketdata.depth import FeedError, MarketDepth
+from replicated_exchange.marketdata.feed import DatedMessage
+from replicated_exchange.marketdata.instrument_details import DetailsPage
+from replicated_exchange.marketdata.instrument_facts import FactsPage
+from replicated_exchange.marketdata.publisher import MAX_QUERY_MESSAGES, SINK_NAME
+from replicated_exchange.marketdata.snapshot_pieces import BooksFromPieces, Piece
+from replicated_exchange.oms.calendar import TradeDateFacts, ZoneChange
+from replicated_exchange.oms.queries.indices import Composition, Levels
+from replicated_exchange.oms.queries.public_facts import ListingFacts
+from replicated_exchange.oms.state.corporate_action_adjustments import Adjustment
+from replicated_exchange.protocols.itch50 import ItchError
 
 QUERY_TIMEOUT_S: Final = 1.0
 PIECE_TIMEOUT_S: Final = 5.0

@@ -20,22 +20,22 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import native
-from cluster.interface import AppliedBatch, NodeRole
-from cluster.machine import system
-from cluster.settings import Address
-from cluster.storage.day_files import DayFiles
-from marketdata.feed import ItchFeed
-from marketdata.instrument_details import details_page
-from marketdata.instrument_facts import facts_page
-from marketdata.message_store import MessageStore
-from marketdata.settings import FeedSettings
-from marketdata.snapshot_pieces import SnapshotPieces
-from marketdata.unicast import UnicastSender
-from protocols import itch50, moldudp64
+from replicated_exchange import native
+from replicated_exchange.cluster.interface import AppliedBatch, NodeRole
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.storage.day_files import DayFiles
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.instrument_details import details_page
+from replicated_exchange.marketdata.instrument_facts import facts_page
+from replicated_exchange.marketdata.message_store import MessageStore
+from replicated_exchange.marketdata.settings import FeedSettings
+from replicated_exchange.marketdata.snapshot_pieces import SnapshotPieces
+from replicated_exchange.marketdata.unicast import UnicastSender
+from replicated_exchange.protocols import itch50, moldudp64
 
 if TYPE_CHECKING:
-    from oms.state.exchange_state import ExchangeState
+    from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 SINK_NAME = "itch"
 MAX_QUERY_MESSAGES = 2_000

@@ -24,14 +24,19 @@ from ipaddress import IPv4Address
 from itertools import takewhile
 from typing import NamedTuple
 
-import native
-from cluster.gaps import Gap
-from cluster.machine import system
-from cluster.settings import Address
-from marketdata.rerequest import ReRequestClient
-from marketdata.settings import LineSettings
-from protocols import itch50, moldudp64
-from protocols.moldudp64 import DataPacket, EndOfSession, Heartbeat, MoldUDP64Error
+from replicated_exchange import native
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.marketdata.rerequest import ReRequestClient
+from replicated_exchange.marketdata.settings import LineSettings
+from replicated_exchange.protocols import itch50, moldudp64
+from replicated_exchange.protocols.moldudp64 import (
+    DataPacket,
+    EndOfSession,
+    Heartbeat,
+    MoldUDP64Error,
+)
 
 NS_PER_MS = 1_000_000
 LINE_NAMES = ("A", "B")

@@ -23,13 +23,18 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
 
-from cluster.gaps import Gaps
-from cluster.machine import system
-from cluster.settings import Address
-from marketdata.message_store import MessageStore
-from marketdata.settings import ServerSettings, each_of
-from protocols import moldudp64
-from protocols.moldudp64 import DataPacket, EndOfSession, Heartbeat, MoldUDP64Error
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.marketdata.message_store import MessageStore
+from replicated_exchange.marketdata.settings import ServerSettings, each_of
+from replicated_exchange.protocols import moldudp64
+from replicated_exchange.protocols.moldudp64 import (
+    DataPacket,
+    EndOfSession,
+    Heartbeat,
+    MoldUDP64Error,
+)
 
 BUCKETS = 4_096
 """Token buckets shared by all source hosts."""

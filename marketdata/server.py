@@ -7,18 +7,18 @@ import asyncio
 import ssl
 from contextlib import AsyncExitStack
 
-from cluster.client import ClusterClient
-from cluster.server.failures import handle_failures
-from cluster.server.http_server import HttpServer
-from marketdata.depth import MarketDepth
-from marketdata.glimpse import GlimpseServer
-from marketdata.http.ticks import TickStream
-from marketdata.http.web import Pages, error_as_json
-from marketdata.live_books import LiveBooks
-from marketdata.rerequest import ReRequestServer
-from marketdata.settings import MarketDataSettings
-from marketdata.soup_port import Logins
-from marketdata.stream import ItchStream
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.server.failures import handle_failures
+from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.glimpse import GlimpseServer
+from replicated_exchange.marketdata.http.ticks import TickStream
+from replicated_exchange.marketdata.http.web import Pages, error_as_json
+from replicated_exchange.marketdata.live_books import LiveBooks
+from replicated_exchange.marketdata.rerequest import ReRequestServer
+from replicated_exchange.marketdata.settings import MarketDataSettings
+from replicated_exchange.marketdata.soup_port import Logins
+from replicated_exchange.marketdata.stream import ItchStream
 
 
 class MarketDataServer:

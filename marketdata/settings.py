@@ -10,11 +10,11 @@ from typing import Annotated, Any
 
 from msgspec import Meta
 
-from cluster.server.admission.addresses import Network
-from cluster.server.admission.passwords import PasswordHash
-from cluster.server.admission.tls import ListenerTls
-from cluster.settings import CASELESS, SECRET, Address, Text
-from protocols import itch50, moldudp64
+from replicated_exchange.cluster.server.admission.addresses import Network
+from replicated_exchange.cluster.server.admission.passwords import PasswordHash
+from replicated_exchange.cluster.server.admission.tls import ListenerTls
+from replicated_exchange.cluster.settings import CASELESS, SECRET, Address, Text
+from replicated_exchange.protocols import itch50, moldudp64
 
 DEFAULT_SESSION = "EXCH000001"
 LINE_A = Address("239.10.10.1", 5001)

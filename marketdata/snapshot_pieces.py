@@ -20,18 +20,18 @@ from collections.abc import Iterator, Sequence
 from itertools import count, islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from cluster.interface import AppliedBatch
-from marketdata.depth import MarketDepth
-from marketdata.feed import ItchFeed
-from marketdata.instrument_facts import statistics_of_today
-from oms import events as e
-from oms.events import Event, EventKind, SystemEventCode
-from oms.state.work import JobKind
-from oms.trading.reports import book_added
-from protocols import itch50
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.instrument_facts import statistics_of_today
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.events import Event, EventKind, SystemEventCode
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading.reports import book_added
+from replicated_exchange.protocols import itch50
 
 if TYPE_CHECKING:
-    from oms.state.exchange_state import ExchangeState
+    from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 PIECE_ORDERS: Final = 1_000
 """Orders examined for one piece."""

@@ -14,15 +14,20 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar, cast
 
-from cluster.access import Names
-from cluster.machine import system
-from cluster.server.admission.addresses import objection, origin
-from cluster.server.admission.password_checks import RIGHT, TOO_MANY, CheckThreads, PasswordChecks
-from cluster.server.admission.tls import client_listener
-from cluster.server.limited_log import LimitedLog
-from marketdata.settings import GlimpseSettings
-from protocols import soupbintcp
-from protocols.soupbintcp import (
+from replicated_exchange.cluster.access import Names
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.addresses import objection, origin
+from replicated_exchange.cluster.server.admission.password_checks import (
+    RIGHT,
+    TOO_MANY,
+    CheckThreads,
+    PasswordChecks,
+)
+from replicated_exchange.cluster.server.admission.tls import client_listener
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.marketdata.settings import GlimpseSettings
+from replicated_exchange.protocols import soupbintcp
+from replicated_exchange.protocols.soupbintcp import (
     Direction,
     LoginRejectReason,
     LoginRequest,

@@ -21,17 +21,24 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from cluster.access import Names
-from cluster.gaps import Gap
-from cluster.machine import system
-from cluster.server.failures import report_failure
-from cluster.ticks import next_tick
-from marketdata.live_books import LiveBooks
-from marketdata.publisher import MAX_QUERY_MESSAGES
-from marketdata.settings import MarketDataSettings
-from marketdata.soup_port import PIECE_BYTES, Logins, PortCounters, SoupConnection, SoupPort, Timer
-from protocols import soupbintcp
-from protocols.soupbintcp import LoginRejectReason, LoginRequest
+from replicated_exchange.cluster.access import Names
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.ticks import next_tick
+from replicated_exchange.marketdata.live_books import LiveBooks
+from replicated_exchange.marketdata.publisher import MAX_QUERY_MESSAGES
+from replicated_exchange.marketdata.settings import MarketDataSettings
+from replicated_exchange.marketdata.soup_port import (
+    PIECE_BYTES,
+    Logins,
+    PortCounters,
+    SoupConnection,
+    SoupPort,
+    Timer,
+)
+from replicated_exchange.protocols import soupbintcp
+from replicated_exchange.protocols.soupbintcp import LoginRejectReason, LoginRequest
 
 HEARTBEAT_S: Final = 1.0
 TICK_S: Final = 0.2

@@ -11,13 +11,18 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
 from itertools import cycle
 
-from cluster.gaps import Gap
-from cluster.machine import system
-from cluster.settings import Address
-from marketdata.glimpse_client import READ_BYTES, SILENCE_S, send_heartbeats
-from marketdata.settings import each_of
-from protocols import soupbintcp
-from protocols.soupbintcp import Direction, Packet, PacketReader, SoupBinTCPError
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.marketdata.glimpse_client import READ_BYTES, SILENCE_S, send_heartbeats
+from replicated_exchange.marketdata.settings import each_of
+from replicated_exchange.protocols import soupbintcp
+from replicated_exchange.protocols.soupbintcp import (
+    Direction,
+    Packet,
+    PacketReader,
+    SoupBinTCPError,
+)
 
 RETRY_S = 0.25
 RECONNECT_S = 60.0

@@ -22,9 +22,9 @@ from contextlib import ExitStack, suppress
 from ipaddress import IPv4Address
 from typing import Any, Final
 
-from cluster.resolver import Resolver
-from cluster.settings import Address
-from marketdata.settings import unicast_lines
+from replicated_exchange.cluster.resolver import Resolver
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.marketdata.settings import unicast_lines
 
 LOOK_UP_EVERY_S: Final = 2.0
 NO_ADDRESS: Final = "no_address"

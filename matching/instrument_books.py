@@ -15,11 +15,14 @@ from heapq import merge
 from itertools import chain, islice, takewhile
 from typing import Final, Generic, TypeAlias
 
-from matching.minimum_quantity_orders import AvailableQuantity, MinimumQuantityOrders
-from matching.order_book import MatchNumbers, O, OrderBook
-from matching.order_pool import OrderPool
-from matching.self_trade_groups import SelfTradeGroups
-from matching.types import (
+from replicated_exchange.matching.minimum_quantity_orders import (
+    AvailableQuantity,
+    MinimumQuantityOrders,
+)
+from replicated_exchange.matching.order_book import MatchNumbers, O, OrderBook
+from replicated_exchange.matching.order_pool import OrderPool
+from replicated_exchange.matching.self_trade_groups import SelfTradeGroups
+from replicated_exchange.matching.types import (
     BUY,
     SELL,
     Barred,

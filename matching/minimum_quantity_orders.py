@@ -11,9 +11,9 @@ from collections.abc import Callable, Hashable
 from heapq import merge
 from typing import Any, Final, Generic
 
-from matching.order_book import O, OrderBook
-from matching.order_pool import OrderPool
-from matching.types import BUY, SELL, BookOrder, is_within, opposite_side
+from replicated_exchange.matching.order_book import O, OrderBook
+from replicated_exchange.matching.order_pool import OrderPool
+from replicated_exchange.matching.types import BUY, SELL, BookOrder, is_within, opposite_side
 
 _ANY_NUMBER: Final = 2**63 - 1
 _NOTED_MAX: Final = 100

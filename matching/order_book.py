@@ -16,9 +16,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice, pairwise
 from typing import Final, Generic, TypeVar, cast
 
-from matching.level_keys import LevelKeys
-from matching.self_trade_groups import GroupOfSide, sizes_of
-from matching.types import (
+from replicated_exchange.matching.level_keys import LevelKeys
+from replicated_exchange.matching.self_trade_groups import GroupOfSide, sizes_of
+from replicated_exchange.matching.types import (
     BookOrder,
     Executed,
     OrderType,

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Generic, cast
 
-from matching.order_book import BookSide, O, PriceLevel
-from matching.self_trade_groups import GroupOfSide, sizes_of
-from matching.types import BUY, BookOrder
+from replicated_exchange.matching.order_book import BookSide, O, PriceLevel
+from replicated_exchange.matching.self_trade_groups import GroupOfSide, sizes_of
+from replicated_exchange.matching.types import BUY, BookOrder
 
 
 class OrderPool(Generic[O]):

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Final, Protocol, TypeAlias
 
-from matching.types import BUY, SELL, BookOrder
+from replicated_exchange.matching.types import BUY, SELL, BookOrder
 
 GroupOfSide: TypeAlias = tuple[int, tuple[str, int]]
 """BUY or SELL, and a self-trade group."""

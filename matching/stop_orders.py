@@ -20,7 +20,7 @@ from typing import Any, Final, Generic, Protocol, TypeVar
 
 from sortedcontainers import SortedList
 
-from matching.types import Side
+from replicated_exchange.matching.types import Side
 
 WHOLE_TRAIL: Final = 1_000_000
 """100 percent, in the `trail_amount` of an order that trails by a percentage."""

@@ -12,8 +12,6 @@ from typing import Any, TypeVar, cast
 
 T = TypeVar("T")
 
-DISTRIBUTION = "replicated-exchange"  # see exchange/installation.py
-
 SWITCH = "EXCHANGE_PYTHON_ONLY"
 """With this variable of the environment set, the core is not used."""
 
@@ -24,7 +22,7 @@ if os.environ.get(SWITCH):
     WHY_NOT = f"{SWITCH} is set"
 else:
     try:
-        from native import core as core
+        from replicated_exchange.native import core as core
     except ImportError:
         WHY_NOT = (
             "it was installed without a C compiler; install gcc and Python's headers (Debian: "
@@ -46,7 +44,7 @@ def twin(method: Method) -> Method:
     if not IS_COMPILED:
         return method
     name, inner = (
-        f"{method.__module__}.{method.__qualname__}",
+        f"{method.__module__}.{method.__qualname__}".removeprefix("replicated_exchange."),
         getattr(method, "__wrapped__", method),
     )
     return cast(

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any, Self, TypeAlias, overload
 import msgpack
 import msgspec
 
-import native
+from replicated_exchange import native
 
 if TYPE_CHECKING or native.IS_COMPILED:
-    from native.core import Events
+    from replicated_exchange.native.core import Events
 else:
 
     class Events:

@@ -1,3 +1,1 @@
 """The rules of the exchange: accounts, risk checks, order life cycle, trading states. Pure."""
-
-DISTRIBUTION = "replicated-exchange"  # see exchange/installation.py

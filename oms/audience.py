@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
-from oms.events.users import UserRole
+from replicated_exchange.oms.events.users import UserRole
 
 
 class Audience(StrEnum):

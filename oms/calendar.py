@@ -28,8 +28,8 @@ from datetime import UTC, time, tzinfo
 from typing import Any, NamedTuple
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from oms.local_time import local_date, local_time_ns
-from oms.settlement_dates import as_date, as_number, plus_days
+from replicated_exchange.oms.local_time import local_date, local_time_ns
+from replicated_exchange.oms.settlement_dates import as_date, as_number, plus_days
 
 
 class ZoneChange(NamedTuple):

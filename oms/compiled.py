@@ -6,15 +6,21 @@ from __future__ import annotations
 from operator import itemgetter
 from typing import Final
 
-from matching.types import LIMIT, MARKET, TimeInForce, is_within, opposite_side
-from native.events import PackedEvents
-from oms.commands import Command, CommandKind
-from oms.events import CancelRejected, Event, EventKind, OrderRejected, RejectReason
-from oms.state import sessions, waiting_commands, work
-from oms.state.compact_books import CompactBook, CompactPool
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order, SpecialOrder
-from oms.state.trading_state import COLLECTING, Listing
+from replicated_exchange.matching.types import LIMIT, MARKET, TimeInForce, is_within, opposite_side
+from replicated_exchange.native.events import PackedEvents
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import (
+    CancelRejected,
+    Event,
+    EventKind,
+    OrderRejected,
+    RejectReason,
+)
+from replicated_exchange.oms.state import sessions, waiting_commands, work
+from replicated_exchange.oms.state.compact_books import CompactBook, CompactPool
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder
+from replicated_exchange.oms.state.trading_state import COLLECTING, Listing
 
 _FREQUENT: Final = (
     *(CommandKind.ENTER_ORDER, CommandKind.REPLACE_ORDER, CommandKind.CANCEL_ORDER),

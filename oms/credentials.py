@@ -14,8 +14,8 @@ from collections.abc import Callable, Sequence
 from hashlib import sha256
 from typing import Any, Final, TypeAlias
 
-from oms.commands import Command, CommandKind
-from oms.events import Event, EventKind
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event, EventKind
 
 COMMAND_KINDS: Final = frozenset(
     {

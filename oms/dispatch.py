@@ -14,29 +14,35 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
-from oms import commands as c
-from oms.commands import Command, CommandKind
-from oms.compiled import is_ordinary
-from oms.events import OF_THE_RELAY, Event, EventKind
-from oms.handlers.accounts import RefusedError
-from oms.handlers.fair_access import release_orders, release_until
-from oms.handlers.sessions import ONLY_CANCELS, open_ahead
-from oms.handlers.targets import by_number
-from oms.members import MEMBER_COMMANDS
-from oms.operators.declaration import Handler
-from oms.partitions.waits import carry_out
-from oms.refusals import refusal_event
-from oms.state import waiting_commands, work
-from oms.state.exchange_state import ExchangeState
-from oms.state.fair_access import line_of
-from oms.state.sessions import Session
-from oms.state.waiting_commands import Waiter
-from oms.state.work import JobKind
-from oms.trading import fair_access_commitments
-from oms.trading.cancels import continue_cancels, finish_cancels
-from oms.trading.kill_switch import watch_limits
-from oms.trading.partition_cash import end_requests
-from oms.trading.work import continue_jobs, finish_instrument, room_left, spend, take_turn
+from replicated_exchange.oms import commands as c
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.compiled import is_ordinary
+from replicated_exchange.oms.events import OF_THE_RELAY, Event, EventKind
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.handlers.fair_access import release_orders, release_until
+from replicated_exchange.oms.handlers.sessions import ONLY_CANCELS, open_ahead
+from replicated_exchange.oms.handlers.targets import by_number
+from replicated_exchange.oms.members import MEMBER_COMMANDS
+from replicated_exchange.oms.operators.declaration import Handler
+from replicated_exchange.oms.partitions.waits import carry_out
+from replicated_exchange.oms.refusals import refusal_event
+from replicated_exchange.oms.state import waiting_commands, work
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.fair_access import line_of
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.waiting_commands import Waiter
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading import fair_access_commitments
+from replicated_exchange.oms.trading.cancels import continue_cancels, finish_cancels
+from replicated_exchange.oms.trading.kill_switch import watch_limits
+from replicated_exchange.oms.trading.partition_cash import end_requests
+from replicated_exchange.oms.trading.work import (
+    continue_jobs,
+    finish_instrument,
+    room_left,
+    spend,
+    take_turn,
+)
 
 _EVENT_UNITS: Final = 3
 """The cost of each event of a large command, whether the compiled core or Python has made it."""

@@ -10,8 +10,12 @@ from enum import StrEnum
 from shlex import quote
 from typing import Final, NamedTuple
 
-from oms.state.reference_data import HIGHEST_QUANTITY, Account, SessionDefinition
-from oms.state.users import web_session
+from replicated_exchange.oms.state.reference_data import (
+    HIGHEST_QUANTITY,
+    Account,
+    SessionDefinition,
+)
+from replicated_exchange.oms.state.users import web_session
 
 COUNTERPARTY: Final = Account("TESTPARTY", "TESTPARTY", HIGHEST_QUANTITY, 2**62)
 """The house account on the other side of each provoked fill."""

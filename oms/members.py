@@ -12,11 +12,11 @@ from functools import partial
 from operator import itemgetter
 from typing import Any, Final, TypeAlias, TypeVar
 
-from oms import commands as c
-from oms.commands import Command
-from oms.commands import CommandKind as Kind
-from oms.events import Event
-from oms.handlers import (
+from replicated_exchange.oms import commands as c
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.handlers import (
     account_orders,
     accounts,
     allocations,
@@ -43,17 +43,17 @@ from oms.handlers import (
     users,
     watchlists,
 )
-from oms.handlers.targets import by_fault, by_id, by_list, by_name, by_number
-from oms.operators.approvals import with_overtaking
-from oms.operators.declaration import Handler
-from oms.operators.reach import share_members
-from oms.operators.table import DECLARED
-from oms.partitions.messages import take_messages
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.sessions import Session
-from oms.trading.settlement_fails import state_fails
-from oms.trading.settlement_receivables import state_receivables
+from replicated_exchange.oms.handlers.targets import by_fault, by_id, by_list, by_name, by_number
+from replicated_exchange.oms.operators.approvals import with_overtaking
+from replicated_exchange.oms.operators.declaration import Handler
+from replicated_exchange.oms.operators.reach import share_members
+from replicated_exchange.oms.operators.table import DECLARED
+from replicated_exchange.oms.partitions.messages import take_messages
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.trading.settlement_fails import state_fails
+from replicated_exchange.oms.trading.settlement_receivables import state_receivables
 
 T = TypeVar("T")
 _OfCommand: TypeAlias = Callable[[ExchangeState, Session, Command], T]

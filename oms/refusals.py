@@ -9,8 +9,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from oms.events import Event, EventKind
-from oms.version import Rules
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.version import Rules
 
 _GROUP: Final = re.compile(
     r"(?:(?<=`exchange )|(?<=: exchange ))"

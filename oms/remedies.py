@@ -6,22 +6,29 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
-from matching.types import Side
-from oms.commands import Command, CommandKind, Withdrawn
-from oms.events import CancelReason, Event, EventKind, RejectReason
-from oms.handlers.quarantine import FOR_OPERATORS, REFUSAL
-from oms.operators.turns import refuse_task
-from oms.price import format_price
-from oms.state.cancels import Cancel, CancelQueue
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.quarantine import WHOLE_GROUP, Group, digest_of, fields_of, group_of, printable
-from oms.state.work import JobKind
-from oms.state.work_progress import Progress
-from oms.trading import reports
-from oms.trading.auction_restart import can_restart, cancel_in_auction
-from oms.trading.cancels import cancel_open_order
-from oms.trading.special_trading import SpecialTrading
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.commands import Command, CommandKind, Withdrawn
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, RejectReason
+from replicated_exchange.oms.handlers.quarantine import FOR_OPERATORS, REFUSAL
+from replicated_exchange.oms.operators.turns import refuse_task
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.state.cancels import Cancel, CancelQueue
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.quarantine import (
+    WHOLE_GROUP,
+    Group,
+    digest_of,
+    fields_of,
+    group_of,
+    printable,
+)
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.state.work_progress import Progress
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.auction_restart import can_restart, cancel_in_auction
+from replicated_exchange.oms.trading.cancels import cancel_open_order
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
 
 REMEDY_KINDS: Final = frozenset({CommandKind.QUARANTINE_COMMANDS, CommandKind.WITHDRAW_WORK})
 _SETTLE: Final = int(JobKind.SETTLE)

@@ -12,36 +12,40 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-import native
-from native.events import PackedEvents, count_of, pack, unpack
-from oms.commands import Command, CommandKind, ContinueWork
-from oms.compiled import core_bounds
-from oms.dispatch import Dispatcher
-from oms.events import Event
-from oms.handlers import (
+from replicated_exchange import native
+from replicated_exchange.native.events import PackedEvents, count_of, pack, unpack
+from replicated_exchange.oms.commands import Command, CommandKind, ContinueWork
+from replicated_exchange.oms.compiled import core_bounds
+from replicated_exchange.oms.dispatch import Dispatcher
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.handlers import (
     audit,
     disks,
     market,
     midnight,
     sessions,
 )
-from oms.members import MEMBER_COMMANDS
-from oms.operators.declaration import Handler
-from oms.operators.table import DECLARED
-from oms.operators.turns import in_turn
-from oms.partitions.messages import set_partitions
-from oms.remedies import quarantine_commands, withdraw_work
-from oms.state.clearing import UNNUMBERED
-from oms.state.exchange_state import ExchangeState
-from oms.state.parts import Part
-from oms.state.sessions import Session
-from oms.state.snapshots.invariants import check_invariants
-from oms.state.snapshots.snapshot import hash_state, restore_parts, snapshot_parts
-from oms.state.trading_state import Listing
-from oms.trading.kill_switch import watch_limits
-from oms.trading.records import state_opening
-from oms.trading.special_trading import SpecialTrading
-from oms.version import SHARED_RULES_VERSION
+from replicated_exchange.oms.members import MEMBER_COMMANDS
+from replicated_exchange.oms.operators.declaration import Handler
+from replicated_exchange.oms.operators.table import DECLARED
+from replicated_exchange.oms.operators.turns import in_turn
+from replicated_exchange.oms.partitions.messages import set_partitions
+from replicated_exchange.oms.remedies import quarantine_commands, withdraw_work
+from replicated_exchange.oms.state.clearing import UNNUMBERED
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.parts import Part
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.snapshots.invariants import check_invariants
+from replicated_exchange.oms.state.snapshots.snapshot import (
+    hash_state,
+    restore_parts,
+    snapshot_parts,
+)
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.trading.kill_switch import watch_limits
+from replicated_exchange.oms.trading.records import state_opening
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.version import SHARED_RULES_VERSION
 
 _AT_ONCE, _AHEAD, _AFTER_WAITING = range(3)
 """The ways on which the compiled core has come to a command (native/src/rules/run.h)."""

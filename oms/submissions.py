@@ -13,9 +13,9 @@ from typing import Annotated, Any, Final, TypeAlias, get_args, get_origin, get_t
 
 import msgspec
 
-from oms import commands as oms_commands
-from oms.commands import CommandKind
-from oms.terms import Terms
+from replicated_exchange.oms import commands as oms_commands
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.terms import Terms
 
 _OF_THE_LEADER: Final = (
     CommandKind.LOAD_REFERENCE_DATA,

@@ -1,3 +1,1 @@
 """Everything that follows a trade: readers of the numbered events (docs/reference/posttrade.md)."""
-
-DISTRIBUTION = "replicated-exchange"  # see exchange/installation.py

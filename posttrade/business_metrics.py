@@ -16,11 +16,17 @@ from typing import Final
 
 from prometheus_client.core import CounterMetricFamily, Metric
 
-import native
-from cluster.reader import Extent, Position, ReadBatch
-from native.events import NumberedEvents
-from oms.events import Event, EventKind, OrderExecuted, OrderRejected, RejectReason
-from posttrade.consumer import EventSource
+from replicated_exchange import native
+from replicated_exchange.cluster.reader import Extent, Position, ReadBatch
+from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    OrderExecuted,
+    OrderRejected,
+    RejectReason,
+)
+from replicated_exchange.posttrade.consumer import EventSource
 
 _EXECUTED, _REJECTED = int(EventKind.ORDER_EXECUTED), int(EventKind.ORDER_REJECTED)
 _CUM_QTY, _LAST_QTY, _LAST_PRICE = map(

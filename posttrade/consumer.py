@@ -6,9 +6,9 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, Collection, Sequence
 from typing import Any, Final, Protocol
 
-from cluster.reader import Position, ReadBatch
-from oms.events.table import RECORDED
-from posttrade.missed_events import Missed
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.oms.events.table import RECORDED
+from replicated_exchange.posttrade.missed_events import Missed
 
 GATHER_S: Final = 0.04
 """The `gather_s` of a consumer's EventReader."""

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, TypeAlias
 
-from cluster.reader import EventReader, ReadBatch
-from native.events import of_kinds
-from oms.calendar import Calendar, TradeDateFacts
-from oms.events import EventKind, TradeDateStarted
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.reader import EventReader, ReadBatch
+from replicated_exchange.native.events import of_kinds
+from replicated_exchange.oms.calendar import Calendar, TradeDateFacts
+from replicated_exchange.oms.events import EventKind, TradeDateStarted
+from replicated_exchange.posttrade.consumer import Unavailable
 
 ZoneChanges: TypeAlias = Sequence[Sequence[Any]]
 

@@ -11,8 +11,8 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Final
 
-from cluster.reader import ReadBatch
-from posttrade.missed_events import Missed
+from replicated_exchange.cluster.reader import ReadBatch
+from replicated_exchange.posttrade.missed_events import Missed
 
 _PIECES: Final = 32
 """Three further attempts find one event among 32,768."""

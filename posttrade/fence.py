@@ -5,7 +5,7 @@ from __future__ import annotations
 import zlib
 from typing import NamedTuple
 
-from cluster.gaps import Gaps
+from replicated_exchange.cluster.gaps import Gaps
 
 
 class Fence(NamedTuple):

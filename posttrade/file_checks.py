@@ -11,11 +11,11 @@ import zlib
 from collections import Counter
 from typing import NamedTuple
 
-from cluster.storage.database import NewerFormat, version_of
-from posttrade.history import database as history
-from posttrade.ledger import schema as ledger
-from posttrade.store import schema as store
-from posttrade.surveillance import database as surveillance
+from replicated_exchange.cluster.storage.database import NewerFormat, version_of
+from replicated_exchange.posttrade.history import database as history
+from replicated_exchange.posttrade.ledger import schema as ledger
+from replicated_exchange.posttrade.store import schema as store
+from replicated_exchange.posttrade.surveillance import database as surveillance
 
 
 class Span(NamedTuple):

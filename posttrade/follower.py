@@ -9,15 +9,20 @@ import logging
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.machine import system
-from cluster.reader import Position, ReadBatch
-from cluster.server import bugs
-from cluster.waits import attempt, wait_at_most
-from posttrade.consumer import Consumer, EventSource, SkippingConsumer, Unavailable
-from posttrade.failing_event import FailingEvent
-from posttrade.missed_events import Missed
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.waits import attempt, wait_at_most
+from replicated_exchange.posttrade.consumer import (
+    Consumer,
+    EventSource,
+    SkippingConsumer,
+    Unavailable,
+)
+from replicated_exchange.posttrade.failing_event import FailingEvent
+from replicated_exchange.posttrade.missed_events import Missed
 
 FIRST_WAIT_S: Final = 0.1
 LONGEST_WAIT_S: Final = 5.0

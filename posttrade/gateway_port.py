@@ -16,12 +16,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from cluster.access import Names
-from cluster.server.http_library import web
-from cluster.server.http_server import HttpServer
-from cluster.server.tls import Listener, PeerRefused, is_client, names_of
-from cluster.settings import Address
-from posttrade.gateway_roles import GatewayRoles
+from replicated_exchange.cluster.access import Names
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.cluster.server.tls import Listener, PeerRefused, is_client, names_of
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.posttrade.gateway_roles import GatewayRoles
 
 _CONNECTIONS_MAX: Final = 800
 """A quarter of them may come from one machine."""

@@ -18,13 +18,13 @@ from contextlib import aclosing, suppress
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple, TypeVar
 
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.gaps import Gap
-from cluster.machine import system
-from cluster.reader import EventReader, Position
-from oms.operators.confirmations import CONFIRMING
-from posttrade.consumer import Unavailable
-from posttrade.same_history import is_foreign
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.oms.operators.confirmations import CONFIRMING
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.same_history import is_foreign
 
 _LOOKED_AT: Final = 200
 """A reader does not get every event, so the search for a time looks at several."""

@@ -12,19 +12,19 @@ from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager
 from typing import Final, NamedTuple
 
-from oms.events import BookingReason
-from posttrade.clearing.ledger import Code
-from posttrade.consumer import Unavailable
-from posttrade.ledger import reading, saving
-from posttrade.ledger import schema as ledger
-from posttrade.reports.entries import NEVER_SEQ, Entries
-from posttrade.reports.selection import Store
-from posttrade.reports.unsettled import Unsettled, unsettled
-from posttrade.store import schema as tables
-from posttrade.store.connect import connect, read_store
-from posttrade.store.database import Database, Location
-from posttrade.store.schema import Table
-from posttrade.store.upkeep import save_state
+from replicated_exchange.oms.events import BookingReason
+from replicated_exchange.posttrade.clearing.ledger import Code
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.ledger import reading, saving
+from replicated_exchange.posttrade.ledger import schema as ledger
+from replicated_exchange.posttrade.reports.entries import NEVER_SEQ, Entries
+from replicated_exchange.posttrade.reports.selection import Store
+from replicated_exchange.posttrade.reports.unsettled import Unsettled, unsettled
+from replicated_exchange.posttrade.store import schema as tables
+from replicated_exchange.posttrade.store.connect import connect, read_store
+from replicated_exchange.posttrade.store.database import Database, Location
+from replicated_exchange.posttrade.store.schema import Table
+from replicated_exchange.posttrade.store.upkeep import save_state
 
 ROWS_PER_STEP: Final = 10_000
 PAUSE_S: Final = 0.1

@@ -6,12 +6,12 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from cluster.access import ARCHIVE_QUERY, HOLD_QUERY
-from cluster.retention.client import ArchiveClient
-from posttrade.follower import ConsumerRunner
+from replicated_exchange.cluster.access import ARCHIVE_QUERY, HOLD_QUERY
+from replicated_exchange.cluster.retention.client import ArchiveClient
+from replicated_exchange.posttrade.follower import ConsumerRunner
 
 if TYPE_CHECKING:
-    from posttrade.archive.archiver import Archiver
+    from replicated_exchange.posttrade.archive.archiver import Archiver
 
 REPORT_EVERY_S: Final = 10.0
 

@@ -10,11 +10,11 @@ from collections.abc import Coroutine
 from contextlib import aclosing, suppress
 from typing import Final
 
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.gaps import base_of
-from cluster.machine import system
-from cluster.reader import EventReader, Position
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.gaps import base_of
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.posttrade.consumer import Unavailable
 
 _COMPARED_EVENTS: Final = 200
 """A reader does not get every event, so the check looks at several."""

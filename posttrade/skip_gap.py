@@ -11,13 +11,13 @@ import json
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, TypeAlias
 
-from cluster.errors import ClientRefused
-from cluster.server.http_library import web
-from posttrade.consumer import Unavailable
-from posttrade.follower import ConsumerRunner
-from posttrade.gateway_port import Caller, PortRoute, Refusal
-from posttrade.missed_events import Missed
-from posttrade.reports.remote import GAPS_PATH
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.follower import ConsumerRunner
+from replicated_exchange.posttrade.gateway_port import Caller, PortRoute, Refusal
+from replicated_exchange.posttrade.missed_events import Missed
+from replicated_exchange.posttrade.reports.remote import GAPS_PATH
 
 NextKept: TypeAlias = Callable[[int], Awaitable[tuple[int, int]]]
 """The number and the time of the first event behind a position that can still be read."""

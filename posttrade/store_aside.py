@@ -10,13 +10,26 @@ import json
 from collections.abc import Iterable
 from contextlib import closing
 
-from posttrade.ledger import saving
-from posttrade.ledger import schema as ledger
-from posttrade.store.connect import connect
-from posttrade.store.database import EMPTYING, FENCES, Database, Location, StoreState
-from posttrade.store.lost_rows import set_aside
-from posttrade.store.schema import OF_EVENTS, STORE, TABLES, VERSION, ZONES, Table
-from posttrade.store.upkeep import save_state
+from replicated_exchange.posttrade.ledger import saving
+from replicated_exchange.posttrade.ledger import schema as ledger
+from replicated_exchange.posttrade.store.connect import connect
+from replicated_exchange.posttrade.store.database import (
+    EMPTYING,
+    FENCES,
+    Database,
+    Location,
+    StoreState,
+)
+from replicated_exchange.posttrade.store.lost_rows import set_aside
+from replicated_exchange.posttrade.store.schema import (
+    OF_EVENTS,
+    STORE,
+    TABLES,
+    VERSION,
+    ZONES,
+    Table,
+)
+from replicated_exchange.posttrade.store.upkeep import save_state
 
 
 def set_store_aside(location: Location, time_zone: str) -> str:

@@ -15,14 +15,21 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Final
 
-from posttrade.consumer import Unavailable
-from posttrade.ledger import reading, saving
-from posttrade.ledger import schema as ledger
-from posttrade.store import upkeep
-from posttrade.store.connect import NoStore, connect
-from posttrade.store.database import LOADING, WAS_EMPTY, Database, Location, Row, StoreState
-from posttrade.store.months import last_day
-from posttrade.store.schema import (
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.ledger import reading, saving
+from replicated_exchange.posttrade.ledger import schema as ledger
+from replicated_exchange.posttrade.store import upkeep
+from replicated_exchange.posttrade.store.connect import NoStore, connect
+from replicated_exchange.posttrade.store.database import (
+    LOADING,
+    WAS_EMPTY,
+    Database,
+    Location,
+    Row,
+    StoreState,
+)
+from replicated_exchange.posttrade.store.months import last_day
+from replicated_exchange.posttrade.store.schema import (
     MIGRATIONS,
     OF_NO_VERSION,
     STORE,
@@ -31,8 +38,8 @@ from posttrade.store.schema import (
     Table,
     create_table,
 )
-from posttrade.store.values import compact_json
-from posttrade.store.views import views
+from replicated_exchange.posttrade.store.values import compact_json
+from replicated_exchange.posttrade.store.views import views
 
 _ROWS_PER_COMMIT: Final = 100_000
 

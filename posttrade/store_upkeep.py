@@ -10,20 +10,20 @@ from contextlib import closing, suppress
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from cluster.access import ORDERS_QUERY
-from cluster.errors import ClientRefused
-from cluster.machine import system
-from cluster.reader import EventReader
-from oms.events import OrderListed
-from oms.settlement_dates import plus_days
-from posttrade import retention
-from posttrade.consumer import Unavailable
-from posttrade.follower import ConsumerRunner
-from posttrade.missed_events import Missed
-from posttrade.reports.selection import Store
-from posttrade.store import mending, months
-from posttrade.store.connect import connect, read_store
-from posttrade.store.database import TOO_MANY_DAYS, Database, Location
+from replicated_exchange.cluster.access import ORDERS_QUERY
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.oms.events import OrderListed
+from replicated_exchange.oms.settlement_dates import plus_days
+from replicated_exchange.posttrade import retention
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.follower import ConsumerRunner
+from replicated_exchange.posttrade.missed_events import Missed
+from replicated_exchange.posttrade.reports.selection import Store
+from replicated_exchange.posttrade.store import mending, months
+from replicated_exchange.posttrade.store.connect import connect, read_store
+from replicated_exchange.posttrade.store.database import TOO_MANY_DAYS, Database, Location
 
 _POLL_S: Final = 2.0
 _RETRY_S: Final = 30.0

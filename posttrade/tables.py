@@ -12,11 +12,11 @@ from functools import lru_cache
 from itertools import islice
 from typing import Any, BinaryIO, Final, NamedTuple, TypeAlias
 
-from cluster.machine.extras import missing_extra
-from cluster.server.plain_text import no_formula, plain
-from oms.local_time import time_text
-from oms.price import decimal_text
-from posttrade.headings import heading
+from replicated_exchange.cluster.machine.extras import missing_extra
+from replicated_exchange.cluster.server.plain_text import no_formula, plain
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import decimal_text
+from replicated_exchange.posttrade.headings import heading
 
 Rows: TypeAlias = Iterable[Sequence[Any]]
 """A row has one value for each column. None stands for an absent value."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from protocols.moldudp64 import BlockError, frame, unframe
+from replicated_exchange.protocols.moldudp64 import BlockError, frame, unframe
 
 __all__ = ["END", "BinaryFileError", "BinaryFileReader", "frame", "unframe"]
 

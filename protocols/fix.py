@@ -17,8 +17,8 @@ from collections.abc import Callable, Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
-import native
-from oms.price import parse_price
+from replicated_exchange import native
+from replicated_exchange.oms.price import parse_price
 
 SOH = "\x01"
 NS_PER_SECOND = 1_000_000_000

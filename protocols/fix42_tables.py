@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from protocols.fix_tables import VersionTables
+from replicated_exchange.protocols.fix_tables import VersionTables
 
 TEXT: Final = "58 354 355"
 HEADER: Final = """8! 9! 35! 49! 56! 115 128 90 91 34! 50 142 57 143 116 144 129 145 43 97 52! 122

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from protocols import fix42_tables
-from protocols.fix42_tables import (
+from replicated_exchange.protocols import fix42_tables
+from replicated_exchange.protocols.fix42_tables import (
     HEADER,
     LINES_OF_TEXT,
     MD_UPDATE,
@@ -19,7 +19,7 @@ from protocols.fix42_tables import (
     SELF_TRADE_ALIASES,
     TEXT,
 )
-from protocols.fix_tables import VersionTables
+from replicated_exchange.protocols.fix_tables import VersionTables
 
 SESSION_MESSAGES: Final[dict[str, str]] = {
     **fix42_tables.SESSION_MESSAGES,

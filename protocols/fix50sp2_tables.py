@@ -10,10 +10,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from protocols import fix42_tables, fix44_tables
-from protocols.fix42_tables import SELF_TRADE, TEXT
-from protocols.fix44_tables import ATTRIBUTES, FINANCING, SPREAD_AND_YIELD, STIPULATIONS
-from protocols.fix_tables import VersionTables
+from replicated_exchange.protocols import fix42_tables, fix44_tables
+from replicated_exchange.protocols.fix42_tables import SELF_TRADE, TEXT
+from replicated_exchange.protocols.fix44_tables import (
+    ATTRIBUTES,
+    FINANCING,
+    SPREAD_AND_YIELD,
+    STIPULATIONS,
+)
+from replicated_exchange.protocols.fix_tables import VersionTables
 
 _REFERRED_VERSION: Final = "1130 1406 1131"
 _SESSION_MESSAGES: Final[dict[str, str]] = {

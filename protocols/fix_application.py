@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
-from protocols.fix import FixMessage
-from protocols.fix_validation import FixDictionary
+from replicated_exchange.protocols.fix import FixMessage
+from replicated_exchange.protocols.fix_validation import FixDictionary
 
 
 class Peer(Protocol):

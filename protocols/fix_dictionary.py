@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from protocols import fix42_tables, fix44_tables, fix50sp2_tables
-from protocols.fix_validation import FixDictionary
+from replicated_exchange.protocols import fix42_tables, fix44_tables, fix50sp2_tables
+from replicated_exchange.protocols.fix_validation import FixDictionary
 
 FIX42: Final = FixDictionary(fix42_tables.TABLES)
 FIX44: Final = FixDictionary(fix44_tables.TABLES)

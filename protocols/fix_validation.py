@@ -13,9 +13,19 @@ from collections.abc import Callable, Iterable, Iterator
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from protocols.fix import MAX_LEARNED_FIELDS, FixMessage, LongMessage, parse_utc_timestamp
-from protocols.fix_fields import FIELDS, MESSAGES
-from protocols.fix_tables import LayoutField, VersionTables, parse_layout, parse_tag_ranges
+from replicated_exchange.protocols.fix import (
+    MAX_LEARNED_FIELDS,
+    FixMessage,
+    LongMessage,
+    parse_utc_timestamp,
+)
+from replicated_exchange.protocols.fix_fields import FIELDS, MESSAGES
+from replicated_exchange.protocols.fix_tables import (
+    LayoutField,
+    VersionTables,
+    parse_layout,
+    parse_tag_ranges,
+)
 
 Check = Callable[[str], object]
 """True when a value is well-formed (ASCII is checked for the whole message at once)."""

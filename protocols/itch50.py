@@ -16,8 +16,8 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
 from typing import Any, Final
 
-from protocols import itch50_messages as m
-from protocols.itch50_messages import Message
+from replicated_exchange.protocols import itch50_messages as m
+from replicated_exchange.protocols.itch50_messages import Message
 
 MAX_MESSAGE_LENGTH = 50
 NS_PER_DAY = 86_400 * 1_000_000_000

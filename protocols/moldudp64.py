@@ -20,7 +20,7 @@ from functools import lru_cache
 from itertools import accumulate
 from typing import NamedTuple, TypeAlias
 
-import native
+from replicated_exchange import native
 
 HEADER_LENGTH = 20
 SESSION_LENGTH = 10

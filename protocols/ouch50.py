@@ -21,15 +21,15 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from protocols import ouch50_messages as m
-from protocols.ouch50_appendage import (
+from replicated_exchange.protocols import ouch50_messages as m
+from replicated_exchange.protocols.ouch50_appendage import (
     MAX_APPENDAGE_LENGTH,
     NO_APPENDAGE,
     Appendage,
     decode_appendage,
     encode_appendage,
 )
-from protocols.ouch50_fields import (
+from replicated_exchange.protocols.ouch50_fields import (
     AppendageError,
     Ouch50Error,
     cl_ord_id_field,
@@ -39,7 +39,7 @@ from protocols.ouch50_fields import (
     encode_text,
     symbol_field,
 )
-from protocols.ouch50_messages import InboundMessage, OutboundMessage
+from replicated_exchange.protocols.ouch50_messages import InboundMessage, OutboundMessage
 
 ENTER_TAIL_OFFSET = 26
 """Offset of Time in Force in an Enter Order; answers repeat the order from there on."""

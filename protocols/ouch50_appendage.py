@@ -16,7 +16,7 @@ from enum import IntEnum
 from functools import cache
 from typing import Any, NamedTuple
 
-from protocols.ouch50_fields import (
+from replicated_exchange.protocols.ouch50_fields import (
     AppendageError,
     Ouch50Error,
     UnknownTag,

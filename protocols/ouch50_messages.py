@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
-from protocols.ouch50_appendage import NO_APPENDAGE, Appendage
+from replicated_exchange.protocols.ouch50_appendage import NO_APPENDAGE, Appendage
 
 # --- inbound: client to exchange ----------------------------------------------------------------
 

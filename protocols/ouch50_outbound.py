@@ -14,8 +14,8 @@ from __future__ import annotations
 
 import struct
 
-from protocols.ouch50 import outbound_packer
-from protocols.ouch50_appendage import user_ref_idx_element
+from replicated_exchange.protocols.ouch50 import outbound_packer
+from replicated_exchange.protocols.ouch50_appendage import user_ref_idx_element
 
 # Fields before the tail's ClOrdID; "2s" (time in force, display) and "3s" are the start of a tail.
 _pack_accepted = struct.Struct(">cQIcI8sQ2sQ3sc").pack

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import struct
 
-from protocols.ouch50_appendage import user_ref_idx_element
+from replicated_exchange.protocols.ouch50_appendage import user_ref_idx_element
 
 _ENTER = struct.Struct(">cIcI8sQ5s14sH")
 _REPLACE = struct.Struct(">cIIIQ3s14sH")

@@ -11,8 +11,8 @@ where the appendage is u16 length and elements. Source: Nasdaq OUCH 5.0, Enter O
 
 from __future__ import annotations
 
-from protocols.ouch50_appendage import Tag, join_elements, split_elements
-from protocols.ouch50_fields import AppendageError, Ouch50Error
+from replicated_exchange.protocols.ouch50_appendage import Tag, join_elements, split_elements
+from replicated_exchange.protocols.ouch50_fields import AppendageError, Ouch50Error
 
 _ENTER_LENGTH = 19
 _REPLACE_LENGTH = 17

@@ -22,7 +22,7 @@ from functools import cache
 from itertools import chain
 from typing import NamedTuple, TypeAlias
 
-import native
+from replicated_exchange import native
 
 Packet: TypeAlias = tuple[bytes, bytes]
 """Type (one byte) and payload."""

@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from replicated_exchange.live.trader import Trader as Trader
     from replicated_exchange.live.trader import connect as connect
 
-DISTRIBUTION = "replicated-exchange"  # see exchange/installation.py
-
 _MODULES = {
     "AsyncTrader": "clients.async_trader",
     "CommandFailed": "embedded.exchange",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import Final
 
-from oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.price import HIGHEST_PRICE
 
 UNIT: Final = 10_000
 

@@ -25,15 +25,16 @@ import pytest
 import uvloop
 from hypothesis import HealthCheck, settings
 from support.child_processes import OWNER, end_leftovers, starts_an_exchange
+from support.layout import LAYERS
 from support.stories import Story, rewrite_story
 
-import native
-from cluster.server import tls
-from cluster.server.admission import passwords
-from cluster.server.disk_reserve import RESERVE
-from cluster.settings import TlsSettings
-from exchange.loading import loading
-from oms.calendar import Calendar
+from replicated_exchange import native
+from replicated_exchange.cluster.server import tls
+from replicated_exchange.cluster.server.admission import passwords
+from replicated_exchange.cluster.server.disk_reserve import RESERVE
+from replicated_exchange.cluster.settings import TlsSettings
+from replicated_exchange.exchange.loading import loading
+from replicated_exchange.oms.calendar import Calendar
 
 if TYPE_CHECKING:
     from support.client_certificates import ClientCertificates
@@ -50,6 +51,9 @@ for _name in [name for name in os.environ if name.startswith("AWS_")]:
     del os.environ[_name]
 os.environ |= dict.fromkeys(("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"), os.devnull)
 os.environ |= {"AWS_EC2_METADATA_DISABLED": "true", "BOTO_CONFIG": os.devnull}
+
+# The project does without the top-level names of earlier releases: importing one fails.
+sys.modules |= dict.fromkeys(LAYERS)
 
 PROCESSES = "processes"
 EMBEDDED_LOOP = "embedded_loop"
@@ -264,7 +268,7 @@ def abandoned_stores(
 @pytest.fixture(scope="session", autouse=True)
 def small_journal_segments() -> None:
     """Applies to the exchanges of harness/local.py, if a collected test has imported it."""
-    if local := sys.modules.get("harness.local"):
+    if local := sys.modules.get("replicated_exchange.harness.local"):
         local.COMMON_CHANGES["cluster.segment_bytes"] = str(SEGMENT_BYTES)
         local.COMMON_CHANGES["audit.checkpoint_s"] = "0"  # no signers unless a test wants them
 
@@ -273,12 +277,14 @@ def small_journal_segments() -> None:
 def reserved_growth(monkeypatch: pytest.MonkeyPatch) -> None:
     """`exchange partitions add` takes ports that are free now, which another test may take before
     the restart. So an exchange reserves those of two further partitions together with its own."""
-    from exchange.config.partitions import ports_of_partitions  # noqa: PLC0415
     from replicated_exchange.embedded import ports  # noqa: PLC0415
+    from replicated_exchange.exchange.config.partitions import ports_of_partitions  # noqa: PLC0415
 
     needed = sorted({*ports.usual_ports(), *ports_of_partitions(3)})
     monkeypatch.setattr(ports, "usual_ports", lambda: needed)
-    monkeypatch.setattr("exchange.config.growth._TRIES", 1)  # later tries have other ports
+    monkeypatch.setattr(
+        "replicated_exchange.exchange.config.growth._TRIES", 1
+    )  # later tries have other ports
 
 
 @pytest.fixture(autouse=True)
@@ -325,7 +331,7 @@ def remembered_hashes() -> Iterator[None]:
 @pytest.fixture(scope="module", autouse=True)
 def calm_heartbeats(request: pytest.FixtureRequest) -> None:
     """Chooses for each file how often the leaders of harness/local.py send heartbeats."""
-    if local := sys.modules.get("harness.local"):
+    if local := sys.modules.get("replicated_exchange.harness.local"):
         is_marked = any(each.name in DEFAULT_HEARTBEATS for each in request.node.iter_markers())
         for key in CALM:
             local.COMMON_CHANGES.pop(key, None)

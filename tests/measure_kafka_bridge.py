@@ -12,13 +12,13 @@ from types import SimpleNamespace
 
 from services.servers import Kafka
 
-from cluster.gaps import Gaps
-from cluster.reader import Position, ReadBatch
-from harness.bench.command_flow import CommandFlow
-from oms.state_machine import ExchangeStateMachine
-from posttrade.bus.bridge import Bridge
-from posttrade.bus.nodes import History
-from posttrade.bus.settings import BusSettings
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.harness.bench.command_flow import CommandFlow
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.posttrade.bus.bridge import Bridge
+from replicated_exchange.posttrade.bus.nodes import History
+from replicated_exchange.posttrade.bus.settings import BusSettings
 
 WRITES, WARM_UP = 25, 5
 

@@ -13,8 +13,9 @@ HEADERS := import sysconfig; print(sysconfig.get_path("include"))
 ON_ALL_CORES = $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell getconf _NPROCESSORS_ONLN))
 SANITIZING_CC := cc -std=gnu11 -Og -g -UNDEBUG -fsanitize=address,undefined -fno-sanitize-recover=all -fPIC -fvisibility=hidden
 SANITIZED_OBJECTS := $(patsubst native/src/%.c,build/sanitized/objects/%.o,$(filter %.c,$(CORE_SOURCES)))
-# This package `native` comes first on the path, also in the processes that a test starts.
-SANITIZED_CORE := build/sanitized/native/core.so
+# This package comes first on the path, also in the processes that a test starts. It has its own
+# folder `native`, and links to all else.
+SANITIZED_CORE := build/sanitized/replicated_exchange/native/core.so
 SANITIZED := LD_PRELOAD=$$(cc -print-file-name=libasan.so) ASAN_OPTIONS=detect_leaks=0 \
   UBSAN_OPTIONS=print_stacktrace=1 PYTHONMALLOC=malloc \
   PYTHONPATH=$(CURDIR)/build/sanitized:$(CURDIR):tests:tests/gateway:tests/posttrade:tests/cluster $(BIN)/python -P
@@ -64,7 +65,8 @@ build/sanitized/objects/%.o: native/src/%.c tests/more.mk
 
 # A core that does not load would be replaced by Python, and nothing would be checked.
 .sanitized: $(VENV)/.test $(SANITIZED_CORE)
-	$(SANITIZED) -c 'import native.core; assert native.IS_COMPILED and native.core.__file__ == "$(CURDIR)/$(SANITIZED_CORE)"'
+	@ln -sfn $(abspath $(filter-out %/native,$(wildcard replicated_exchange/*))) build/sanitized/replicated_exchange
+	$(SANITIZED) -c 'from replicated_exchange import native; assert native.IS_COMPILED and native.core.__file__ == "$(CURDIR)/$(SANITIZED_CORE)"'
 
 test-sanitized: .sanitized  ## the core's tests with checks of memory, arithmetic and types
 	$(SANITIZED) -m pytest $(WORKERS) -o pythonpath= --core=$(SANITIZED_CORE) --capture=sys \
@@ -132,7 +134,7 @@ bench-clearing: $(VENV)/.runtime  ## net and settle a day of 1,000,000 trades am
 	$(BIN)/python -m bench.clearing $(ARGS)
 
 test-surveillance: $(VENV)/.runtime  ## precision and recall of each rule for injected abuse (DAYS=30, SEED=1)
-	$(BIN)/python -m harness.abuse injected --days $(or $(DAYS),30) --seed $(SEED) $(ARGS)
+	$(BIN)/python -m replicated_exchange.harness.abuse injected --days $(or $(DAYS),30) --seed $(SEED) $(ARGS)
 
 bench-surveillance: $(VENV)/.runtime  ## speed and memory of surveillance while its tables overflow
 	$(BIN)/python -m bench.surveillance $(ARGS)

@@ -10,8 +10,8 @@ from clearing_lab import CASH_ACCOUNT, HOUSE, Lab, write_ledger
 from papers_lab import ask
 from support.browser_lab import opened
 
-from oms.accounts.corporate_action_entitlements import ActionKind
-from posttrade.store.database import Location
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.posttrade.store.database import Location
 
 PICTURE = Path(__file__).resolve().parents[1] / "docs" / "images" / "statement.png"
 MONDAY, TUESDAY = 2030_01_07, 2030_01_08

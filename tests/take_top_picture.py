@@ -16,7 +16,7 @@ import pyte
 from PIL import Image, ImageDraw, ImageFont
 from support.terminal_lab import Terminal
 
-from harness.local import local_exchange
+from replicated_exchange.harness.local import local_exchange
 
 PICTURE = Path(__file__).resolve().parents[1] / "docs" / "images" / "top.png"
 FONTS = Path(matplotlib.get_data_path()) / "fonts" / "ttf"

@@ -12,7 +12,7 @@ from typing import Any
 
 from support.browser_lab import expect, log_in, opened
 
-from harness.deadlines import scaled
+from replicated_exchange.harness.deadlines import scaled
 
 IMAGES = Path(__file__).resolve().parents[1] / "docs" / "images"
 LOGIN = re.compile(r"page +(http://\S+), user (\S+), password (\S+)")
@@ -88,7 +88,7 @@ async def take_index_picture(page: Any, config: str) -> None:
         ("ALL-TR", *members, "--by", "value", "--total-return", "--title", "With dividends"),
         ("TOP3", *symbols[:3], "--by", "price", "--level", "100"),
     ):
-        verb = "-m", "exchange", "indices", "add", *words, "--config", config
+        verb = "-m", "replicated_exchange", "indices", "add", *words, "--config", config
         assert await (await asyncio.create_subprocess_exec(sys.executable, *verb)).wait() == 0
     await asyncio.sleep(60 * INDEX_CANDLES)
     await page.set_viewport_size({"width": 1280, "height": 560})
@@ -100,7 +100,7 @@ async def take_index_picture(page: Any, config: str) -> None:
 
 async def main() -> None:
     demo = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "exchange", "demo", "--keep"),
+        *(sys.executable, "-m", "replicated_exchange", "demo", "--keep"),
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
     )

@@ -14,12 +14,12 @@ from support.child_processes import OWNER, end_leftovers, starts_an_exchange
 @pytest.mark.parametrize(
     ("line", "starts"),
     [
-        ("python -P -m exchange up --dir x", True),
+        ("python -P -m replicated_exchange up --dir x", True),
         (".venv/bin/exchange gateway fix", True),
         (".venv/bin/exchange run node --id 1", True),
         ("python tests/cluster/node_process.py 1", True),
-        ("python -m exchange kill node", False),
-        ("python -m exchange", False),
+        ("python -m replicated_exchange kill node", False),
+        ("python -m replicated_exchange", False),
         ("node --check page.js", False),
     ],
 )
@@ -29,12 +29,14 @@ def test_which_command_lines_start_an_exchange(line: str, starts: bool) -> None:
 
 def test_a_test_without_the_marker_cannot_start_an_exchange() -> None:
     with pytest.raises(pytest.fail.Exception, match=r"add @pytest\.mark\.processes"):
-        subprocess.run([sys.executable, "-m", "exchange", "up", "--help"], check=False)
+        subprocess.run([sys.executable, "-m", "replicated_exchange", "up", "--help"], check=False)
 
 
 async def test_the_same_holds_on_uvloop_where_other_programs_still_start() -> None:
     with pytest.raises(pytest.fail.Exception, match=r"add @pytest\.mark\.processes"):
-        await asyncio.create_subprocess_exec(sys.executable, "-m", "exchange", "up", "--help")
+        await asyncio.create_subprocess_exec(
+            sys.executable, "-m", "replicated_exchange", "up", "--help"
+        )
     assert await (await asyncio.create_subprocess_exec("true")).wait() == 0
 
 

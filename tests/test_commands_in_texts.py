@@ -3,10 +3,9 @@
 import re
 
 import pytest
+from support.layout import PACKAGES
 from support.markdown import ROOT
 from support.typed_commands import commands, problems_in, texts_in_python
-
-from exchange.installation import PACKAGES
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,7 @@ from dataclasses import fields
 import pytest
 from support.markdown import PAGES, ROOT, anchors, prose
 
-from exchange.config.file import TABLES
+from replicated_exchange.exchange.config.file import TABLES
 
 INTERFACES = ("fix.md", "market-data.md", "ouch.md", "rest.md")
 _CODE = re.compile(r"`[^`\n]+`")

@@ -7,12 +7,12 @@ from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
+from support.layout import PACKAGES
 from support.markdown import ROOT
 
-from cluster.machine import extras
-from exchange import VERSION
-from exchange.cli import cli
-from exchange.installation import PACKAGES
+from replicated_exchange.cluster.machine import extras
+from replicated_exchange.exchange import VERSION
+from replicated_exchange.exchange.cli import cli
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 PYTHON = "'/my tools/bin/python'"

@@ -10,8 +10,7 @@ from functools import cache
 from pathlib import Path
 
 import pytest
-
-ROOT = Path(__file__).resolve().parent.parent
+from support.layout import LAYERS, ROOT
 
 _LAYERS = {
     "native": set[str](),
@@ -160,7 +159,14 @@ def imports_of(path: Path) -> frozenset[str]:
             assert node.module is not None
             found.add(node.module)
             found.update(f"{node.module}.{alias.name}" for alias in node.names)
-    return frozenset(found)
+    assert not {name.partition(".")[0] for name in found} & {*LAYERS}, f"{path} uses an old name"
+    return frozenset(map(by_folder, found - {"replicated_exchange"}))
+
+
+def by_folder(name: str) -> str:
+    """The rules name a module by its folder: replicated_exchange.oms.price is oms.price."""
+    short = name.removeprefix("replicated_exchange.")
+    return short if short.partition(".")[0] in LAYERS else name
 
 
 def wrong_imports(is_wrong: Callable[[str, str], bool]) -> list[str]:

@@ -11,16 +11,16 @@ from contextlib import closing
 
 import pytest
 from services import installation, lowest_sqlite
+from support.layout import PACKAGES
 from support.markdown import ROOT
 
-from cluster.machine import versions
-from exchange.installation import PACKAGES
-from posttrade.consumer import Unavailable
-from posttrade.history import database as history
-from posttrade.store.connect import connect
-from posttrade.store.database import Location
-from posttrade.surveillance import database as surveillance
 from replicated_exchange import EmbeddedError, Exchange
+from replicated_exchange.cluster.machine import versions
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.history import database as history
+from replicated_exchange.posttrade.store.connect import connect
+from replicated_exchange.posttrade.store.database import Location
+from replicated_exchange.posttrade.surveillance import database as surveillance
 
 IS_SQL = re.compile(r"\b(SELECT|INSERT|UPDATE|DELETE|CREATE|ALTER|PRAGMA)\b")
 LATER_SYNTAX = re.compile(

@@ -14,13 +14,20 @@ import public_names
 import pytest
 from public_names import PUBLIC, VALUE, breaks, described
 
-from cluster import codec
-from cluster.client import ClusterClient
-from cluster.settings import Address
-from marketdata.glimpse_client import BooksFromSnapshot
-from marketdata.settings import LineSettings
+from replicated_exchange.cluster import codec
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.marketdata.glimpse_client import BooksFromSnapshot
+from replicated_exchange.marketdata.settings import LineSettings
 
 RECORDS = sorted(Path(__file__).parent.glob("exchange/releases/*-names.json"))
+SAME_OBJECTS = """
+import sys
+from pkgutil import resolve_name
+for old in sys.argv[1:]:  # also with the compiled core
+    new = old if old.startswith("replicated_exchange") else f"replicated_exchange.{old}"
+    assert resolve_name(old) is resolve_name(new), old
+"""
 
 
 def missing(holder, names):
@@ -31,8 +38,7 @@ def missing(holder, names):
 @pytest.mark.parametrize("record", RECORDS, ids=lambda path: path.stem)
 def test_each_name_of_a_release_takes_the_calls_that_it_took_then(record):
     released = json.loads(record.read_text())
-    for name in released:
-        resolve_name(name)  # also with the compiled core
+    subprocess.run([sys.executable, "-P", "-c", SAME_OBJECTS, *released], check=True)
     present = subprocess.check_output([sys.executable, "-P", public_names.__file__, record])
     assert [*breaks(released, json.loads(present))] == []
 
@@ -67,12 +73,14 @@ def test_a_class_may_only_gain_members():
 
 
 def test_an_alias_is_the_same_object():
-    old, new = map(import_module, ("harness.backtest", "replicated_exchange.backtest"))
+    old, new = map(
+        import_module, ("replicated_exchange.harness.backtest", "replicated_exchange.backtest")
+    )
     assert [name for name in old.__all__ if getattr(old, name) is not getattr(new, name)] == []
 
 
 def test_a_result_takes_the_keywords_of_0_3_and_the_places_of_0_4():
-    result = resolve_name("harness.backtest:Result")
+    result = resolve_name("replicated_exchange.harness.backtest:Result")
     names = "seed start end profit fees drawdown cash orders rejections holdings fills curves"
     values = {name: place for place, name in enumerate(names.split())}
     assert result(**values) == result(*range(4), 0.0, 0.0, *range(4, 12))

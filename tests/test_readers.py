@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.fix.application import reports
-from gateway.ouch import outbound
-from gateway.records import rows
-from gateway.web.v1 import stream
-from oms.accounts import statement
-from oms.events import EventKind as Kind
-from oms.events import OrderExecuted
-from oms.events.table import EVENT_TYPES, FILLS, ORDER_CHANGES
-from posttrade.bus import formats
-from posttrade.clearing import house
-from posttrade.exports import rts24
-from posttrade.notifications import watcher
-from posttrade.store import mapping
-from posttrade.surveillance import monitor
+from replicated_exchange.gateway.fix.application import reports
+from replicated_exchange.gateway.ouch import outbound
+from replicated_exchange.gateway.records import rows
+from replicated_exchange.gateway.web.v1 import stream
+from replicated_exchange.oms.accounts import statement
+from replicated_exchange.oms.events import EventKind as Kind
+from replicated_exchange.oms.events import OrderExecuted
+from replicated_exchange.oms.events.table import EVENT_TYPES, FILLS, ORDER_CHANGES
+from replicated_exchange.posttrade.bus import formats
+from replicated_exchange.posttrade.clearing import house
+from replicated_exchange.posttrade.exports import rts24
+from replicated_exchange.posttrade.notifications import watcher
+from replicated_exchange.posttrade.store import mapping
+from replicated_exchange.posttrade.surveillance import monitor
 
 PENDING = {Kind.CANCEL_PENDING}
 """The order stays as it is, and its cancel or its fills follow."""

@@ -21,7 +21,7 @@ from bench.peers.nats_peer import Nats
 from bench.peers.ours import Ours
 from bench.peers.pysyncobj_peer import Pysyncobj
 from bench.peers.replicator import Load, NotInstalled, Replicator, measure
-from harness.bench.figures import host_facts
+from replicated_exchange.harness.bench.figures import host_facts
 
 REPLICATORS: Final[dict[str, Callable[[], Replicator]]] = {
     "this exchange": Ours,

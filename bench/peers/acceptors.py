@@ -11,17 +11,17 @@ from typing import Final, NamedTuple
 
 from bench.peers.jvm import JIT_WARM_UP_S, java_line, library_version
 from bench.peers.replicator import DRAIN_TIMEOUT_S, WARM_UP_S, Servers, eventually
-from cluster.settings import Address
-from exchange.processes import cpu_seconds
-from harness.bench.audit import Audit
-from harness.bench.driver import Driver
-from harness.bench.figures import NS_PER_S, NS_PER_US, Facts, percentiles
-from harness.bench.fix_load import FIX_REQUESTS_MAX
-from harness.bench.load import SYMBOLS_MAX, Market, set_up
-from harness.bench.session import LoadError, LoadSession
-from harness.bench.usage import cpu_by_process
 from replicated_exchange.clients.fix_client import BEGIN_STRING, TARGET_COMP_ID
+from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.exchange.processes import cpu_seconds
+from replicated_exchange.harness.bench.audit import Audit
+from replicated_exchange.harness.bench.driver import Driver
+from replicated_exchange.harness.bench.figures import NS_PER_S, NS_PER_US, Facts, percentiles
+from replicated_exchange.harness.bench.fix_load import FIX_REQUESTS_MAX
+from replicated_exchange.harness.bench.load import SYMBOLS_MAX, Market, set_up
+from replicated_exchange.harness.bench.session import LoadError, LoadSession
+from replicated_exchange.harness.bench.usage import cpu_by_process
 
 _QUICKFIXJ_SETTINGS: Final = {
     "ConnectionType": "acceptor",

@@ -14,14 +14,14 @@ from importlib import import_module
 from importlib.metadata import version
 from typing import Any, Final, NamedTuple, Protocol
 
-import native
-from cluster.codec import pack_commands
-from matching.order_book import MatchNumbers, OrderBook
-from matching.types import BookOrder, OrderType, TimeInForce
-from native.events import PackedEvents
-from oms.commands import Command, CommandKind
-from oms.events import TradingState
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import pack_commands
+from replicated_exchange.matching.order_book import MatchNumbers, OrderBook
+from replicated_exchange.matching.types import BookOrder, OrderType, TimeInForce
+from replicated_exchange.native.events import PackedEvents
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 OPERATIONS: Final = 60_000
 SEED: Final = 5

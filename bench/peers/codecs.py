@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import simplefix
 
-from protocols.fix import FixDecoder, FixEncoder, encode_body
+from replicated_exchange.protocols.fix import FixDecoder, FixEncoder, encode_body
 
 _ROUNDS: Final = 20_000
 _TIMES: Final = 3

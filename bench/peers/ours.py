@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Final
 
 from bench.peers.replicator import COMMAND_BYTES, ClosedLoop
-from cluster.client import ClusterClient, EventBatch
-from cluster.codec import pack_commands
-from exchange.config.settings import node_addresses
-from harness.local import LocalExchange, local_exchange
-from oms.commands import Command, CommandKind, EnterOrder
+from replicated_exchange.cluster.client import ClusterClient, EventBatch
+from replicated_exchange.cluster.codec import pack_commands
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.harness.local import LocalExchange, local_exchange
+from replicated_exchange.oms.commands import Command, CommandKind, EnterOrder
 
 _CLIENT: Final = "peers"
 _FIRST_NUMBER: Final = 100_000

@@ -12,8 +12,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
 
-from exchange.processes import cpu_seconds
-from harness.bench.figures import NS_PER_US, percentiles
+from replicated_exchange.exchange.processes import cpu_seconds
+from replicated_exchange.harness.bench.figures import NS_PER_US, percentiles
 
 COMMAND_BYTES: Final = 48
 DRAIN_TIMEOUT_S: Final = 30.0

@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final, Generic, Protocol, TypeVar
 
-from cluster.codec import Claim
-from cluster.runtime import Runtime, Timer
+from replicated_exchange.cluster.codec import Claim
+from replicated_exchange.cluster.runtime import Runtime, Timer
 
 _TICK_S: Final = 0.1
 _SILENT_TICKS: Final = 20

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import Any, Final, TypeAlias, TypeVar
 
-from cluster.codec import FrameKind, frame
-from cluster.interface import AppliedBatch
-from native.events import NumberedEvents, PackedEvents
+from replicated_exchange.cluster.codec import FrameKind, frame
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.native.events import NumberedEvents, PackedEvents
 
 EVENTS_PER_FRAME: Final = 4_096
 """Events of one log entry per frame. A gateway writes, and optionally syncs, once per frame and

@@ -10,13 +10,17 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
-import native
-from cluster.access import EventFilter
-from cluster.client_port.event_frames import Outgoing, event_frames, events_by_receiver
-from cluster.client_port.turns import Turns
-from cluster.codec import FROM_OLDEST_EVENT, NOT_KEPT, Hello, Refusal
-from cluster.interface import AppliedBatch
-from cluster.storage.event_store import EventStore, EventStoreError
+from replicated_exchange import native
+from replicated_exchange.cluster.access import EventFilter
+from replicated_exchange.cluster.client_port.event_frames import (
+    Outgoing,
+    event_frames,
+    events_by_receiver,
+)
+from replicated_exchange.cluster.client_port.turns import Turns
+from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT, NOT_KEPT, Hello, Refusal
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.storage.event_store import EventStore, EventStoreError
 
 CATCH_UP_EVENTS: Final = 2000
 """Events that one step reads from the store."""

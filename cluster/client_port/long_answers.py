@@ -7,8 +7,8 @@ from collections import Counter, deque
 from collections.abc import Callable, Generator, Hashable
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cluster.codec import Packed, array_head, pack
-from cluster.runtime import Runtime
+from replicated_exchange.cluster.codec import Packed, array_head, pack
+from replicated_exchange.cluster.runtime import Runtime
 
 Steps: TypeAlias = Generator[None, None, Any]
 """Yields after each step, and returns the answer or raises ValueError."""

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from cluster.access import Denied, Names, names_in
+from replicated_exchange.cluster.access import Denied, Names, names_in
 
 SINK: Final = "notes"
 DIGESTS: Final = "digests of the configuration"

@@ -15,8 +15,8 @@ from functools import partial
 from itertools import chain
 from typing import Any, Final
 
-import native
-from cluster.access import (
+from replicated_exchange import native
+from replicated_exchange.cluster.access import (
     Denied,
     EventFilter,
     Names,
@@ -29,14 +29,18 @@ from cluster.access import (
     is_search_of_page,
     names_in,
 )
-from cluster.client_port.claims import Claims
-from cluster.client_port.event_stream import EventStream, Subscriptions, past_events
-from cluster.client_port.long_answers import LongAnswers, Steps
-from cluster.client_port.note_board import NoteBoard
-from cluster.client_port.readers import Readers, Reading, wanted_kinds
-from cluster.client_port.slots import ClientSlots
-from cluster.client_port.turns import SLICE_S, Turns
-from cluster.codec import (
+from replicated_exchange.cluster.client_port.claims import Claims
+from replicated_exchange.cluster.client_port.event_stream import (
+    EventStream,
+    Subscriptions,
+    past_events,
+)
+from replicated_exchange.cluster.client_port.long_answers import LongAnswers, Steps
+from replicated_exchange.cluster.client_port.note_board import NoteBoard
+from replicated_exchange.cluster.client_port.readers import Readers, Reading, wanted_kinds
+from replicated_exchange.cluster.client_port.slots import ClientSlots
+from replicated_exchange.cluster.client_port.turns import SLICE_S, Turns
+from replicated_exchange.cluster.codec import (
     CLAIMED,
     MAX_CLIENT_FRAME_BYTES,
     MAX_NAME_LENGTH,
@@ -65,14 +69,14 @@ from cluster.codec import (
     pack_commands,
     unpack_commands,
 )
-from cluster.core import NodeCore
-from cluster.fast_path import NO_FAST_PATH
-from cluster.interface import AppliedBatch
-from cluster.replica import ClientRecord
-from cluster.runtime import Runtime
-from cluster.server.failures import report_failure
-from cluster.server.limited_log import LimitedLog
-from cluster.server.tls import (
+from replicated_exchange.cluster.core import NodeCore
+from replicated_exchange.cluster.fast_path import NO_FAST_PATH
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.replica import ClientRecord
+from replicated_exchange.cluster.runtime import Runtime
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.cluster.server.tls import (
     Listener,
     PeerRefused,
     is_client,
@@ -80,12 +84,12 @@ from cluster.server.tls import (
     node_name,
     server_context,
 )
-from cluster.settings import Address, TlsSettings
-from cluster.storage.event_store import EventStore
-from cluster.submissions import reader_of
-from cluster.tcp import TcpConnection
-from cluster.ticks import next_tick
-from cluster.upgrades import TooNew
+from replicated_exchange.cluster.settings import Address, TlsSettings
+from replicated_exchange.cluster.storage.event_store import EventStore
+from replicated_exchange.cluster.submissions import reader_of
+from replicated_exchange.cluster.tcp import TcpConnection
+from replicated_exchange.cluster.ticks import next_tick
+from replicated_exchange.cluster.upgrades import TooNew
 
 _SILENCE_S: Final = 10.0
 _WAKE_AFTER_S: Final = 0.01

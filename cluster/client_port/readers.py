@@ -14,8 +14,8 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-import native
-from cluster.codec import (
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import (
     NOT_KEPT,
     NOT_YET,
     FrameKind,
@@ -29,15 +29,15 @@ from cluster.codec import (
     pack,
     some_events,
 )
-from cluster.gaps import Gaps
-from cluster.runtime import Runtime
-from cluster.service import Service
-from cluster.status import CLOSE_ENTRIES
-from cluster.storage.event_store import EventStore, EventStoreError, Record
-from cluster.ticks import until_tick_s
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.runtime import Runtime
+from replicated_exchange.cluster.service import Service
+from replicated_exchange.cluster.status import CLOSE_ENTRIES
+from replicated_exchange.cluster.storage.event_store import EventStore, EventStoreError, Record
+from replicated_exchange.cluster.ticks import until_tick_s
 
 if TYPE_CHECKING:
-    from cluster.core import NodeCore
+    from replicated_exchange.cluster.core import NodeCore
 
 PIECE_EVENTS: Final = 4_000
 """A piece ends with the record that reaches this number of events, sent or not."""

@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import Collection, Hashable
 from typing import Final, Generic, Protocol, TypeVar
 
-import native
-from cluster.access import Names
-from cluster.codec import TOOL_PREFIX
-from cluster.server.connection_slots import ConnectionSlots
+from replicated_exchange import native
+from replicated_exchange.cluster.access import Names
+from replicated_exchange.cluster.codec import TOOL_PREFIX
+from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
 
 UNIDENTIFIED_MAX: Final = 256
 """More than can arrive in two turns of the loop, so that when all clients reconnect after a network

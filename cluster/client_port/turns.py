@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from cluster.runtime import Runtime
+from replicated_exchange.cluster.runtime import Runtime
 
 SLICE_S: Final = 0.002
 """Time that one connection may use per turn. It must stay far below the election timeout

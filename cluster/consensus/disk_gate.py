@@ -11,11 +11,11 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-import native
-from cluster.codec import decode_raft_message
-from cluster.fast_path import NO_FAST_PATH
-from cluster.runtime import Message, Network, Runtime
-from cluster.storage.journal import FEW_BYTES, FlushJob, Journal
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import decode_raft_message
+from replicated_exchange.cluster.fast_path import NO_FAST_PATH
+from replicated_exchange.cluster.runtime import Message, Network, Runtime
+from replicated_exchange.cluster.storage.journal import FEW_BYTES, FlushJob, Journal
 
 _DISK_HANGS_S: Final = 1.0
 """A flush that takes longer counts as a disk that hangs."""

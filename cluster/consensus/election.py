@@ -20,15 +20,15 @@ import random
 from collections.abc import Callable
 from typing import Final
 
-import native
-from cluster.clock import NodeClock
-from cluster.consensus import guard
-from cluster.consensus.disk_gate import DiskGate
-from cluster.consensus.founding import Founding
-from cluster.consensus.raft import RaftCore
-from cluster.identity import Position
-from cluster.runtime import Message, Network
-from cluster.storage.journal import Journal
+from replicated_exchange import native
+from replicated_exchange.cluster.clock import NodeClock
+from replicated_exchange.cluster.consensus import guard
+from replicated_exchange.cluster.consensus.disk_gate import DiskGate
+from replicated_exchange.cluster.consensus.founding import Founding
+from replicated_exchange.cluster.consensus.raft import RaftCore
+from replicated_exchange.cluster.identity import Position
+from replicated_exchange.cluster.runtime import Message, Network
+from replicated_exchange.cluster.storage.journal import Journal
 
 STAGGER_S: Final = 0.015
 """Time between the attempts of members of consecutive rank."""

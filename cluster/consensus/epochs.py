@@ -16,16 +16,16 @@ import random
 from collections.abc import Sequence
 from typing import Final, Protocol
 
-import native
-from cluster.consensus.election import Elections
-from cluster.consensus.observer import Observer
-from cluster.consensus.voter_links import VoterLinks
-from cluster.member_view import MemberView
-from cluster.membership import Membership
-from cluster.replica import Replica
-from cluster.runtime import Links, Message
-from cluster.storage.epoch_entries import FIRST_ENTRY, is_first_entry
-from cluster.storage.journal import Journal
+from replicated_exchange import native
+from replicated_exchange.cluster.consensus.election import Elections
+from replicated_exchange.cluster.consensus.observer import Observer
+from replicated_exchange.cluster.consensus.voter_links import VoterLinks
+from replicated_exchange.cluster.member_view import MemberView
+from replicated_exchange.cluster.membership import Membership
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.runtime import Links, Message
+from replicated_exchange.cluster.storage.epoch_entries import FIRST_ENTRY, is_first_entry
+from replicated_exchange.cluster.storage.journal import Journal
 
 _OF_ONE_EPOCH: Final = frozenset({
     "append_entries", "next_node_idx", "higher_term", "snapshot_offer", "campaign_now",

@@ -20,11 +20,11 @@ import logging
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
-from cluster.identity import Introductions, Position, nodes_text
-from cluster.member_view import MemberView
-from cluster.new_history import loss_between
-from cluster.replica import Replica
-from cluster.settings import NodeSettings
+from replicated_exchange.cluster.identity import Introductions, Position, nodes_text
+from replicated_exchange.cluster.member_view import MemberView
+from replicated_exchange.cluster.new_history import loss_between
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.settings import NodeSettings
 
 _REPORT_AFTER_S: Final = 1.0
 """A node usually hears a leader within this time, and then has nothing to report."""

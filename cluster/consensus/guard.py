@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from cluster.runtime import Message
-from cluster.storage.journal import Journal
+from replicated_exchange.cluster.runtime import Message
+from replicated_exchange.cluster.storage.journal import Journal
 
 MAX_APPLY_AHEAD = 512
 """C7: how many entries one message may let a follower apply in one go."""

@@ -14,11 +14,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol
 
-import native
-from cluster.codec import batch_payload, batch_time_ns
-from cluster.consensus.snapshot_link import SnapshotLink
-from cluster.runtime import Links, Message
-from cluster.storage.journal import Journal
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import batch_payload, batch_time_ns
+from replicated_exchange.cluster.consensus.snapshot_link import SnapshotLink
+from replicated_exchange.cluster.runtime import Links, Message
+from replicated_exchange.cluster.storage.journal import Journal
 
 NO_TERM: Final = 0
 """The term in the snapshot messages of an observer, which needs no leader for them."""

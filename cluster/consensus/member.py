@@ -25,30 +25,30 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-import native
-from cluster.clock import MESSAGES as CLOCK_MESSAGES
-from cluster.clock import NodeClock
-from cluster.consensus import guard
-from cluster.consensus.disk_gate import DiskGate
-from cluster.consensus.election import STALL_S, Elections, ElectionTimer
-from cluster.consensus.epochs import Epochs, Site
-from cluster.consensus.founding import Founding
-from cluster.consensus.log_feed import LogFeed
-from cluster.consensus.observer import Observer
-from cluster.consensus.raft import RaftCore
-from cluster.consensus.snapshot_link import SnapshotLink
-from cluster.consensus.voter_links import VoterLinks
-from cluster.fast_path import NO_FAST_PATH
-from cluster.identity import Introductions
-from cluster.machine.timings import PEER_STALL_FACTOR, Pauses
-from cluster.member_view import MemberView
-from cluster.membership import Membership
-from cluster.runtime import Message, Runtime, Timer
-from cluster.settings import Durability, NodeSettings
-from cluster.snapshots.node_storage import NodeStorage
-from cluster.snapshots.replay_check import Replay
-from cluster.snapshots.transfer import DayFiles
-from cluster.storage.epoch_entries import proven_commit_index
+from replicated_exchange import native
+from replicated_exchange.cluster.clock import MESSAGES as CLOCK_MESSAGES
+from replicated_exchange.cluster.clock import NodeClock
+from replicated_exchange.cluster.consensus import guard
+from replicated_exchange.cluster.consensus.disk_gate import DiskGate
+from replicated_exchange.cluster.consensus.election import STALL_S, Elections, ElectionTimer
+from replicated_exchange.cluster.consensus.epochs import Epochs, Site
+from replicated_exchange.cluster.consensus.founding import Founding
+from replicated_exchange.cluster.consensus.log_feed import LogFeed
+from replicated_exchange.cluster.consensus.observer import Observer
+from replicated_exchange.cluster.consensus.raft import RaftCore
+from replicated_exchange.cluster.consensus.snapshot_link import SnapshotLink
+from replicated_exchange.cluster.consensus.voter_links import VoterLinks
+from replicated_exchange.cluster.fast_path import NO_FAST_PATH
+from replicated_exchange.cluster.identity import Introductions
+from replicated_exchange.cluster.machine.timings import PEER_STALL_FACTOR, Pauses
+from replicated_exchange.cluster.member_view import MemberView
+from replicated_exchange.cluster.membership import Membership
+from replicated_exchange.cluster.runtime import Message, Runtime, Timer
+from replicated_exchange.cluster.settings import Durability, NodeSettings
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
+from replicated_exchange.cluster.snapshots.replay_check import Replay
+from replicated_exchange.cluster.snapshots.transfer import DayFiles
+from replicated_exchange.cluster.storage.epoch_entries import proven_commit_index
 
 _REPLAY_ENTRIES_PER_TURN: Final = 10
 """Few, so that the node answers for its status also if each entry is full of long work."""

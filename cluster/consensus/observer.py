@@ -12,15 +12,15 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from cluster.consensus.disk_gate import DiskGate
-from cluster.consensus.guard import SafetyViolation
-from cluster.consensus.log_feed import ANSWER_ENTRIES_MAX, NO_TERM
-from cluster.consensus.raft import RaftCore
-from cluster.consensus.snapshot_link import SnapshotLink
-from cluster.new_history import TERM_STEP
-from cluster.runtime import Message, Network, Runtime
-from cluster.storage.epoch_entries import is_void
-from cluster.storage.journal import Journal
+from replicated_exchange.cluster.consensus.disk_gate import DiskGate
+from replicated_exchange.cluster.consensus.guard import SafetyViolation
+from replicated_exchange.cluster.consensus.log_feed import ANSWER_ENTRIES_MAX, NO_TERM
+from replicated_exchange.cluster.consensus.raft import RaftCore
+from replicated_exchange.cluster.consensus.snapshot_link import SnapshotLink
+from replicated_exchange.cluster.new_history import TERM_STEP
+from replicated_exchange.cluster.runtime import Message, Network, Runtime
+from replicated_exchange.cluster.storage.epoch_entries import is_void
+from replicated_exchange.cluster.storage.journal import Journal
 
 ROUND_S: Final = 0.1
 """Interval at which an observer exchanges positions with all nodes."""

@@ -19,13 +19,13 @@ from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 from pysyncobj.version import VERSION
 
-import native
-from cluster.machine import system
-from cluster.machine.extras import how_to_install
-from cluster.runtime import Message, Network
-from cluster.settings import NodeSettings
-from cluster.storage.epoch_entries import open_stop
-from cluster.storage.journal import Journal
+from replicated_exchange import native
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.extras import how_to_install
+from replicated_exchange.cluster.runtime import Message, Network
+from replicated_exchange.cluster.settings import NodeSettings
+from replicated_exchange.cluster.storage.epoch_entries import open_stop
+from replicated_exchange.cluster.storage.journal import Journal
 
 STOCK_VERSION: Final = "0.3.17"
 _NEVER_S: Final = 1e9

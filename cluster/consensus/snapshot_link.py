@@ -6,18 +6,18 @@ import logging
 from collections.abc import Callable
 from typing import Any
 
-from cluster.codec import CodecError
-from cluster.consensus import guard
-from cluster.consensus.election import ElectionTimer
-from cluster.consensus.raft import RaftCore
-from cluster.runtime import Message, Network, Runtime
-from cluster.settings import NodeSettings
-from cluster.snapshots.keeper import SnapshotKeeper
-from cluster.snapshots.node_storage import NodeStorage
-from cluster.snapshots.receiver import SnapshotReceiver
-from cluster.snapshots.replay_check import Replay, ReplayCheck
-from cluster.snapshots.transfer import DayFiles, SnapshotSender
-from cluster.snapshots.turns import Turns
+from replicated_exchange.cluster.codec import CodecError
+from replicated_exchange.cluster.consensus import guard
+from replicated_exchange.cluster.consensus.election import ElectionTimer
+from replicated_exchange.cluster.consensus.raft import RaftCore
+from replicated_exchange.cluster.runtime import Message, Network, Runtime
+from replicated_exchange.cluster.settings import NodeSettings
+from replicated_exchange.cluster.snapshots.keeper import SnapshotKeeper
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
+from replicated_exchange.cluster.snapshots.receiver import SnapshotReceiver
+from replicated_exchange.cluster.snapshots.replay_check import Replay, ReplayCheck
+from replicated_exchange.cluster.snapshots.transfer import DayFiles, SnapshotSender
+from replicated_exchange.cluster.snapshots.turns import Turns
 
 logger = logging.getLogger(__name__)
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import native
-from cluster.runtime import Message, Network
+from replicated_exchange import native
+from replicated_exchange.cluster.runtime import Message, Network
 
 
 class VoterLinks:

@@ -13,26 +13,34 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
-import native
-from cluster.applier import RECENT_COMMITS, Applier
-from cluster.clock import LeaderClock, about_long_stop
-from cluster.codec import GRANT, IDENTIFY, RENUMBER, START_SHARD, STOP, ClientFrame, pack_commands
-from cluster.consensus.member import Consensus
-from cluster.hash_points import MarkGate, StateHashes
-from cluster.identity import new_cluster_id
-from cluster.interface import AppliedBatch, LeaderTask
-from cluster.leader.pace import Pace
-from cluster.leader.sequencer import Sequencer
-from cluster.leader.service_timer import ServiceTimer
-from cluster.machine import system
-from cluster.machine.timings import Timings
-from cluster.membership import Membership, change_command, membership_of
-from cluster.new_history import unrecorded_loss
-from cluster.runtime import Runtime, Timer
-from cluster.service import Command
-from cluster.settings import NodeSettings
-from cluster.traces import NodeTrace
-from cluster.upgrades import Upgrades
+from replicated_exchange import native
+from replicated_exchange.cluster.applier import RECENT_COMMITS, Applier
+from replicated_exchange.cluster.clock import LeaderClock, about_long_stop
+from replicated_exchange.cluster.codec import (
+    GRANT,
+    IDENTIFY,
+    RENUMBER,
+    START_SHARD,
+    STOP,
+    ClientFrame,
+    pack_commands,
+)
+from replicated_exchange.cluster.consensus.member import Consensus
+from replicated_exchange.cluster.hash_points import MarkGate, StateHashes
+from replicated_exchange.cluster.identity import new_cluster_id
+from replicated_exchange.cluster.interface import AppliedBatch, LeaderTask
+from replicated_exchange.cluster.leader.pace import Pace
+from replicated_exchange.cluster.leader.sequencer import Sequencer
+from replicated_exchange.cluster.leader.service_timer import ServiceTimer
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.timings import Timings
+from replicated_exchange.cluster.membership import Membership, change_command, membership_of
+from replicated_exchange.cluster.new_history import unrecorded_loss
+from replicated_exchange.cluster.runtime import Runtime, Timer
+from replicated_exchange.cluster.service import Command
+from replicated_exchange.cluster.settings import NodeSettings
+from replicated_exchange.cluster.traces import NodeTrace
+from replicated_exchange.cluster.upgrades import Upgrades
 
 _SLOWNESS_KNOWN_FOR: Final = 2_000
 """Commands that are applied before `Service.may_take_long` is asked again."""

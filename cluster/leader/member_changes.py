@@ -9,14 +9,19 @@ import logging
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, Protocol
 
-from cluster.consensus.member import Consensus
-from cluster.leader.leadership import Leadership
-from cluster.member_view import MemberView
-from cluster.membership import NOT_LEADING, Membership, change_command
-from cluster.node_plans import added_member, majority_problem, planned, without_leavers
-from cluster.replica import Replica
-from cluster.runtime import Runtime, Timer
-from cluster.service import Command
+from replicated_exchange.cluster.consensus.member import Consensus
+from replicated_exchange.cluster.leader.leadership import Leadership
+from replicated_exchange.cluster.member_view import MemberView
+from replicated_exchange.cluster.membership import NOT_LEADING, Membership, change_command
+from replicated_exchange.cluster.node_plans import (
+    added_member,
+    majority_problem,
+    planned,
+    without_leavers,
+)
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.runtime import Runtime, Timer
+from replicated_exchange.cluster.service import Command
 
 """Part of the refusal by a node that does not lead."""
 _LOOK_S: Final = 0.05

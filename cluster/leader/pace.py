@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from cluster.runtime import Runtime, Timer
-from cluster.service import Command, Service
+from replicated_exchange.cluster.runtime import Runtime, Timer
+from replicated_exchange.cluster.service import Command, Service
 
 _BUSY_ENTRIES: Final = 100
 """A leader is under load after so many entries from one clock tick to the next."""

@@ -14,8 +14,15 @@ from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Final
 
-import native
-from cluster.codec import TOOL_PREFIX, ClientFrame, Packed, array_head, encode_batch, split_array
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import (
+    TOOL_PREFIX,
+    ClientFrame,
+    Packed,
+    array_head,
+    encode_batch,
+    split_array,
+)
 
 ENTRY_NS: Final = 5_000_000
 """The CPU time that one entry should take on the leader. The fixed cost of an entry is a tenth of

@@ -10,10 +10,10 @@ import random
 from collections.abc import Callable, Collection
 from typing import Final
 
-import native
-from cluster.codec import ClientFrame, pack_commands
-from cluster.runtime import Runtime, Timer
-from cluster.service import Service
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import ClientFrame, pack_commands
+from replicated_exchange.cluster.runtime import Runtime, Timer
+from replicated_exchange.cluster.service import Service
 
 CLIENTS_AWAITED_S: Final = 1.0
 """The longest time for which a new leader stops the timer, so that the clients can connect and send

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-import native
+from replicated_exchange import native
 
 
 def run_module(module: str) -> list[str]:

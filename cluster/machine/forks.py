@@ -26,8 +26,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
-from cluster.codec import CodecError, pack, unpack
-from cluster.machine.cores import move_helper
+from replicated_exchange.cluster.codec import CodecError, pack, unpack
+from replicated_exchange.cluster.machine.cores import move_helper
 
 TIME_LIMIT_S: Final = 600.0
 """A child that runs longer is killed. Python alone writes a million orders in a few seconds."""

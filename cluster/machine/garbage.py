@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sized
 from contextlib import contextmanager
 from typing import Final
 
-from cluster.machine import system
+from replicated_exchange.cluster.machine import system
 
 _YOUNG_ONLY: Final = (50_000, 10, 1 << 30)
 """Thresholds. Python's first threshold, 700, scans the events of every batch several times,

@@ -23,8 +23,8 @@ from pathlib import Path
 from random import Random, SystemRandom
 from typing import Any, Final, Protocol, TypeVar
 
-from cluster.machine.build import run_module
-from cluster.machine.cores import move_helper
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.machine.cores import move_helper
 
 _STEADY: Final[int] = getattr(real, "CLOCK_BOOTTIME", real.CLOCK_MONOTONIC)
 

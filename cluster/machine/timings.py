@@ -11,7 +11,7 @@ from itertools import accumulate
 from operator import sub
 from typing import Final, NamedTuple
 
-import native
+from replicated_exchange import native
 
 PEER_STALL_FACTOR: Final = 4.0
 """A log entry that kept this node busy for a second may keep a peer busy for this many more: an

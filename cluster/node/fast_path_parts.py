@@ -10,33 +10,33 @@ from typing import Any, Final
 
 from crc32c import crc32c
 
-import native
-from cluster import clock, codec
-from cluster.access import EventFilter
-from cluster.applier import Applier
-from cluster.client_port import event_frames
-from cluster.client_port.event_stream import EventStream, Subscriptions
-from cluster.client_port.port import ClientConnection, ClientPort
-from cluster.client_port.slots import ClientSlots
-from cluster.consensus import disk_gate, election, member, raft
-from cluster.consensus.epochs import Epochs
-from cluster.consensus.log_feed import LogFeed
-from cluster.consensus.voter_links import VoterLinks
-from cluster.core import NodeCore
-from cluster.interface import AppliedBatch
-from cluster.leader import sequencer
-from cluster.leader.leadership import Leadership
-from cluster.leader.service_timer import ServiceTimer
-from cluster.machine import system, timings
-from cluster.replica import ClientRecord, Replica
-from cluster.runtime import Runtime
-from cluster.settings import Durability
-from cluster.storage import event_store, journal, segment
-from cluster.storage.disk import RealDiskFile
-from cluster.traces import NodeTrace
-from cluster.transport import PeerLink, _Link
-from cluster.upgrades import Upgrades
-from native.events import NumberedEvents, PackedEvents
+from replicated_exchange import native
+from replicated_exchange.cluster import clock, codec
+from replicated_exchange.cluster.access import EventFilter
+from replicated_exchange.cluster.applier import Applier
+from replicated_exchange.cluster.client_port import event_frames
+from replicated_exchange.cluster.client_port.event_stream import EventStream, Subscriptions
+from replicated_exchange.cluster.client_port.port import ClientConnection, ClientPort
+from replicated_exchange.cluster.client_port.slots import ClientSlots
+from replicated_exchange.cluster.consensus import disk_gate, election, member, raft
+from replicated_exchange.cluster.consensus.epochs import Epochs
+from replicated_exchange.cluster.consensus.log_feed import LogFeed
+from replicated_exchange.cluster.consensus.voter_links import VoterLinks
+from replicated_exchange.cluster.core import NodeCore
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.leader import sequencer
+from replicated_exchange.cluster.leader.leadership import Leadership
+from replicated_exchange.cluster.leader.service_timer import ServiceTimer
+from replicated_exchange.cluster.machine import system, timings
+from replicated_exchange.cluster.replica import ClientRecord, Replica
+from replicated_exchange.cluster.runtime import Runtime
+from replicated_exchange.cluster.settings import Durability
+from replicated_exchange.cluster.storage import event_store, journal, segment
+from replicated_exchange.cluster.storage.disk import RealDiskFile
+from replicated_exchange.cluster.traces import NodeTrace
+from replicated_exchange.cluster.transport import PeerLink, _Link
+from replicated_exchange.cluster.upgrades import Upgrades
+from replicated_exchange.native.events import NumberedEvents, PackedEvents
 
 _CLASSES: Final = (
     *(Applier, AppliedBatch, ClientConnection, ClientPort, ClientRecord, ClientSlots, Epochs),

@@ -17,11 +17,11 @@ import socket
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
-from cluster.codec import pack
-from cluster.machine import system
-from cluster.server.limited_log import LimitedLog
-from cluster.settings import Address
-from cluster.status import Condition, Progress
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.status import Condition, Progress
 
 QUESTION: Final = b"?"
 """Everything else that the process sends is a line for the log."""
@@ -101,7 +101,11 @@ class NodeHttp:
         port = self._port.fileno()
         with theirs:
             self._process = system.start_helper(
-                "cluster.node.pages", theirs, str(port), *self._names, shared=[port]
+                "replicated_exchange.cluster.node.pages",
+                theirs,
+                str(port),
+                *self._names,
+                shared=[port],
             )
         asyncio.get_running_loop().add_reader(self._socket, self._on_readable, self._socket)
         self.tell_condition()

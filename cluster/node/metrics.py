@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from cluster.machine.timings import Histogram
-from cluster.tools.topology import topology
+from replicated_exchange.cluster.machine.timings import Histogram
+from replicated_exchange.cluster.tools.topology import topology
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 _PREFIX: Final = "exchange_node_"

@@ -10,43 +10,48 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-import native
-from cluster import process_metrics
-from cluster.access import ARCHIVE_QUERY, HOLD_QUERY, operators_among, recorders_among
-from cluster.client_port.long_answers import Steps
-from cluster.client_port.port import ClientPort
-from cluster.codec import safe_repr
-from cluster.confirmed_losses import losses_of
-from cluster.core import NodeCore, SitePart
-from cluster.directory import Learned, keep_in_background
-from cluster.disk_space import DiskSpace
-from cluster.errors import EntryFailed, NodeRemoved, Superseded
-from cluster.failed_entry import OF_THE_MACHINE, cause_of, failed_entry
-from cluster.guarded_clock import current_guard
-from cluster.interface import EventSink, LeaderTask, NodeRole
-from cluster.machine import system
-from cluster.machine.garbage import IncrementalGc, no_collection
-from cluster.member_view import configured_membership
-from cluster.node.fast_path_parts import add_fast_path
-from cluster.node.http import NodeHttp
-from cluster.node.shared_runtime import SharedRuntime
-from cluster.retention.feed import Feed
-from cluster.retention.holds import Holds
-from cluster.runtime import LiveRuntime
-from cluster.server.failures import handle_failures
-from cluster.server.limited_log import LimitedLog
-from cluster.service import Service
-from cluster.settings import NodeSettings
-from cluster.snapshots.node_storage import NodeFolders, NodeStorage
-from cluster.snapshots.replay_process import ReplayProcess
-from cluster.status import Condition, Progress, status_of
-from cluster.storage.disk import RealDisk
-from cluster.storage.event_store import EventStore
-from cluster.traces import TRACES_QUERY, NodeTrace
+from replicated_exchange import native
+from replicated_exchange.cluster import process_metrics
+from replicated_exchange.cluster.access import (
+    ARCHIVE_QUERY,
+    HOLD_QUERY,
+    operators_among,
+    recorders_among,
+)
+from replicated_exchange.cluster.client_port.long_answers import Steps
+from replicated_exchange.cluster.client_port.port import ClientPort
+from replicated_exchange.cluster.codec import safe_repr
+from replicated_exchange.cluster.confirmed_losses import losses_of
+from replicated_exchange.cluster.core import NodeCore, SitePart
+from replicated_exchange.cluster.directory import Learned, keep_in_background
+from replicated_exchange.cluster.disk_space import DiskSpace
+from replicated_exchange.cluster.errors import EntryFailed, NodeRemoved, Superseded
+from replicated_exchange.cluster.failed_entry import OF_THE_MACHINE, cause_of, failed_entry
+from replicated_exchange.cluster.guarded_clock import current_guard
+from replicated_exchange.cluster.interface import EventSink, LeaderTask, NodeRole
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.garbage import IncrementalGc, no_collection
+from replicated_exchange.cluster.member_view import configured_membership
+from replicated_exchange.cluster.node.fast_path_parts import add_fast_path
+from replicated_exchange.cluster.node.http import NodeHttp
+from replicated_exchange.cluster.node.shared_runtime import SharedRuntime
+from replicated_exchange.cluster.retention.feed import Feed
+from replicated_exchange.cluster.retention.holds import Holds
+from replicated_exchange.cluster.runtime import LiveRuntime
+from replicated_exchange.cluster.server.failures import handle_failures
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.cluster.service import Service
+from replicated_exchange.cluster.settings import NodeSettings
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage
+from replicated_exchange.cluster.snapshots.replay_process import ReplayProcess
+from replicated_exchange.cluster.status import Condition, Progress, status_of
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.event_store import EventStore
+from replicated_exchange.cluster.traces import TRACES_QUERY, NodeTrace
 
 if TYPE_CHECKING:
-    from cluster.retention.keeper import Keeper
-    from cluster.retention.source import ArchiveSource
+    from replicated_exchange.cluster.retention.keeper import Keeper
+    from replicated_exchange.cluster.retention.source import ArchiveSource
 
 logger = logging.getLogger(__name__)
 _of_queries = LimitedLog(logger)
@@ -179,7 +184,7 @@ class Node:
         self._space.start()
         self._holds.start(self._space)
         if self._keeper is not None:
-            from cluster.retention.source import ArchiveSource  # noqa: PLC0415
+            from replicated_exchange.cluster.retention.source import ArchiveSource  # noqa: PLC0415
 
             self._keeper.start(self._space.reserve)
             self._archive_source = ArchiveSource(self.core, storage, self._keeper, runtime)
@@ -192,7 +197,7 @@ class Node:
         if (warn_after_s := self.settings.archive_warn_after_s) is None:
             storage.drop_files_for_archive()
             return None
-        from cluster.retention.keeper import Keeper  # noqa: PLC0415
+        from replicated_exchange.cluster.retention.keeper import Keeper  # noqa: PLC0415
 
         assert self._feed is not None, "an archive includes the feed"
         return Keeper(storage, self._holds, self._feed, runtime, warn_after_s)
@@ -451,7 +456,7 @@ class Node:
 
 
 def _site_member(storage: NodeStorage, runtime: LiveRuntime, core: NodeCore) -> SitePart:
-    from cluster.sites.member import SiteMember, links_of  # noqa: PLC0415
+    from replicated_exchange.cluster.sites.member import SiteMember, links_of  # noqa: PLC0415
 
     return SiteMember(core, storage, runtime, links_of(core))
 

@@ -1,7 +1,7 @@
 """The HTTP pages of a node, for people and machines that watch it: /healthz /readyz /status
 /metrics. Runs in a process of its own beside the node (cluster/node/http.py), and ends with it.
 
-    python -m cluster.node.pages PORT_DESCRIPTOR [HOST_NAME ...]
+    python -m replicated_exchange.cluster.node.pages PORT_DESCRIPTOR [HOST_NAME ...]
 
 Its stdin is the socket of the node.
 """
@@ -18,14 +18,14 @@ import sys
 from collections.abc import Sequence
 from typing import Any, Final, NoReturn
 
-from cluster.codec import unpack
-from cluster.machine import system
-from cluster.machine.timings import Pauses, Timings, histograms
-from cluster.node.http import CONDITION, LINE_BYTES_MAX, QUESTION
-from cluster.node.metrics import CONTENT_TYPE, metrics_page
-from cluster.server.http_library import web
-from cluster.server.http_server import HttpServer
-from cluster.status import Condition, Progress, not_ready, status_of
+from replicated_exchange.cluster.codec import unpack
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.timings import Pauses, Timings, histograms
+from replicated_exchange.cluster.node.http import CONDITION, LINE_BYTES_MAX, QUESTION
+from replicated_exchange.cluster.node.metrics import CONTENT_TYPE, metrics_page
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.cluster.status import Condition, Progress, not_ready, status_of
 
 ANSWER_S: Final = 1.0
 """A node that takes longer counts as one that hangs."""

@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import Future
 from typing import Any, TypeVar
 
-from cluster.codec import pack, unpack
-from cluster.machine import system
-from cluster.machine.forks import ChildFailed, Done
-from cluster.runtime import Flusher, LiveRuntime
-from cluster.storage.journal import FlushDone, FlushJob, Journal, try_flush
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.forks import ChildFailed, Done
+from replicated_exchange.cluster.runtime import Flusher, LiveRuntime
+from replicated_exchange.cluster.storage.journal import FlushDone, FlushJob, Journal, try_flush
 
 T = TypeVar("T")
 

@@ -7,16 +7,16 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from cluster.access import ARCHIVE_QUERY, HOLD_QUERY
-from cluster.codec import CodecError, LogFacts, decode_log_answer
-from cluster.directory import voters_among
-from cluster.errors import ClientRefused, Unreachable
-from cluster.machine import system
-from cluster.reader import EventReader, Search
-from cluster.retention.command_store import StoredEntry
-from cluster.retention.keeper import Archived
-from cluster.retention.source import Kept
-from cluster.storage.event_store import Record
+from replicated_exchange.cluster.access import ARCHIVE_QUERY, HOLD_QUERY
+from replicated_exchange.cluster.codec import CodecError, LogFacts, decode_log_answer
+from replicated_exchange.cluster.directory import voters_among
+from replicated_exchange.cluster.errors import ClientRefused, Unreachable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader, Search
+from replicated_exchange.cluster.retention.command_store import StoredEntry
+from replicated_exchange.cluster.retention.keeper import Archived
+from replicated_exchange.cluster.retention.source import Kept
+from replicated_exchange.cluster.storage.event_store import Record
 
 _COPY_EVERY_S: Final = 0.05
 _FAILURES: Final = (OSError, TimeoutError, CodecError, ClientRefused)

@@ -16,8 +16,13 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster.storage.day_files import BLOCK_BYTES, COMMAND_FILES, SEGMENT_BYTES, DayFiles
-from cluster.storage.disk import Disk
+from replicated_exchange.cluster.storage.day_files import (
+    BLOCK_BYTES,
+    COMMAND_FILES,
+    SEGMENT_BYTES,
+    DayFiles,
+)
+from replicated_exchange.cluster.storage.disk import Disk
 
 _HEADER: Final = struct.Struct("<IQQQ")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from cluster.storage.day_files import DayFiles
+from replicated_exchange.cluster.storage.day_files import DayFiles
 
 
 class Feed(Protocol):

@@ -9,10 +9,10 @@ import logging
 from dataclasses import dataclass
 from typing import Any, Final
 
-from cluster.disk_space import DiskSpace
-from cluster.gaps import Gaps
-from cluster.runtime import Runtime, Timer
-from cluster.storage.event_store import EventStore
+from replicated_exchange.cluster.disk_space import DiskSpace
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.runtime import Runtime, Timer
+from replicated_exchange.cluster.storage.event_store import EventStore
 
 SILENCE_S: Final = 600
 """The node warns when a reader has not reported for this long."""

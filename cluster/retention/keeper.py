@@ -7,13 +7,13 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from cluster.disk_space import Reserve
-from cluster.retention.command_store import CommandStore
-from cluster.retention.feed import Feed
-from cluster.retention.holds import SHARE_OF_ROOM, Holds
-from cluster.runtime import Runtime, Timer
-from cluster.snapshots.node_storage import NodeStorage
-from cluster.snapshots.store import SnapshotError, SnapshotStore
+from replicated_exchange.cluster.disk_space import Reserve
+from replicated_exchange.cluster.retention.command_store import CommandStore
+from replicated_exchange.cluster.retention.feed import Feed
+from replicated_exchange.cluster.retention.holds import SHARE_OF_ROOM, Holds
+from replicated_exchange.cluster.runtime import Runtime, Timer
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
+from replicated_exchange.cluster.snapshots.store import SnapshotError, SnapshotStore
 
 _TICK_S: Final = 1.0
 _SNAPSHOT_PERIOD_NS: Final = 4 * 3600 * 10**9

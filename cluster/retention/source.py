@@ -21,8 +21,8 @@ from contextlib import closing, suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from cluster.client_port.readers import PIECE_BYTES, PIECE_EVENTS
-from cluster.codec import (
+from replicated_exchange.cluster.client_port.readers import PIECE_BYTES, PIECE_EVENTS
+from replicated_exchange.cluster.codec import (
     OPERATE,
     decode_batch,
     encode_batch,
@@ -32,18 +32,18 @@ from cluster.codec import (
     unpack,
     unpack_commands,
 )
-from cluster.retention.command_store import StoredEntry
-from cluster.retention.keeper import Archived, Keeper
-from cluster.runtime import Runtime
-from cluster.service import Command, Service
-from cluster.snapshots.node_storage import NodeStorage
-from cluster.snapshots.store import encode_snapshot
-from cluster.storage.day_files import DayFileError
-from cluster.storage.event_store import EventStoreError, Record
-from native.events import kinds_in
+from replicated_exchange.cluster.retention.command_store import StoredEntry
+from replicated_exchange.cluster.retention.keeper import Archived, Keeper
+from replicated_exchange.cluster.runtime import Runtime
+from replicated_exchange.cluster.service import Command, Service
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
+from replicated_exchange.cluster.snapshots.store import encode_snapshot
+from replicated_exchange.cluster.storage.day_files import DayFileError
+from replicated_exchange.cluster.storage.event_store import EventStoreError, Record
+from replicated_exchange.native.events import kinds_in
 
 if TYPE_CHECKING:
-    from cluster.core import NodeCore
+    from replicated_exchange.cluster.core import NodeCore
 
 _PIECE_RECORDS: Final = 256
 _COPY: Final = "outgoing.tmp"

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 from weakref import WeakKeyDictionary
 
-from cluster.machine import system
-from cluster.server.limited_log import LimitedLog
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.limited_log import LimitedLog
 
 MARK: Final = "internal error ("
 """The start of each sentence about a bug, in a log or in a status."""

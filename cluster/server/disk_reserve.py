@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from cluster.machine import system
+from replicated_exchange.cluster.machine import system
 
 MOST_BYTES: Final = 32 << 20
 """About 100,000 FIX reports."""

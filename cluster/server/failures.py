@@ -125,4 +125,6 @@ def _is_of_http(context: dict[str, Any]) -> bool:
     able to stop the process that way; the connection is closed by then. The module is recognised by
     name, so that tools start without importing aiohttp."""
     module = type(context.get("protocol")).__module__
-    return module == "cluster.server.http_server" or module.startswith("aiohttp.")
+    return module == "replicated_exchange.cluster.server.http_server" or module.startswith(
+        "aiohttp."
+    )

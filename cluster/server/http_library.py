@@ -11,7 +11,7 @@ import os
 import sys
 from typing import Final
 
-from cluster.machine import system
+from replicated_exchange.cluster.machine import system
 
 __all__ = ["CLIENT_ERRORS", "aiohttp", "forget_servers", "web"]
 
@@ -20,9 +20,14 @@ _AUTHORITIES: Final = "SSL_CERT_FILE"
 
 _main = getattr(getattr(sys.modules.get("__main__"), "__spec__", None), "name", "")
 _before = os.environ.get(_AUTHORITIES)
-if ("exchange.cli" in sys.modules or _main == "cluster.node.pages") and (
-    "replicated_exchange" not in sys.modules  # it runs the strategies of users
-):
+_is_ours = (
+    "replicated_exchange.exchange.cli" in sys.modules
+    or _main == "replicated_exchange.cluster.node.pages"
+)
+_runs_code_of_users = any(
+    f"replicated_exchange.{name}" in sys.modules for name in ("commands", "embedded")
+)
+if _is_ours and not _runs_code_of_users:
     os.environ[_AUTHORITIES] = os.devnull
 try:
     import aiohttp

@@ -13,16 +13,16 @@ from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import Final, cast
 
-from cluster.machine import system
-from cluster.machine.garbage import ConnectionGc
-from cluster.server import bugs
-from cluster.server.connection_slots import ConnectionSlots
-from cluster.server.http_library import aiohttp, web
-from cluster.server.known_hosts import KnownHosts
-from cluster.server.limited_log import LimitedLog, LimitedRecords
-from cluster.server.reader_share import MAX_WAITING, ReaderShare, TooManyReaders
-from cluster.server.repeated_requests import RepeatedRequests, Reply, reply_of
-from cluster.settings import HTTP_IDLE_S, Address
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.garbage import ConnectionGc
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
+from replicated_exchange.cluster.server.http_library import aiohttp, web
+from replicated_exchange.cluster.server.known_hosts import KnownHosts
+from replicated_exchange.cluster.server.limited_log import LimitedLog, LimitedRecords
+from replicated_exchange.cluster.server.reader_share import MAX_WAITING, ReaderShare, TooManyReaders
+from replicated_exchange.cluster.server.repeated_requests import RepeatedRequests, Reply, reply_of
+from replicated_exchange.cluster.settings import HTTP_IDLE_S, Address
 
 CONNECTIONS_MAX: Final = 200
 """Limit for monitoring clients, which need only a few."""

@@ -6,7 +6,7 @@ import logging
 from typing import Final
 from weakref import WeakKeyDictionary
 
-from cluster.machine import system
+from replicated_exchange.cluster.machine import system
 
 _AT_ONCE: Final = 10
 _PER_S: Final = 1.0

@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
-from cluster.machine import system
+from replicated_exchange.cluster.machine import system
 
 SHARE = 0.25
 """Default for the largest share of the time."""

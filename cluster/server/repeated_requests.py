@@ -15,8 +15,8 @@ from functools import lru_cache
 from http import HTTPStatus
 from typing import Final, NamedTuple
 
-from cluster.machine import system
-from cluster.server.http_library import aiohttp, web
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import aiohttp, web
 
 HEADS_MAX: Final = 16
 """Per connection. The heads of one client differ in their Content-Length."""

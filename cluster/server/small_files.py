@@ -10,8 +10,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from cluster.machine import system
-from cluster.server.disk_reserve import new_file
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.disk_reserve import new_file
 
 PRIVATE: Final = 0o600
 """The mode of a file with secrets."""

@@ -26,11 +26,11 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final, cast
 
-from cluster.access import CLIENT_PREFIX, OPERATOR, Names
-from cluster.codec import TOOL_PREFIX
-from cluster.errors import NOT_LISTENING
-from cluster.server.connection_slots import ConnectionSlots
-from cluster.settings import Address, TlsSettings
+from replicated_exchange.cluster.access import CLIENT_PREFIX, OPERATOR, Names
+from replicated_exchange.cluster.codec import TOOL_PREFIX
+from replicated_exchange.cluster.errors import NOT_LISTENING
+from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
+from replicated_exchange.cluster.settings import Address, TlsSettings
 
 HANDSHAKE_TIMEOUT_S: Final = 2.0
 HANDSHAKES_MAX: Final = 64

@@ -15,9 +15,9 @@ from contextlib import contextmanager
 from functools import lru_cache, partial
 from typing import Final
 
-from cluster.machine import system
-from cluster.server import bugs
-from cluster.server.http_library import aiohttp, web
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.server.http_library import aiohttp, web
 
 UNREAD_BYTES_MAX: Final = 4 << 20
 REQUEST_BYTES_MAX: Final = 64 << 10

@@ -18,9 +18,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cluster.sites.fence import WAIT_FACTOR, Fence, SmallFile
-from cluster.sites.messages import Activity, Pledge, Renew
-from cluster.storage.disk import Disk
+from replicated_exchange.cluster.sites.fence import WAIT_FACTOR, Fence, SmallFile
+from replicated_exchange.cluster.sites.messages import Activity, Pledge, Renew
+from replicated_exchange.cluster.storage.disk import Disk
 
 FILE: Final = SmallFile("fence-activity", b"EXCHACTV", Activity)
 _WRITE_EVERY_S_MAX: Final = 1.0

@@ -11,14 +11,14 @@ from collections.abc import Callable, Generator, Mapping
 from functools import partial
 from typing import Final, Protocol
 
-from cluster.core import NodeCore
-from cluster.identity import nodes_text
-from cluster.runtime import Runtime
-from cluster.sites import promotion
-from cluster.sites.fence import EPOCH_STEP, WITNESS
-from cluster.sites.link import Answer, Asker, name_of
-from cluster.sites.messages import AnyQuestion, Facts, Look, Promote, Seal
-from cluster.sites.witness import is_under_way, pledge_problem
+from replicated_exchange.cluster.core import NodeCore
+from replicated_exchange.cluster.identity import nodes_text
+from replicated_exchange.cluster.runtime import Runtime
+from replicated_exchange.cluster.sites import promotion
+from replicated_exchange.cluster.sites.fence import EPOCH_STEP, WITNESS
+from replicated_exchange.cluster.sites.link import Answer, Asker, name_of
+from replicated_exchange.cluster.sites.messages import AnyQuestion, Facts, Look, Promote, Seal
+from replicated_exchange.cluster.sites.witness import is_under_way, pledge_problem
 
 RETRY_S: Final = 5.0
 """An attempt has this long before another node starts the next one."""

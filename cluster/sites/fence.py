@@ -20,9 +20,9 @@ from typing import Final, Generic, NamedTuple, TypeVar
 import msgspec
 from crc32c import crc32c
 
-from cluster.codec import pack
-from cluster.storage.disk import Disk
-from cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.storage.disk import Disk
+from replicated_exchange.cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
 
 FILE_NAME: Final = "fence"
 WITNESS: Final = 0

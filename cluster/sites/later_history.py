@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import UTC, datetime
 
-from cluster.gaps import distance
-from cluster.sites.fence import WITNESS
-from cluster.sites.link import name_of
-from cluster.sites.messages import Activity, Facts
+from replicated_exchange.cluster.gaps import distance
+from replicated_exchange.cluster.sites.fence import WITNESS
+from replicated_exchange.cluster.sites.link import name_of
+from replicated_exchange.cluster.sites.messages import Activity, Facts
 
 
 def utc_text(time_ns: int) -> str:

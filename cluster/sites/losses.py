@@ -17,13 +17,20 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from crc32c import crc32c
 
-from cluster.codec import MAX_FRAME_BYTES, CodecError, FrameReader, batch_payload, frame, unpack
-from cluster.identity import listed
-from cluster.interface import AppliedBatch
-from cluster.membership import Promotion
-from cluster.snapshots.node_storage import NodeStorage
-from cluster.storage.disk import Disk
-from cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
+from replicated_exchange.cluster.codec import (
+    MAX_FRAME_BYTES,
+    CodecError,
+    FrameReader,
+    batch_payload,
+    frame,
+    unpack,
+)
+from replicated_exchange.cluster.identity import listed
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.membership import Promotion
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
+from replicated_exchange.cluster.storage.disk import Disk
+from replicated_exchange.cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
 
 FILE_NAME: Final = "lost-events"
 _VERSION: Final = 2

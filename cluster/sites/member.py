@@ -20,25 +20,44 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from cluster.access import Denied, Names, Role, grant_of, names_in
-from cluster.clock import MESSAGES as CLOCK_MESSAGES
-from cluster.codec import RENUMBER, TOOL_PREFIX, ClientFrame, encode_batch, pack_commands
-from cluster.core import NodeCore
-from cluster.errors import Superseded
-from cluster.interface import NodeRole
-from cluster.machine import system
-from cluster.membership import Member, Membership, Promotion, change_command
-from cluster.new_history import Loss, unrecorded_loss
-from cluster.runtime import Message, Runtime, Timer
-from cluster.server.tls import client_context, is_client, is_node
-from cluster.settings import Address, WaitForDisk
-from cluster.sites import waiting_nodes
-from cluster.sites.automatic import AutomaticPromotion
-from cluster.sites.fence import FORMER_WITNESS, WITNESS, Fence, Grantor, Lease, quorum_of
-from cluster.sites.later_history import activity_of, later_events, later_site, named_site, utc_text
-from cluster.sites.link import Answer, Asker, Links
-from cluster.sites.losses import read_loss, record_loss
-from cluster.sites.messages import (
+from replicated_exchange.cluster.access import Denied, Names, Role, grant_of, names_in
+from replicated_exchange.cluster.clock import MESSAGES as CLOCK_MESSAGES
+from replicated_exchange.cluster.codec import (
+    RENUMBER,
+    TOOL_PREFIX,
+    ClientFrame,
+    encode_batch,
+    pack_commands,
+)
+from replicated_exchange.cluster.core import NodeCore
+from replicated_exchange.cluster.errors import Superseded
+from replicated_exchange.cluster.interface import NodeRole
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.membership import Member, Membership, Promotion, change_command
+from replicated_exchange.cluster.new_history import Loss, unrecorded_loss
+from replicated_exchange.cluster.runtime import Message, Runtime, Timer
+from replicated_exchange.cluster.server.tls import client_context, is_client, is_node
+from replicated_exchange.cluster.settings import Address, WaitForDisk
+from replicated_exchange.cluster.sites import waiting_nodes
+from replicated_exchange.cluster.sites.automatic import AutomaticPromotion
+from replicated_exchange.cluster.sites.fence import (
+    FORMER_WITNESS,
+    WITNESS,
+    Fence,
+    Grantor,
+    Lease,
+    quorum_of,
+)
+from replicated_exchange.cluster.sites.later_history import (
+    activity_of,
+    later_events,
+    later_site,
+    named_site,
+    utc_text,
+)
+from replicated_exchange.cluster.sites.link import Answer, Asker, Links
+from replicated_exchange.cluster.sites.losses import read_loss, record_loss
+from replicated_exchange.cluster.sites.messages import (
     ONLY_NODES,
     Activity,
     AnyQuestion,
@@ -54,12 +73,12 @@ from cluster.sites.messages import (
     is_for_nodes,
     question_of,
 )
-from cluster.sites.pledges import Pledges
-from cluster.sites.safety import depends_on_other_site, witnesses_of
-from cluster.sites.safety_keeper import SafetyKeeper, values_of
-from cluster.sites.second_disks import SecondDisks
-from cluster.sites.witness import reading_text
-from cluster.snapshots.node_storage import NodeStorage
+from replicated_exchange.cluster.sites.pledges import Pledges
+from replicated_exchange.cluster.sites.safety import depends_on_other_site, witnesses_of
+from replicated_exchange.cluster.sites.safety_keeper import SafetyKeeper, values_of
+from replicated_exchange.cluster.sites.second_disks import SecondDisks
+from replicated_exchange.cluster.sites.witness import reading_text
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
 
 _TICK_S: Final = 0.1
 _RENEWALS: Final = 10

@@ -16,10 +16,10 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from cluster.codec import MEMBERS, batch_payload, decode_batch, unpack_commands
-from cluster.core import NodeCore
-from cluster.membership import Membership, membership_of
-from cluster.sites.messages import Facts, Pledge
+from replicated_exchange.cluster.codec import MEMBERS, batch_payload, decode_batch, unpack_commands
+from replicated_exchange.cluster.core import NodeCore
+from replicated_exchange.cluster.membership import Membership, membership_of
+from replicated_exchange.cluster.sites.messages import Facts, Pledge
 
 logger = logging.getLogger(__name__)
 

@@ -18,14 +18,21 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from cluster.identity import listed, nodes_text
-from cluster.membership import Promotion, Safety
-from cluster.new_history import term_after_rescue
-from cluster.sites.fence import EPOCH_STEP, WITNESS
-from cluster.sites.later_history import later_events, later_site, utc_text
-from cluster.sites.link import Answer
-from cluster.sites.messages import AnyQuestion, Facts, HandOver, Look, Promote, Seal
-from cluster.sites.witness import reading_text
+from replicated_exchange.cluster.identity import listed, nodes_text
+from replicated_exchange.cluster.membership import Promotion, Safety
+from replicated_exchange.cluster.new_history import term_after_rescue
+from replicated_exchange.cluster.sites.fence import EPOCH_STEP, WITNESS
+from replicated_exchange.cluster.sites.later_history import later_events, later_site, utc_text
+from replicated_exchange.cluster.sites.link import Answer
+from replicated_exchange.cluster.sites.messages import (
+    AnyQuestion,
+    Facts,
+    HandOver,
+    Look,
+    Promote,
+    Seal,
+)
+from replicated_exchange.cluster.sites.witness import reading_text
 
 _POLL_S: Final = 0.1
 _LEADER_POLLS: Final = 300

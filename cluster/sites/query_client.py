@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster.client import ClusterClient, NodeLink
+from replicated_exchange.cluster.client import ClusterClient, NodeLink
 
 
 class QueryClient(ClusterClient):

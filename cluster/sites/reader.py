@@ -6,10 +6,10 @@ from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
 from typing import Any
 
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.reader import EventReader, Position, ReadBatch
-from cluster.settings import Address
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.reader import EventReader, Position, ReadBatch
+from replicated_exchange.cluster.settings import Address
 
 
 class SiteReader(EventReader):

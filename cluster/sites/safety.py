@@ -17,9 +17,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 
-from cluster.machine.address import Address
-from cluster.membership import Safety
-from cluster.sites.fence import FORMER_WITNESS, WITNESS
+from replicated_exchange.cluster.machine.address import Address
+from replicated_exchange.cluster.membership import Safety
+from replicated_exchange.cluster.sites.fence import FORMER_WITNESS, WITNESS
 
 SINCE_RULES: Final = 6
 """Programs of older rules cannot read a membership with these settings."""

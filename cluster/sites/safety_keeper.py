@@ -10,18 +10,24 @@ import logging
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
-from cluster.codec import RENUMBER, ClientFrame, encode_batch, pack_commands
-from cluster.core import NodeCore
-from cluster.identity import listed
-from cluster.membership import NOT_LEADING, Member, Membership, Safety, change_command
-from cluster.new_history import unrecorded_loss
-from cluster.service import Command
-from cluster.settings import WaitForDisk
-from cluster.sites import safety
-from cluster.sites.fence import WITNESS
-from cluster.sites.messages import Facts, SetSafety
-from cluster.sites.pledges import Pledges
-from cluster.sites.second_disks import SecondDisks
+from replicated_exchange.cluster.codec import RENUMBER, ClientFrame, encode_batch, pack_commands
+from replicated_exchange.cluster.core import NodeCore
+from replicated_exchange.cluster.identity import listed
+from replicated_exchange.cluster.membership import (
+    NOT_LEADING,
+    Member,
+    Membership,
+    Safety,
+    change_command,
+)
+from replicated_exchange.cluster.new_history import unrecorded_loss
+from replicated_exchange.cluster.service import Command
+from replicated_exchange.cluster.settings import WaitForDisk
+from replicated_exchange.cluster.sites import safety
+from replicated_exchange.cluster.sites.fence import WITNESS
+from replicated_exchange.cluster.sites.messages import Facts, SetSafety
+from replicated_exchange.cluster.sites.pledges import Pledges
+from replicated_exchange.cluster.sites.second_disks import SecondDisks
 
 _UNDER_OLD_RULES: Final = (
     "the values in exchange.toml apply until `exchange cluster upgrade --finish`: change the files "

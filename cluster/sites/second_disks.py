@@ -11,11 +11,11 @@ import logging
 from collections.abc import Callable, Collection
 from typing import Final
 
-from cluster.core import NodeCore
-from cluster.membership import change_command
-from cluster.settings import WaitForDisk
-from cluster.sites.fence import quorum_of
-from cluster.sites.pledges import Pledges, unapplied_memberships
+from replicated_exchange.cluster.core import NodeCore
+from replicated_exchange.cluster.membership import change_command
+from replicated_exchange.cluster.settings import WaitForDisk
+from replicated_exchange.cluster.sites.fence import quorum_of
+from replicated_exchange.cluster.sites.pledges import Pledges, unapplied_memberships
 
 PATIENCE_S: Final = 1.0
 """The second site counts as disconnected when an entry has waited this long."""

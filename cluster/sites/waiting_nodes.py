@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from cluster.identity import listed
-from cluster.node_plans import VOTERS_MAX, VOTERS_MIN
-from cluster.sites.fence import quorum_of
+from replicated_exchange.cluster.identity import listed
+from replicated_exchange.cluster.node_plans import VOTERS_MAX, VOTERS_MIN
+from replicated_exchange.cluster.sites.fence import quorum_of
 
 
 def absence(nodes: Collection[int], faults: Mapping[int, str]) -> str:

@@ -6,12 +6,19 @@ import logging
 from collections.abc import Callable
 from pathlib import Path
 
-from cluster.machine import system
-from cluster.sites.activity import ActiveSite
-from cluster.sites.fence import Fence, Grantor
-from cluster.sites.messages import AnyQuestion, Facts, Look, Renew, Seal, check_exchange
-from cluster.storage.disk import Disk
-from cluster.storage.segment import JournalError
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.sites.activity import ActiveSite
+from replicated_exchange.cluster.sites.fence import Fence, Grantor
+from replicated_exchange.cluster.sites.messages import (
+    AnyQuestion,
+    Facts,
+    Look,
+    Renew,
+    Seal,
+    check_exchange,
+)
+from replicated_exchange.cluster.storage.disk import Disk
+from replicated_exchange.cluster.storage.segment import JournalError
 
 logger = logging.getLogger(__name__)
 

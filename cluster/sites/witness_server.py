@@ -9,22 +9,36 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from cluster import process_metrics
-from cluster.access import Names, names_in
-from cluster.codec import CodecError, FrameKind, FrameReader, Query, decode_client_frame, frame
-from cluster.machine import system
-from cluster.server.connection_slots import ConnectionSlots
-from cluster.server.http_library import web
-from cluster.server.http_server import HttpServer
-from cluster.server.limited_log import LimitedLog
-from cluster.server.tls import Listener, is_node, server_context
-from cluster.settings import Address, TlsSettings
-from cluster.sites.later_history import named_site
-from cluster.sites.messages import ONLY_NODES, SINK, AnyQuestion, Look, is_for_nodes, question_of
-from cluster.sites.witness import Witness
-from cluster.storage.disk import RealDisk
-from cluster.storage.segment import JournalError
-from cluster.tcp import TcpConnection
+from replicated_exchange.cluster import process_metrics
+from replicated_exchange.cluster.access import Names, names_in
+from replicated_exchange.cluster.codec import (
+    CodecError,
+    FrameKind,
+    FrameReader,
+    Query,
+    decode_client_frame,
+    frame,
+)
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.cluster.server.tls import Listener, is_node, server_context
+from replicated_exchange.cluster.settings import Address, TlsSettings
+from replicated_exchange.cluster.sites.later_history import named_site
+from replicated_exchange.cluster.sites.messages import (
+    ONLY_NODES,
+    SINK,
+    AnyQuestion,
+    Look,
+    is_for_nodes,
+    question_of,
+)
+from replicated_exchange.cluster.sites.witness import Witness
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.cluster.tcp import TcpConnection
 
 _CONNECTIONS_MAX: Final = 128
 _QUESTION_BYTES_MAX: Final = 8 << 10

@@ -15,11 +15,16 @@ from typing import Final, NamedTuple
 
 from crc32c import crc32c
 
-from cluster.codec import CodecError, pack, unpack
-from cluster.snapshots.store import SnapshotError, SnapshotStore, decode_snapshot, snapshot_name
-from cluster.storage.day_files import is_day_file
-from cluster.storage.disk import Disk
-from cluster.storage.segment import JournalError
+from replicated_exchange.cluster.codec import CodecError, pack, unpack
+from replicated_exchange.cluster.snapshots.store import (
+    SnapshotError,
+    SnapshotStore,
+    decode_snapshot,
+    snapshot_name,
+)
+from replicated_exchange.cluster.storage.day_files import is_day_file
+from replicated_exchange.cluster.storage.disk import Disk
+from replicated_exchange.cluster.storage.segment import JournalError
 
 SNAPSHOTS: Final = "snapshots"
 """Name of the folder of snapshots among the folders that files may belong to."""

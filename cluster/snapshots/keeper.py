@@ -17,15 +17,15 @@ from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster.codec import NO_ROOM
-from cluster.replica import Replica
-from cluster.runtime import Runtime
-from cluster.snapshots.maker import Draft, snapshot_bytes, write_and_load
-from cluster.snapshots.node_storage import NodeStorage
-from cluster.snapshots.turns import Turns
-from cluster.storage.day_files import UnsyncedDayFiles
-from cluster.storage.disk import NoSpace
-from cluster.storage.segment import TEMPORARY_SUFFIX
+from replicated_exchange.cluster.codec import NO_ROOM
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.runtime import Runtime
+from replicated_exchange.cluster.snapshots.maker import Draft, snapshot_bytes, write_and_load
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
+from replicated_exchange.cluster.snapshots.turns import Turns
+from replicated_exchange.cluster.storage.day_files import UnsyncedDayFiles
+from replicated_exchange.cluster.storage.disk import NoSpace
+from replicated_exchange.cluster.storage.segment import TEMPORARY_SUFFIX
 
 _LOOK_EVERY_S: Final = 0.25
 _TRIM_EVERY_S: Final = 0.005

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
-from cluster.replica import Replica
-from cluster.snapshots.node_storage import NodeStorage
-from cluster.snapshots.store import (
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
+from replicated_exchange.cluster.snapshots.store import (
     DAMAGED_SUFFIX,
     SnapshotError,
     SnapshotHeader,
@@ -15,9 +15,9 @@ from cluster.snapshots.store import (
     encode_snapshot,
     restore_exactly,
 )
-from cluster.storage.day_files import UnsyncedDayFiles, sync_files
-from cluster.storage.replay import Entry
-from cluster.storage.segment import TEMPORARY_SUFFIX
+from replicated_exchange.cluster.storage.day_files import UnsyncedDayFiles, sync_files
+from replicated_exchange.cluster.storage.replay import Entry
+from replicated_exchange.cluster.storage.segment import TEMPORARY_SUFFIX
 
 
 class Draft(NamedTuple):

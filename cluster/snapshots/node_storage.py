@@ -11,11 +11,11 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from cluster.identity import NO_IDENTITY, Identity, check_identity
-from cluster.replica import Replica
-from cluster.service import Service
-from cluster.snapshots.install import install_received
-from cluster.snapshots.store import (
+from replicated_exchange.cluster.identity import NO_IDENTITY, Identity, check_identity
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.service import Service
+from replicated_exchange.cluster.snapshots.install import install_received
+from replicated_exchange.cluster.snapshots.store import (
     DAMAGED_SUFFIX,
     DamagedSnapshot,
     SnapshotError,
@@ -26,14 +26,14 @@ from cluster.snapshots.store import (
     restore,
     restore_exactly,
 )
-from cluster.storage.day_files import COMMAND_FILES, MAX_BYTES
-from cluster.storage.disk import Disk
-from cluster.storage.epoch_entries import is_void
-from cluster.storage.event_store import EventStore
-from cluster.storage.journal import Journal
-from cluster.storage.marker import read_marker
-from cluster.storage.replay import rebuild_advice
-from cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
+from replicated_exchange.cluster.storage.day_files import COMMAND_FILES, MAX_BYTES
+from replicated_exchange.cluster.storage.disk import Disk
+from replicated_exchange.cluster.storage.epoch_entries import is_void
+from replicated_exchange.cluster.storage.event_store import EventStore
+from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.cluster.storage.marker import read_marker
+from replicated_exchange.cluster.storage.replay import rebuild_advice
+from replicated_exchange.cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
 
 EVENTS = "events"
 

@@ -8,13 +8,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cluster.codec import batch_payload
-from cluster.replica import Replica
-from cluster.service import Service
-from cluster.snapshots.store import DamagedSnapshot, Snapshot, SnapshotStore, restore
-from cluster.storage.disk import Disk
-from cluster.storage.replay import Entry, recover
-from cluster.storage.segment import JournalError
+from replicated_exchange.cluster.codec import batch_payload
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.service import Service
+from replicated_exchange.cluster.snapshots.store import (
+    DamagedSnapshot,
+    Snapshot,
+    SnapshotStore,
+    restore,
+)
+from replicated_exchange.cluster.storage.disk import Disk
+from replicated_exchange.cluster.storage.replay import Entry, recover
+from replicated_exchange.cluster.storage.segment import JournalError
 
 _READ_ATTEMPTS: Final = 5
 

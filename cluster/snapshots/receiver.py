@@ -11,12 +11,25 @@ from typing import Any, Final
 
 from crc32c import crc32c
 
-from cluster.codec import pack
-from cluster.snapshots import install
-from cluster.snapshots.install import MARKER, NOTE, PART, SNAPSHOTS, OfferedFile, check_received
-from cluster.snapshots.store import SnapshotError
-from cluster.snapshots.transfer import FETCHING_S, LIST, Background, Message, Send
-from cluster.storage.disk import Disk, DiskFile
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.snapshots import install
+from replicated_exchange.cluster.snapshots.install import (
+    MARKER,
+    NOTE,
+    PART,
+    SNAPSHOTS,
+    OfferedFile,
+    check_received,
+)
+from replicated_exchange.cluster.snapshots.store import SnapshotError
+from replicated_exchange.cluster.snapshots.transfer import (
+    FETCHING_S,
+    LIST,
+    Background,
+    Message,
+    Send,
+)
+from replicated_exchange.cluster.storage.disk import Disk, DiskFile
 
 _REPEAT_AFTER_S: Final = 0.25
 """A request without an answer is repeated after this time."""

@@ -14,13 +14,13 @@ from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from typing import Any, Final
 
-from cluster.hash_points import hash_beside_loop
-from cluster.replica import StateMark
-from cluster.runtime import Runtime
-from cluster.snapshots.node_storage import NodeStorage
-from cluster.snapshots.replay_process import Replayed
-from cluster.snapshots.store import DamagedSnapshot
-from cluster.snapshots.turns import Turns
+from replicated_exchange.cluster.hash_points import hash_beside_loop
+from replicated_exchange.cluster.replica import StateMark
+from replicated_exchange.cluster.runtime import Runtime
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
+from replicated_exchange.cluster.snapshots.replay_process import Replayed
+from replicated_exchange.cluster.snapshots.store import DamagedSnapshot
+from replicated_exchange.cluster.snapshots.turns import Turns
 
 REQUESTED_LIMIT_S: Final = 1_800.0
 """Time limit of a check that an operator has asked for."""

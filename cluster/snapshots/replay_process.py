@@ -3,7 +3,7 @@
 It is a new program and shares only files with the node, so that no fault in the node's memory can
 reach it.
 
-    python -m cluster.snapshots.replay_process INDEX MODULE:CLASS WAL SNAPSHOTS
+    python -m replicated_exchange.cluster.snapshots.replay_process INDEX MODULE:CLASS WAL SNAPSHOTS
 
 prints a Replayed as a JSON array. CLASS is the service.
 """
@@ -20,16 +20,16 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import NamedTuple
 
-from cluster.machine import system
-from cluster.machine.build import run_module
-from cluster.machine.cores import move_helper
-from cluster.machine.forks import ChildFailed, give_way
-from cluster.service import Service
-from cluster.snapshots.node_storage import NodeFolders
-from cluster.snapshots.rebuild import rebuild
-from cluster.snapshots.store import SnapshotStore
-from cluster.storage.disk import Disk, RealDisk
-from cluster.storage.segment import JournalError
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.machine.cores import move_helper
+from replicated_exchange.cluster.machine.forks import ChildFailed, give_way
+from replicated_exchange.cluster.service import Service
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders
+from replicated_exchange.cluster.snapshots.rebuild import rebuild
+from replicated_exchange.cluster.snapshots.store import SnapshotStore
+from replicated_exchange.cluster.storage.disk import Disk, RealDisk
+from replicated_exchange.cluster.storage.segment import JournalError
 
 
 class Replayed(NamedTuple):
@@ -66,7 +66,11 @@ class ReplayProcess:
                 return _replay(index, *self._arguments)
             except JournalError as error:
                 raise ChildFailed(str(error)) from error
-        command = [*run_module("cluster.snapshots.replay_process"), str(index), *self._arguments]
+        command = [
+            *run_module("replicated_exchange.cluster.snapshots.replay_process"),
+            str(index),
+            *self._arguments,
+        ]
         lifeline, held = os.pipe()
         try:
             with subprocess.Popen(

@@ -23,11 +23,11 @@ from typing import Any, Final, NamedTuple
 
 from crc32c import crc32c
 
-from cluster.codec import CodecError, pack, unpack
-from cluster.replica import Replica
-from cluster.service import NewerSnapshot, Service
-from cluster.storage.disk import Disk, number_in
-from cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
+from replicated_exchange.cluster.codec import CodecError, pack, unpack
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.service import NewerSnapshot, Service
+from replicated_exchange.cluster.storage.disk import Disk, number_in
+from replicated_exchange.cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
 
 MAGIC: Final = b"EXCHSNP\n"
 FORMAT_VERSION: Final = 1

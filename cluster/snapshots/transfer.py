@@ -31,10 +31,10 @@ from typing import Any, Final
 
 from crc32c import crc32c
 
-from cluster.machine import system
-from cluster.snapshots.install import SNAPSHOTS, OfferedFile
-from cluster.snapshots.store import DamagedSnapshot, SnapshotStore
-from cluster.storage.disk import Disk
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.snapshots.install import SNAPSHOTS, OfferedFile
+from replicated_exchange.cluster.snapshots.store import DamagedSnapshot, SnapshotStore
+from replicated_exchange.cluster.storage.disk import Disk
 
 LIST: Final = -1
 """File number in a request for the list."""

@@ -8,8 +8,8 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster.storage.database import open_to_read
-from cluster.storage.disk import Disk
+from replicated_exchange.cluster.storage.database import open_to_read
+from replicated_exchange.cluster.storage.disk import Disk
 
 _PIECE_BYTES: Final = 1 << 20
 _PIECE_PAGES: Final = 256

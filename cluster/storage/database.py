@@ -22,13 +22,13 @@ from pathlib import Path
 from typing import Any, Final, Generic, TypeAlias, TypeVar
 from weakref import WeakValueDictionary
 
-from cluster.codec import Position
-from cluster.machine import system, versions
-from cluster.server.disk_reserve import RESERVE
-from cluster.server.failures import report_failure
-from cluster.server.small_files import write_file
-from cluster.storage.segment import JournalError
-from cluster.waits import wait_at_most
+from replicated_exchange.cluster.codec import Position
+from replicated_exchange.cluster.machine import system, versions
+from replicated_exchange.cluster.server.disk_reserve import RESERVE
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.cluster.waits import wait_at_most
 
 UNWRITTEN_ROWS_MAX: Final = 200_000
 """Rows that may wait for the disk. Beyond them `Writer.add` blocks."""

@@ -49,8 +49,8 @@ from typing import Final, NamedTuple
 
 from crc32c import crc32c
 
-from cluster.storage.disk import Disk, DiskFile, NoSpace, is_full, number_in
-from cluster.storage.segment import JournalError
+from replicated_exchange.cluster.storage.disk import Disk, DiskFile, NoSpace, is_full, number_in
+from replicated_exchange.cluster.storage.segment import JournalError
 
 FORMAT_VERSION: Final = 2
 SEGMENT_BYTES: Final = 64 << 20

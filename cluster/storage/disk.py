@@ -31,8 +31,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Final, Protocol
 
-from cluster.machine import system
-from cluster.machine.folders import make_folder
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import make_folder
 
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 _WRITE: Final = 2

@@ -15,8 +15,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster.codec import STOP, array_head, batch_payload, pack, unpack
-from cluster.storage.journal import Journal
+from replicated_exchange.cluster.codec import STOP, array_head, batch_payload, pack, unpack
+from replicated_exchange.cluster.storage.journal import Journal
 
 FIRST_ENTRY: Final = b"\x01"
 """The content of pysyncobj's empty entries."""

@@ -19,10 +19,10 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Final, NamedTuple
 
-import native
-from cluster.codec import pack, unpack
-from cluster.interface import AppliedBatch
-from cluster.storage.day_files import (
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.storage.day_files import (
     BLOCK_BYTES,
     MAX_BYTES,
     SEGMENT_BYTES,
@@ -32,8 +32,8 @@ from cluster.storage.day_files import (
     FileKind,
     blocks_from,
 )
-from cluster.storage.disk import Disk, RealDisk
-from native.events import PackedEvents
+from replicated_exchange.cluster.storage.disk import Disk, RealDisk
+from replicated_exchange.native.events import PackedEvents
 
 EVENT_FILES: Final = FileKind(b"EXCHEVT\n", "events-", ".evt")
 _CHUNK_RECORDS: Final = 256

@@ -23,12 +23,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NoReturn, overload
 
-import native
-from cluster.machine import system
-from cluster.machine.timings import Timings
-from cluster.storage.disk import Disk, RealDisk, is_full
-from cluster.storage.replay import Entry, LogReplay, recover
-from cluster.storage.segment import (
+from replicated_exchange import native
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.timings import Timings
+from replicated_exchange.cluster.storage.disk import Disk, RealDisk, is_full
+from replicated_exchange.cluster.storage.replay import Entry, LogReplay, recover
+from replicated_exchange.cluster.storage.segment import (
     MAX_VOTED_FOR_BYTES,
     RECORD_BYTES,
     TEMPORARY_SUFFIX,

@@ -20,10 +20,10 @@ from typing import Final, NamedTuple
 
 from crc32c import crc32c
 
-from cluster.codec import CodecError, pack, unpack
-from cluster.identity import NO_IDENTITY, Identity
-from cluster.storage.disk import Disk
-from cluster.storage.segment import JournalError
+from replicated_exchange.cluster.codec import CodecError, pack, unpack
+from replicated_exchange.cluster.identity import NO_IDENTITY, Identity
+from replicated_exchange.cluster.storage.disk import Disk
+from replicated_exchange.cluster.storage.segment import JournalError
 
 FILE_NAME: Final = "voter"
 _MAGIC: Final = b"EXCHVOTE"

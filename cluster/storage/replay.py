@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeAlias
 
-from cluster.storage.disk import Disk
-from cluster.storage.segment import (
+from replicated_exchange.cluster.storage.disk import Disk
+from replicated_exchange.cluster.storage.segment import (
     EMPTY,
     JournalError,
     LogState,

@@ -38,8 +38,8 @@ from typing import Final, NamedTuple
 
 from crc32c import crc32c
 
-import native
-from cluster.storage.disk import Disk, DiskFile, is_full, number_in
+from replicated_exchange import native
+from replicated_exchange.cluster.storage.disk import Disk, DiskFile, is_full, number_in
 
 MAGIC: Final = b"EXCHWAL\n"
 FORMAT_VERSION: Final = 1

@@ -17,18 +17,30 @@ from functools import partial
 from ssl import SSLContext
 from typing import Any, Final, TypeAlias
 
-from cluster import codec
-from cluster.client import ClientRefused, ClusterClient, ConnectionState, EventBatch
-from cluster.codec import MARK_STATE, NO_HASH, NO_ROOM, OPERATE, CodecError, Refusal
-from cluster.directory import NodeDirectory, note_members, voters_among
-from cluster.errors import InvalidCommand, no_node_answers
-from cluster.errors import NoQuorum as NoQuorum  # noqa: PLC0414
-from cluster.errors import Unreachable as Unreachable  # noqa: PLC0414
-from cluster.kept_connections import borrowed
-from cluster.machine import system
-from cluster.server.tls import dial_options, reason
-from cluster.service import Command, Event
-from cluster.settings import Address
+from replicated_exchange.cluster import codec
+from replicated_exchange.cluster.client import (
+    ClientRefused,
+    ClusterClient,
+    ConnectionState,
+    EventBatch,
+)
+from replicated_exchange.cluster.codec import (
+    MARK_STATE,
+    NO_HASH,
+    NO_ROOM,
+    OPERATE,
+    CodecError,
+    Refusal,
+)
+from replicated_exchange.cluster.directory import NodeDirectory, note_members, voters_among
+from replicated_exchange.cluster.errors import InvalidCommand, no_node_answers
+from replicated_exchange.cluster.errors import NoQuorum as NoQuorum  # noqa: PLC0414
+from replicated_exchange.cluster.errors import Unreachable as Unreachable  # noqa: PLC0414
+from replicated_exchange.cluster.kept_connections import borrowed
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.tls import dial_options, reason
+from replicated_exchange.cluster.service import Command, Event
+from replicated_exchange.cluster.settings import Address
 
 Addresses: TypeAlias = dict[int, Address]
 Tls: TypeAlias = SSLContext | None

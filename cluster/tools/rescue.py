@@ -31,22 +31,22 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cluster.codec import batch_payload
-from cluster.failed_entry import Rehearsal
-from cluster.identity import Identity
-from cluster.new_history import term_after_rescue
-from cluster.service import Service
-from cluster.snapshots.install import MARKER
-from cluster.snapshots.node_storage import NodeFolders, NodeStorage
-from cluster.snapshots.rebuild import rebuild
-from cluster.snapshots.store import SnapshotStore
-from cluster.storage import marker
-from cluster.storage.copying import copy_file
-from cluster.storage.disk import RealDisk
-from cluster.storage.journal import DEFAULT_SEGMENT_BYTES
-from cluster.storage.replay import Entry, recover
-from cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
-from cluster.tools.verify import verify
+from replicated_exchange.cluster.codec import batch_payload
+from replicated_exchange.cluster.failed_entry import Rehearsal
+from replicated_exchange.cluster.identity import Identity
+from replicated_exchange.cluster.new_history import term_after_rescue
+from replicated_exchange.cluster.service import Service
+from replicated_exchange.cluster.snapshots.install import MARKER
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage
+from replicated_exchange.cluster.snapshots.rebuild import rebuild
+from replicated_exchange.cluster.snapshots.store import SnapshotStore
+from replicated_exchange.cluster.storage import marker
+from replicated_exchange.cluster.storage.copying import copy_file
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.journal import DEFAULT_SEGMENT_BYTES
+from replicated_exchange.cluster.storage.replay import Entry, recover
+from replicated_exchange.cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
+from replicated_exchange.cluster.tools.verify import verify
 
 _DISK: Final = RealDisk()
 

@@ -15,12 +15,22 @@ from itertools import combinations
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cluster.service import Service
-from cluster.snapshots.store import SnapshotError, decode_snapshot, restore_exactly, snapshot_index
-from cluster.storage import segment
-from cluster.storage.disk import RealDisk
-from cluster.storage.replay import LogReplay, ReplayError
-from cluster.storage.segment import Record, RecordKind, SegmentScan, segment_number
+from replicated_exchange.cluster.service import Service
+from replicated_exchange.cluster.snapshots.store import (
+    SnapshotError,
+    decode_snapshot,
+    restore_exactly,
+    snapshot_index,
+)
+from replicated_exchange.cluster.storage import segment
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.replay import LogReplay, ReplayError
+from replicated_exchange.cluster.storage.segment import (
+    Record,
+    RecordKind,
+    SegmentScan,
+    segment_number,
+)
 
 _DIGEST_BYTES = 16
 _DISK = RealDisk()

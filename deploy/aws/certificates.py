@@ -12,11 +12,11 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from exchange.certificates import add_certificate, issue, load_authority, save
-from exchange.config.file import load
-from exchange.config.keys import ConfigError
-from exchange.config.settings import MEMBERS, WEB_LOGINS_KEY, certificate_names
-from gateway.http.tokens import read_or_make_key
+from replicated_exchange.exchange.certificates import add_certificate, issue, load_authority, save
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import MEMBERS, WEB_LOGINS_KEY, certificate_names
+from replicated_exchange.gateway.http.tokens import read_or_make_key
 
 PAGE_KEYS = (WEB_LOGINS_KEY, "web-factors.key", "operations-factors.key")
 

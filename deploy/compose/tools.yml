@@ -3,7 +3,7 @@
 services:
   certificates:  # makes the certificates for TLS between the processes, and ends
     extends: {file: common.yml, service: job}
-    entrypoint: [python, -m, exchange.container_certificates, /tls]
+    entrypoint: [python, -m, replicated_exchange.exchange.container_certificates, /tls]
     user: "0:10001"  # root owns the keys, and the group of the processes may read them
     volumes:
       - ../exchange.toml:/etc/exchange/exchange.toml:ro

@@ -41,7 +41,7 @@ services:
 
   keys:  # gives both containers of a page the same keys of logins and second factors, and ends
     extends: {file: ./deploy/compose/common.yml, service: job}
-    entrypoint: [python, -m, exchange.container_keys, /keys]
+    entrypoint: [python, -m, replicated_exchange.exchange.container_keys, /keys]
     volumes:  # the image has these folders, so that a new volume belongs to its user
       - gateway-web:/keys/web/1
       - gateway-web-2:/keys/web/2

@@ -11,14 +11,14 @@ from contextlib import closing, suppress
 from itertools import pairwise
 from typing import NamedTuple
 
-from cluster.gaps import Gaps
-from exchange.backups.manifest import BackupError
-from exchange.output import time_text
-from oms.calendar import zone_named
-from posttrade.archive.history import Span, history
-from posttrade.archive.manifest import CHECKSUMS, EVENTS, Damaged, number_in
-from posttrade.archive.reading import Archive
-from posttrade.archive.replay import NEVER
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.exchange.backups.manifest import BackupError
+from replicated_exchange.exchange.output import time_text
+from replicated_exchange.oms.calendar import zone_named
+from replicated_exchange.posttrade.archive.history import Span, history
+from replicated_exchange.posttrade.archive.manifest import CHECKSUMS, EVENTS, Damaged, number_in
+from replicated_exchange.posttrade.archive.reading import Archive
+from replicated_exchange.posttrade.archive.replay import NEVER
 
 _VERIFY = "`exchange records archive verify` shows what is missing or changed"
 

@@ -10,13 +10,18 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import BinaryIO, Final, Protocol
 
-from cluster.machine import system
-from cluster.storage.copying import Copied, copy_file, describe_file
-from cluster.storage.disk import DiskFile, RealDisk
-from cluster.tools.rescue import appearing_whole, partial_of
-from exchange.backups.encryption import Keys, decrypting, encrypting, is_encrypted
-from exchange.backups.manifest import BackupError
-from exchange.backups.scratch import scratch_folder
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.storage.copying import Copied, copy_file, describe_file
+from replicated_exchange.cluster.storage.disk import DiskFile, RealDisk
+from replicated_exchange.cluster.tools.rescue import appearing_whole, partial_of
+from replicated_exchange.exchange.backups.encryption import (
+    Keys,
+    decrypting,
+    encrypting,
+    is_encrypted,
+)
+from replicated_exchange.exchange.backups.manifest import BackupError
+from replicated_exchange.exchange.backups.scratch import scratch_folder
 
 _PIECE_BYTES: Final = 1 << 20
 _DISK: Final = RealDisk()

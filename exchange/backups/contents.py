@@ -15,16 +15,16 @@ from itertools import chain
 from pathlib import Path
 from typing import Final
 
-from cluster.snapshots.node_storage import EVENTS
-from cluster.snapshots.store import SnapshotError, SnapshotStore
-from cluster.storage.database import (
+from replicated_exchange.cluster.snapshots.node_storage import EVENTS
+from replicated_exchange.cluster.snapshots.store import SnapshotError, SnapshotStore
+from replicated_exchange.cluster.storage.database import (
     DamagedDatabase,
     check_integrity,
     check_not_marked,
     is_damage,
     open_to_read,
 )
-from cluster.storage.day_files import (
+from replicated_exchange.cluster.storage.day_files import (
     COMMAND_FILES,
     HEADER_BYTES,
     DayFileError,
@@ -32,14 +32,14 @@ from cluster.storage.day_files import (
     files_before,
     read_files,
 )
-from cluster.storage.disk import RealDisk
-from cluster.storage.event_store import EVENT_FILES
-from cluster.storage.marker import find_marker
-from cluster.storage.segment import JournalError
-from cluster.tools.verify import Problem, VerifyReport, verify
-from exchange.backups.containers import as_folder
-from exchange.backups.encryption import Keys
-from exchange.backups.manifest import (
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.event_store import EVENT_FILES
+from replicated_exchange.cluster.storage.marker import find_marker
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.cluster.tools.verify import Problem, VerifyReport, verify
+from replicated_exchange.exchange.backups.containers import as_folder
+from replicated_exchange.exchange.backups.encryption import Keys
+from replicated_exchange.exchange.backups.manifest import (
     FILE_NAME,
     NODE,
     BackupError,
@@ -49,8 +49,8 @@ from exchange.backups.manifest import (
     load_state,
     read_manifests,
 )
-from exchange.backups.scratch import scratch_folder
-from exchange.data_files import (
+from replicated_exchange.exchange.backups.scratch import scratch_folder
+from replicated_exchange.exchange.data_files import (
     KINDS,
     PARTITIONS,
     STORE_FILE,
@@ -61,20 +61,20 @@ from exchange.data_files import (
     partition_folders,
     unknown_files,
 )
-from exchange.exchange_ids import check_noted_exchange
-from exchange.failed_nodes import rehearsal_of
-from exchange.personal_data import Key, PersonalDataError, Record, read_file
-from exchange.service.replicated import ExchangeService
-from gateway.fix.session_layer.store import ProgressFile, check_store
-from gateway.http.tokens import read_or_make_key
-from gateway.ouch.client_session import check_positions, check_session
-from gateway.web.journal_tables import check_journal
-from marketdata.candles.store import check_candles, file_name
-from marketdata.message_store import MESSAGE_FILES
-from marketdata.publisher import SINK_NAME
-from posttrade import file_checks
-from posttrade.exports.short_codes import check_short_codes
-from posttrade.notifications.database import check_notifications
+from replicated_exchange.exchange.exchange_ids import check_noted_exchange
+from replicated_exchange.exchange.failed_nodes import rehearsal_of
+from replicated_exchange.exchange.personal_data import Key, PersonalDataError, Record, read_file
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.gateway.fix.session_layer.store import ProgressFile, check_store
+from replicated_exchange.gateway.http.tokens import read_or_make_key
+from replicated_exchange.gateway.ouch.client_session import check_positions, check_session
+from replicated_exchange.gateway.web.journal_tables import check_journal
+from replicated_exchange.marketdata.candles.store import check_candles, file_name
+from replicated_exchange.marketdata.message_store import MESSAGE_FILES
+from replicated_exchange.marketdata.publisher import SINK_NAME
+from replicated_exchange.posttrade import file_checks
+from replicated_exchange.posttrade.exports.short_codes import check_short_codes
+from replicated_exchange.posttrade.notifications.database import check_notifications
 
 _DISK: Final = RealDisk()
 _DATABASES: Final = {

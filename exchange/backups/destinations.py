@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import click
 
-from exchange.config.file import Config
-from exchange.output import joined, wants_json
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import joined, wants_json
 
 
 def announce_takeover(config: Config, *, as_copy: bool = False) -> dict[str, list[str]]:

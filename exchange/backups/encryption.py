@@ -15,9 +15,9 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, BinaryIO, Final, NamedTuple
 
-from cluster.machine.extras import missing_extra
-from cluster.server.small_files import PRIVATE, write_file
-from exchange.backups.manifest import BackupError
+from replicated_exchange.cluster.machine.extras import missing_extra
+from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
+from replicated_exchange.exchange.backups.manifest import BackupError
 
 MAGIC: Final = b"age-encryption.org/"
 SECRET_PREFIX: Final = "AGE-SECRET-KEY-"

@@ -8,17 +8,17 @@ from datetime import tzinfo
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cluster.gaps import Gaps
-from cluster.machine import system
-from cluster.tools import admin
-from cluster.tools.rescue import RescueError, Survivor, log_end, replayed
-from exchange.backups.contents import Unusable, open_file
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.settings import any_client_tls, node_addresses
-from exchange.data_files import Format, kind_of
-from exchange.output import counted, time_text
-from exchange.service.replicated import ExchangeService
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.tools.rescue import RescueError, Survivor, log_end, replayed
+from replicated_exchange.exchange.backups.contents import Unusable, open_file
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import any_client_tls, node_addresses
+from replicated_exchange.exchange.data_files import Format, kind_of
+from replicated_exchange.exchange.output import counted, time_text
+from replicated_exchange.exchange.service.replicated import ExchangeService
 
 _WITHOUT_EVENTS = (Format.UNCHECKED, Format.OF_NODE, Format.CANDLES)
 

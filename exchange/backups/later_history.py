@@ -9,22 +9,22 @@ from datetime import tzinfo
 from pathlib import Path
 from typing import Final
 
-from cluster.gaps import Gaps
-from cluster.machine import system
-from cluster.sites.fence import WITNESS
-from cluster.sites.link import Links
-from cluster.sites.messages import Activity, Facts, Look
-from cluster.tools.rescue import Survivor
-from exchange.backups.holdings import answering_nodes, logs_by_length
-from exchange.backups.manifest import Manifest
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.settings import any_client_tls
-from exchange.data_files import ASIDE
-from exchange.output import counted, time_text
-from posttrade.archive.history import history
-from posttrade.archive.reading import Archive
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.sites.fence import WITNESS
+from replicated_exchange.cluster.sites.link import Links
+from replicated_exchange.cluster.sites.messages import Activity, Facts, Look
+from replicated_exchange.cluster.tools.rescue import Survivor
+from replicated_exchange.exchange.backups.holdings import answering_nodes, logs_by_length
+from replicated_exchange.exchange.backups.manifest import Manifest
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import any_client_tls
+from replicated_exchange.exchange.data_files import ASIDE
+from replicated_exchange.exchange.output import counted, time_text
+from replicated_exchange.posttrade.archive.history import history
+from replicated_exchange.posttrade.archive.reading import Archive
+from replicated_exchange.posttrade.consumer import Unavailable
 
 _RECENT_NS: Final = 600 * 10**9
 """A lease that is older was not renewed just now, even if the two clocks differ."""

@@ -9,11 +9,11 @@ import shlex
 from collections import Counter
 from typing import NamedTuple
 
-from exchange.config.settings import OPERATIONS_FACTORS_KEY, WEB_FACTORS_KEY
-from oms.commands import Command
-from oms.credentials import command_without_secrets, is_stand_in
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.exchange.config.settings import OPERATIONS_FACTORS_KEY, WEB_FACTORS_KEY
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.credentials import command_without_secrets, is_stand_in
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 
 class LostSecret(NamedTuple):

@@ -24,28 +24,43 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cluster.gaps import base_of
-from cluster.interface import NodeRole
-from cluster.machine import system
-from cluster.new_history import SECOND
-from cluster.snapshots.node_storage import EVENTS
-from cluster.snapshots.store import SnapshotStore, restore_exactly, snapshot_name
-from cluster.status import CLOSE_ENTRIES
-from cluster.storage.copying import Copied, copy_database, copy_file
-from cluster.storage.database import NewerFormat, is_damage, open_to_read
-from cluster.storage.day_files import COMMAND_FILES, DayFileError, files_before
-from cluster.storage.disk import RealDisk
-from cluster.storage.event_store import EVENT_FILES
-from cluster.storage.segment import JournalError
-from cluster.tools import admin
-from cluster.tools.rescue import partial_of
-from exchange import VERSION
-from exchange.backups import post_trade
-from exchange.backups.containers import Container, Subfolder, as_folder, new_archive, new_folder
-from exchange.backups.contents import UNKNOWN, Unusable, check_not_ahead, open_file
-from exchange.backups.encryption import Keys
-from exchange.backups.lost_secrets import users_by_key
-from exchange.backups.manifest import (
+from replicated_exchange.cluster.gaps import base_of
+from replicated_exchange.cluster.interface import NodeRole
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.new_history import SECOND
+from replicated_exchange.cluster.snapshots.node_storage import EVENTS
+from replicated_exchange.cluster.snapshots.store import (
+    SnapshotStore,
+    restore_exactly,
+    snapshot_name,
+)
+from replicated_exchange.cluster.status import CLOSE_ENTRIES
+from replicated_exchange.cluster.storage.copying import Copied, copy_database, copy_file
+from replicated_exchange.cluster.storage.database import NewerFormat, is_damage, open_to_read
+from replicated_exchange.cluster.storage.day_files import COMMAND_FILES, DayFileError, files_before
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.event_store import EVENT_FILES
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.tools.rescue import partial_of
+from replicated_exchange.exchange import VERSION
+from replicated_exchange.exchange.backups import post_trade
+from replicated_exchange.exchange.backups.containers import (
+    Container,
+    Subfolder,
+    as_folder,
+    new_archive,
+    new_folder,
+)
+from replicated_exchange.exchange.backups.contents import (
+    UNKNOWN,
+    Unusable,
+    check_not_ahead,
+    open_file,
+)
+from replicated_exchange.exchange.backups.encryption import Keys
+from replicated_exchange.exchange.backups.lost_secrets import users_by_key
+from replicated_exchange.exchange.backups.manifest import (
     FILE_NAME,
     NODE,
     BackupError,
@@ -54,13 +69,13 @@ from exchange.backups.manifest import (
     is_backup,
     read_manifests,
 )
-from exchange.backups.process_folders import cut_back_candles
-from exchange.config.file import FILE_NAME as CONFIG_NAME
-from exchange.config.file import Config
-from exchange.config.partitions import FOLDER_PREFIX, check_against_node
-from exchange.config.process_table import POST_TRADE, WEB, Process
-from exchange.config.settings import client_tls, node_addresses
-from exchange.data_files import (
+from replicated_exchange.exchange.backups.process_folders import cut_back_candles
+from replicated_exchange.exchange.config.file import FILE_NAME as CONFIG_NAME
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.partitions import FOLDER_PREFIX, check_against_node
+from replicated_exchange.exchange.config.process_table import POST_TRADE, WEB, Process
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.data_files import (
     KINDS,
     POST_TRADE_FOLDERS,
     STORE_FILE,
@@ -72,19 +87,19 @@ from exchange.data_files import (
     unknown_files,
     without_spare,
 )
-from exchange.exchange_ids import FILE_NAME as ID_NAME
-from exchange.exchange_ids import configured_exchange, noted_exchange
-from exchange.output import counted
-from exchange.pairs import pair_of
-from exchange.service.replicated import ExchangeService
-from marketdata.candles.store import file_name, last_message
-from marketdata.message_store import MESSAGE_FILES
-from marketdata.publisher import SINK_NAME
-from posttrade import store_copy
-from posttrade.consumer import Unavailable
-from posttrade.exports.short_codes import FILE_NAME as REGISTER
-from posttrade.store.connect import NoStore, read_store
-from posttrade.store.database import Location
+from replicated_exchange.exchange.exchange_ids import FILE_NAME as ID_NAME
+from replicated_exchange.exchange.exchange_ids import configured_exchange, noted_exchange
+from replicated_exchange.exchange.output import counted
+from replicated_exchange.exchange.pairs import pair_of
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.marketdata.candles.store import file_name, last_message
+from replicated_exchange.marketdata.message_store import MESSAGE_FILES
+from replicated_exchange.marketdata.publisher import SINK_NAME
+from replicated_exchange.posttrade import store_copy
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.exports.short_codes import FILE_NAME as REGISTER
+from replicated_exchange.posttrade.store.connect import NoStore, read_store
+from replicated_exchange.posttrade.store.database import Location
 
 _SNAPSHOT_TIMEOUT_S: Final = 600.0
 _ANSWER_S: Final = 2.0

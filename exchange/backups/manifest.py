@@ -23,14 +23,14 @@ from datetime import datetime, tzinfo
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.replica import Replica
-from cluster.snapshots.store import SnapshotHeader, SnapshotStore, restore
-from cluster.storage.copying import Copied, describe_file
-from cluster.storage.disk import RealDisk
-from cluster.storage.event_store import EVENT_FILES
-from cluster.storage.segment import JournalError
-from exchange.data_files import PARTITIONS
-from exchange.service.replicated import ExchangeService
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.snapshots.store import SnapshotHeader, SnapshotStore, restore
+from replicated_exchange.cluster.storage.copying import Copied, describe_file
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.event_store import EVENT_FILES
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.exchange.data_files import PARTITIONS
+from replicated_exchange.exchange.service.replicated import ExchangeService
 
 FILE_NAME: Final = "manifest.json"
 NODE: Final = "node"

@@ -7,11 +7,11 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from cluster.storage.disk import RealDisk
-from exchange.backups.manifest import BackupError, Manifest, read_manifests
-from exchange.config.file import Config
-from exchange.output import joined
-from exchange.processes import unfinished_restore
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.exchange.backups.manifest import BackupError, Manifest, read_manifests
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import joined
+from replicated_exchange.exchange.processes import unfinished_restore
 
 _DISK: Final = RealDisk()
 

@@ -12,19 +12,24 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
 
-from cluster.storage.database import open_to_read
-from exchange.backups.manifest import BackupError, Manifest
-from exchange.config.file import Config
-from exchange.config.process_table import POST_TRADE
-from exchange.data_files import POST_TRADE_FOLDERS, SPARE_RECORDS, STORE_FILE, Format
-from exchange.exchange_ids import configured_exchange
-from exchange.serving_records import has_records, of_serving
-from posttrade import store_copy
-from posttrade.consumer import Unavailable
-from posttrade.file_checks import Span, alerts_span, history_span, store_span
-from posttrade.notifications.database import check_notifications
-from posttrade.store.connect import connect
-from posttrade.store.database import Location
+from replicated_exchange.cluster.storage.database import open_to_read
+from replicated_exchange.exchange.backups.manifest import BackupError, Manifest
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.data_files import (
+    POST_TRADE_FOLDERS,
+    SPARE_RECORDS,
+    STORE_FILE,
+    Format,
+)
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.serving_records import has_records, of_serving
+from replicated_exchange.posttrade import store_copy
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.file_checks import Span, alerts_span, history_span, store_span
+from replicated_exchange.posttrade.notifications.database import check_notifications
+from replicated_exchange.posttrade.store.connect import connect
+from replicated_exchange.posttrade.store.database import Location
 
 STORE: Final = Path(STORE_FILE).parts[0]
 SPANS: Final[dict[Format, Callable[[sqlite3.Connection], Span]]] = {

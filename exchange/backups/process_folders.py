@@ -12,17 +12,22 @@ from itertools import count, product
 from pathlib import Path
 from typing import Final
 
-from cluster.machine import system
-from cluster.storage.copying import copy_database, copy_file
-from cluster.storage.disk import RealDisk, is_full
-from exchange.backups import post_trade
-from exchange.backups.contents import Unusable, check_not_ahead, open_file
-from exchange.backups.manifest import BackupError, Manifest
-from exchange.backups.scratch import scratch_folder
-from exchange.config.file import Config
-from exchange.config.process_table import DROP_COPY, FIX, MARKET_DATA, POST_TRADE
-from exchange.config.settings import marketdata_settings
-from exchange.data_files import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.storage.copying import copy_database, copy_file
+from replicated_exchange.cluster.storage.disk import RealDisk, is_full
+from replicated_exchange.exchange.backups import post_trade
+from replicated_exchange.exchange.backups.contents import Unusable, check_not_ahead, open_file
+from replicated_exchange.exchange.backups.manifest import BackupError, Manifest
+from replicated_exchange.exchange.backups.scratch import scratch_folder
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import (
+    DROP_COPY,
+    FIX,
+    MARKET_DATA,
+    POST_TRADE,
+)
+from replicated_exchange.exchange.config.settings import marketdata_settings
+from replicated_exchange.exchange.data_files import (
     ASIDE,
     KINDS,
     SPARE_RECORDS,
@@ -36,16 +41,16 @@ from exchange.data_files import (
     kind_of,
     process_of,
 )
-from exchange.erasure import repeat_erasures
-from exchange.exchange_ids import FILE_NAME as ID_NAME
-from exchange.exchange_ids import has_own_archive, note_exchange
-from exchange.output import joined, say
-from exchange.personal_data import RECORDS as PERSONAL_DATA
-from exchange.processes import running_pid
-from gateway.fix.restores import mark_as_copy
-from gateway.fix.session_layer.store import StoreError
-from marketdata.candles.store import CandleStore, file_name
-from posttrade.store.database import Location
+from replicated_exchange.exchange.erasure import repeat_erasures
+from replicated_exchange.exchange.exchange_ids import FILE_NAME as ID_NAME
+from replicated_exchange.exchange.exchange_ids import has_own_archive, note_exchange
+from replicated_exchange.exchange.output import joined, say
+from replicated_exchange.exchange.personal_data import RECORDS as PERSONAL_DATA
+from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.gateway.fix.restores import mark_as_copy
+from replicated_exchange.gateway.fix.session_layer.store import StoreError
+from replicated_exchange.marketdata.candles.store import CandleStore, file_name
+from replicated_exchange.posttrade.store.database import Location
 
 _DISK: Final = RealDisk()
 _NOTIFICATIONS: Final = "notifications"

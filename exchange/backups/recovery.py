@@ -19,37 +19,47 @@ from itertools import chain, dropwhile
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from cluster.codec import CodecError, pack, unpack
-from cluster.confirmed_losses import losses_of
-from cluster.gaps import Gap, Gaps
-from cluster.interface import AppliedBatch
-from cluster.new_history import SECOND
-from cluster.replica import Replica
-from cluster.retention.command_store import CommandStore
-from cluster.snapshots.maker import snapshot_bytes
-from cluster.snapshots.node_storage import EVENTS
-from cluster.snapshots.store import Snapshot, SnapshotStore, decode_snapshot, restore
-from cluster.storage.copying import describe_file
-from cluster.storage.day_files import COMMAND_FILES, DayFileError
-from cluster.storage.disk import RealDisk
-from cluster.storage.epoch_entries import FIRST_ENTRY
-from cluster.storage.event_store import EVENT_FILES, EventStore, EventStoreError, stored_records
-from cluster.storage.segment import JournalError
-from exchange.backups.archived_moments import ArchivedMoments
-from exchange.backups.manifest import NODE, BackupError, Manifest
-from exchange.backups.scratch import scratch_folder
-from exchange.service.replicated import ExchangeService
-from marketdata.feed import ItchFeed
-from marketdata.message_store import MessageStore
-from marketdata.publisher import SINK_NAME
-from oms.credentials import EVENT_KINDS, Swap, event_without_secrets, stand_in
-from oms.operators.confirmations import CONFIRMING
-from oms.state.exchange_state import ExchangeState
-from oms.state.snapshots.snapshot import without_secrets
-from posttrade.archive import manifest as archived
-from posttrade.archive.history import Span
-from posttrade.archive.reading import Archive
-from posttrade.archive.replay import NEVER
+from replicated_exchange.cluster.codec import CodecError, pack, unpack
+from replicated_exchange.cluster.confirmed_losses import losses_of
+from replicated_exchange.cluster.gaps import Gap, Gaps
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.new_history import SECOND
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.retention.command_store import CommandStore
+from replicated_exchange.cluster.snapshots.maker import snapshot_bytes
+from replicated_exchange.cluster.snapshots.node_storage import EVENTS
+from replicated_exchange.cluster.snapshots.store import (
+    Snapshot,
+    SnapshotStore,
+    decode_snapshot,
+    restore,
+)
+from replicated_exchange.cluster.storage.copying import describe_file
+from replicated_exchange.cluster.storage.day_files import COMMAND_FILES, DayFileError
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.epoch_entries import FIRST_ENTRY
+from replicated_exchange.cluster.storage.event_store import (
+    EVENT_FILES,
+    EventStore,
+    EventStoreError,
+    stored_records,
+)
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.exchange.backups.archived_moments import ArchivedMoments
+from replicated_exchange.exchange.backups.manifest import NODE, BackupError, Manifest
+from replicated_exchange.exchange.backups.scratch import scratch_folder
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.message_store import MessageStore
+from replicated_exchange.marketdata.publisher import SINK_NAME
+from replicated_exchange.oms.credentials import EVENT_KINDS, Swap, event_without_secrets, stand_in
+from replicated_exchange.oms.operators.confirmations import CONFIRMING
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.snapshots.snapshot import without_secrets
+from replicated_exchange.posttrade.archive import manifest as archived
+from replicated_exchange.posttrade.archive.history import Span
+from replicated_exchange.posttrade.archive.reading import Archive
+from replicated_exchange.posttrade.archive.replay import NEVER
 
 _DISK: Final = RealDisk()
 _MEMORY_BYTES: Final = 1 << 20

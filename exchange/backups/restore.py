@@ -23,21 +23,21 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from cluster.identity import Identity
-from cluster.machine import system
-from cluster.member_view import configured_membership
-from cluster.new_history import term_after_restore, term_of_restored_entry
-from cluster.server.small_files import is_missing_or_empty
-from cluster.snapshots.node_storage import EVENTS
-from cluster.snapshots.store import SnapshotStore
-from cluster.storage.copying import copy_file
-from cluster.storage.day_files import HEADER_BYTES, with_label
-from cluster.storage.disk import RealDisk
-from cluster.storage.segment import JournalError
-from cluster.tools import admin
-from cluster.tools.rescue import become_voter
-from exchange.backups.lost_secrets import users_by_key
-from exchange.backups.manifest import (
+from replicated_exchange.cluster.identity import Identity
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.member_view import configured_membership
+from replicated_exchange.cluster.new_history import term_after_restore, term_of_restored_entry
+from replicated_exchange.cluster.server.small_files import is_missing_or_empty
+from replicated_exchange.cluster.snapshots.node_storage import EVENTS
+from replicated_exchange.cluster.snapshots.store import SnapshotStore
+from replicated_exchange.cluster.storage.copying import copy_file
+from replicated_exchange.cluster.storage.day_files import HEADER_BYTES, with_label
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.tools.rescue import become_voter
+from replicated_exchange.exchange.backups.lost_secrets import users_by_key
+from replicated_exchange.exchange.backups.manifest import (
     GATEWAYS,
     NODE,
     BackupError,
@@ -45,20 +45,24 @@ from exchange.backups.manifest import (
     damaged_files,
     load_state,
 )
-from exchange.backups.process_folders import (
+from replicated_exchange.exchange.backups.process_folders import (
     clear_the_way,
     move_into_place,
     not_created,
     stage,
     stage_local_candles,
 )
-from exchange.config.file import Config
-from exchange.config.settings import any_client_tls, node_addresses, node_settings
-from exchange.output import counted, warn
-from exchange.processes import running_pid, unfinished_restore
-from exchange.service.replicated import ExchangeService
-from marketdata.publisher import SINK_NAME
-from protocols import moldudp64
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.settings import (
+    any_client_tls,
+    node_addresses,
+    node_settings,
+)
+from replicated_exchange.exchange.output import counted, warn
+from replicated_exchange.exchange.processes import running_pid, unfinished_restore
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.marketdata.publisher import SINK_NAME
+from replicated_exchange.protocols import moldudp64
 
 _DISK: Final = RealDisk()
 

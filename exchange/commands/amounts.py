@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import click
 
-from exchange.commands.parameters import plain_price
-from oms.price import HIGHEST_AMOUNT, parse_amount, parse_price
+from replicated_exchange.exchange.commands.parameters import plain_price
+from replicated_exchange.oms.price import HIGHEST_AMOUNT, parse_amount, parse_price
 
 
 def amount_of(said: str, *, may_be_zero: bool = False, decimals: int = 2) -> int:

@@ -8,13 +8,19 @@ from urllib.parse import quote
 
 import click
 
-from cluster.machine import system
-from exchange.commands.options import EXIT_UNREACHABLE, ExitWith, check_symbol, cli, config_verb
-from exchange.config.file import Config
-from exchange.console.ladder import print_book
-from exchange.http_client import CONNECT_ERRORS, get_json, one_ready, readiness
-from exchange.output import config_words, print_json, program, wants_json, warn
-from marketdata.settings import DEFAULT_DEPTH, MAX_DEPTH
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands.options import (
+    EXIT_UNREACHABLE,
+    ExitWith,
+    check_symbol,
+    cli,
+    config_verb,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.console.ladder import print_book
+from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json, one_ready, readiness
+from replicated_exchange.exchange.output import config_words, print_json, program, wants_json, warn
+from replicated_exchange.marketdata.settings import DEFAULT_DEPTH, MAX_DEPTH
 
 
 @config_verb(cli, "book", "exchange book AAPL --depth 5")

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
-from exchange.commands.nodes import ask, ask_all, change_name
-from exchange.config.file import Config
-from exchange.output import first_lines, say
-from oms.events import AccountBooked, AccountCalled, ExecutionBusted
-from oms.operators.declaration import EFFECT
-from oms.price import format_due
+from replicated_exchange.exchange.commands.nodes import ask, ask_all, change_name
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import first_lines, say
+from replicated_exchange.oms.events import AccountBooked, AccountCalled, ExecutionBusted
+from replicated_exchange.oms.operators.declaration import EFFECT
+from replicated_exchange.oms.price import format_due
 
 _BREACHES: Final = {
     "margin": "its equity is below its margin",

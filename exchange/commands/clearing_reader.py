@@ -7,26 +7,26 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.gaps import distance
-from cluster.machine import system
-from cluster.reader import EventReader
-from cluster.tools import admin
-from exchange.commands.nodes import concerned
-from exchange.commands.options import ExitWith, Failed, reraised
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.settings import client_tls, node_addresses
-from exchange.exchange_ids import configured_exchange
-from exchange.output import counted, warn
-from exchange.records.all_stores import naming
-from exchange.records.store_reader import StoreReader
-from oms.events import Event, EventKind, SharesLent
-from oms.settlement_dates import date_text
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.gaps import distance
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands.nodes import concerned
+from replicated_exchange.exchange.commands.options import ExitWith, Failed, reraised
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.output import counted, warn
+from replicated_exchange.exchange.records.all_stores import naming
+from replicated_exchange.exchange.records.store_reader import StoreReader
+from replicated_exchange.oms.events import Event, EventKind, SharesLent
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.posttrade.consumer import Unavailable
 
 if TYPE_CHECKING:
-    from posttrade.clearing.inputs import Input
+    from replicated_exchange.posttrade.clearing.inputs import Input
 
 STALLED_S: Final = 5.0
 """How long a verb waits for a ledger that is behind and does not advance."""
@@ -145,7 +145,7 @@ class LedgerReader:
         return False
 
     def _note_gap(self, gap: int) -> None:
-        from posttrade.ledger.gaps import sentence
+        from replicated_exchange.posttrade.ledger.gaps import sentence
 
         if gap:
             self._warn(sentence(gap))
@@ -191,7 +191,7 @@ class _AllLedgers(LedgerReader):
 
     def _of_store(self, question: str, /, **values: Any) -> Iterator[Any]:
         """With `at_least`, every store must be as far as its own ledger."""
-        from posttrade.merged.answers import merged
+        from replicated_exchange.posttrade.merged.answers import merged
 
         for each in self._parts if values.pop("at_least", 0) else ():
             each._await_store()

@@ -11,14 +11,14 @@ from typing import Any
 
 import click
 
-from exchange.commands.gateway_options import (
+from replicated_exchange.exchange.commands.gateway_options import (
     api_key,
     cacert_option,
     gateways_of,
     url_option,
     warn_without_tls,
 )
-from exchange.commands.options import (
+from replicated_exchange.exchange.commands.options import (
     EXIT_NO_QUORUM,
     EXIT_OK,
     EXIT_PROBLEM,
@@ -30,12 +30,12 @@ from exchange.commands.options import (
     read_password,
     verb,
 )
-from exchange.config.file import Config
-from exchange.console.desk import Desk, Refused
-from exchange.console.gateways import AnswerLost, Gateways, NotSent
-from exchange.console.prompt import Prompt, run_script
-from exchange.console.session import Session
-from exchange.output import tell, warn
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.console.desk import Desk, Refused
+from replicated_exchange.exchange.console.gateways import AnswerLost, Gateways, NotSent
+from replicated_exchange.exchange.console.prompt import Prompt, run_script
+from replicated_exchange.exchange.console.session import Session
+from replicated_exchange.exchange.output import tell, warn
 
 
 @verb(cli, "console", "exchange console --user ann", shared=(config_option,))

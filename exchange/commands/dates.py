@@ -10,12 +10,12 @@ from typing import Any, Final
 
 import click
 
-from cluster.machine import system
-from exchange.commands.options import Failed, Function, calendar_from, reraised
-from exchange.commands.parameters import Option
-from exchange.config.file import Config
-from oms.calendar import Calendar
-from oms.settlement_dates import as_date, as_number, plus_days
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands.options import Failed, Function, calendar_from, reraised
+from replicated_exchange.exchange.commands.parameters import Option
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.settlement_dates import as_date, as_number, plus_days
 
 YEARS_OF_TIMES: Final = range(1971, 2262)
 """Their moments fit 63 bits of nanoseconds."""
@@ -27,7 +27,7 @@ _NEVER_NS: Final = 2**63 - 1
 
 def trade_calendar(config: Config) -> Calendar:
     """The calendar of trade dates, and of the days of the store and the ledger."""
-    from exchange.records.store_location import store_zone
+    from replicated_exchange.exchange.records.store_location import store_zone
 
     with reraised(ValueError, Failed):
         return calendar_from(store_zone(config), config)

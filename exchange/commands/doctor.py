@@ -9,7 +9,7 @@ from typing import Final
 
 import click
 
-from exchange.commands.options import (
+from replicated_exchange.exchange.commands.options import (
     EXIT_OK,
     EXIT_PROBLEM,
     cli,
@@ -17,11 +17,11 @@ from exchange.commands.options import (
     named_partition,
     reraised,
 )
-from exchange.config.file import Config
-from exchange.config.keys import HIGHEST_PORT
-from exchange.doctor.check import Check
-from exchange.output import counted, joined, report
-from exchange.supervision.lifecycle import chosen_partitions
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import HIGHEST_PORT
+from replicated_exchange.exchange.doctor.check import Check
+from replicated_exchange.exchange.output import counted, joined, report
+from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
 
 _NTP_PORT: Final = 123
 _WIDTH: Final = 100
@@ -67,9 +67,9 @@ def doctor(
     cores, limits, ports and peers. The exchange may run or not. Nothing is changed: the only file
     written is a temporary one that tests the disk. Exit 1 if a check fails.
     """
-    from exchange.doctor.examination import NAMES, examine, named
-    from exchange.doctor.machine import Machine
-    from exchange.doctor.partitions import examine_all, machines_of
+    from replicated_exchange.exchange.doctor.examination import NAMES, examine, named
+    from replicated_exchange.exchange.doctor.machine import Machine
+    from replicated_exchange.exchange.doctor.partitions import examine_all, machines_of
 
     partitions = chosen_partitions(config, named_partition())
     known = [each.full_name(one.name) for each in partitions for one in each.processes()]

@@ -6,16 +6,16 @@ from contextlib import closing
 
 import click
 
-from cluster.machine import system
-from cluster.server.tls import is_node_name
-from exchange.commands import options
-from exchange.commands.options import Failed, cli, config_verb
-from exchange.config.file import Config
-from exchange.output import config_words, joined, program, report
-from exchange.processes import embedding_pid
-from exchange.roll.control import SupervisorLink
-from exchange.supervision import lifecycle
-from gateway.control import Refused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.tls import is_node_name
+from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.commands.options import Failed, cli, config_verb
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import config_words, joined, program, report
+from replicated_exchange.exchange.processes import embedding_pid
+from replicated_exchange.exchange.roll.control import SupervisorLink
+from replicated_exchange.exchange.supervision import lifecycle
+from replicated_exchange.gateway.control import Refused
 
 _POLL_S = 0.05
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 from click.shell_completion import get_completion_class
 
-from exchange.commands.options import cli, verb
+from replicated_exchange.exchange.commands.options import cli, verb
 
 
 @verb(cli, "help", "exchange help market halt")

@@ -10,15 +10,22 @@ from typing import Final
 
 import click
 
-from cluster.machine import system
-from cluster.server.plain_text import plain
-from exchange.commands.options import COUNT, Failed, cli, config_option, named_partition, verb
-from exchange.commands.parameters import selection_argument
-from exchange.config.file import Config
-from exchange.config.partitions import FOLDER_PREFIX
-from exchange.log_reader import LogReader, merged
-from exchange.output import config_words, joined, program
-from exchange.supervision.lifecycle import chosen_partitions
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.exchange.commands.options import (
+    COUNT,
+    Failed,
+    cli,
+    config_option,
+    named_partition,
+    verb,
+)
+from replicated_exchange.exchange.commands.parameters import selection_argument
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.partitions import FOLDER_PREFIX
+from replicated_exchange.exchange.log_reader import LogReader, merged
+from replicated_exchange.exchange.output import config_words, joined, program
+from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
 
 _POLL_S: Final = 0.2
 

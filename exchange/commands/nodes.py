@@ -15,22 +15,22 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from cluster.machine import system
-from cluster.tools import admin
-from exchange.commands.options import EXIT_OK, ExitWith, Failed, named_partition
-from exchange.commands.partition_scope import current_scope
-from exchange.config.file import Config
-from exchange.config.partitions import check_against_node
-from exchange.config.settings import client_tls, node_addresses
-from exchange.output import first_lines, listed, report, say
-from gateway.all_partitions import answers
-from gateway.all_partitions.nodes import AWAY, Partitions, local_number
-from oms.commands import Command
-from oms.events import ChangeProposed, CommandRefused, Event, EventKind
-from oms.operators.outcomes import TaskWatch, answer_to, result_of
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands.options import EXIT_OK, ExitWith, Failed, named_partition
+from replicated_exchange.exchange.commands.partition_scope import current_scope
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.partitions import check_against_node
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.output import first_lines, listed, report, say
+from replicated_exchange.gateway.all_partitions import answers
+from replicated_exchange.gateway.all_partitions.nodes import AWAY, Partitions, local_number
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import ChangeProposed, CommandRefused, Event, EventKind
+from replicated_exchange.oms.operators.outcomes import TaskWatch, answer_to, result_of
 
 if TYPE_CHECKING:
-    from oms.state.replicated_configuration import ReplicatedConfiguration
+    from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
 
 T = TypeVar("T")
 _MANY_ROWS = 50_000
@@ -112,7 +112,7 @@ def held_configuration(
     config: Config, accounts: Iterable[str] = (), *, of_leader: bool = False
 ) -> ReplicatedConfiguration | None:
     """As node_queries.configuration, with the instruments of all partitions concerned."""
-    from exchange.node_queries import configuration, whole_configuration
+    from replicated_exchange.exchange.node_queries import configuration, whole_configuration
 
     if not config.partitions:
         return on_nodes(config, configuration, accounts, of_leader=of_leader)
@@ -222,7 +222,7 @@ async def _give(
 ) -> None:
     """Of a series of one kind, only the last waits for the other partitions, which keep the
     order."""
-    from gateway.all_partitions.commands import give
+    from replicated_exchange.gateway.all_partitions.commands import give
 
     scope = current_scope()
     for command, following in zip(commands, [*commands[1:], None], strict=True):
@@ -234,7 +234,7 @@ async def _give(
 
 
 def _is_same_series(command: Command, following: Command) -> bool:
-    from oms.operators.reach import Reach, reach_of
+    from replicated_exchange.oms.operators.reach import Reach, reach_of
 
     return reach_of(command) == reach_of(following) == Reach.COMMON
 

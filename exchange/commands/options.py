@@ -14,20 +14,20 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from cluster.codec import REASON_LENGTH
-from cluster.machine import system
-from cluster.tools.admin import Unreachable, exchange_of_majority
-from exchange.command_tree import cli as cli  # noqa: PLC0414
-from exchange.commands import partition_scope
-from exchange.commands.parameters import Command, Option, wants_help
-from exchange.config.file import FILE_NAME, Config, load
-from exchange.config.keys import ConfigError
-from exchange.config.partitions import check_against_folder
-from exchange.config.settings import node_addresses
-from exchange.config.text_file import first_line
-from exchange.machine_clock import guard_command
-from exchange.output import LONGEST_LIST, joined, say
-from oms.calendar import Calendar
+from replicated_exchange.cluster.codec import REASON_LENGTH
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools.admin import Unreachable, exchange_of_majority
+from replicated_exchange.exchange.command_tree import cli as cli  # noqa: PLC0414
+from replicated_exchange.exchange.commands import partition_scope
+from replicated_exchange.exchange.commands.parameters import Command, Option, wants_help
+from replicated_exchange.exchange.config.file import FILE_NAME, Config, load
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.partitions import check_against_folder
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.config.text_file import first_line
+from replicated_exchange.exchange.machine_clock import guard_command
+from replicated_exchange.exchange.output import LONGEST_LIST, joined, say
+from replicated_exchange.oms.calendar import Calendar
 
 EXIT_OK = 0
 EXIT_PROBLEM = 1
@@ -160,7 +160,7 @@ def named_partition() -> int | None:
 
 def calendar_from(first_zone: tzinfo, config: Config) -> Calendar:
     """The calendar with the exchange's changes of zone. A command asks for them once."""
-    from exchange.records.own_records import zone_changes
+    from replicated_exchange.exchange.records.own_records import zone_changes
 
     context = click.get_current_context(silent=True)
     known = context.meta if context else {}
@@ -227,7 +227,7 @@ def name_exchange(config: Config) -> None:
 
 
 def _name_partition(config: Config) -> None:
-    from exchange.exchange_ids import configured_exchange, running_exchanges
+    from replicated_exchange.exchange.exchange_ids import configured_exchange, running_exchanges
 
     meant, found = configured_exchange(config), {}
     with contextlib.suppress(Unreachable):  # the verb itself reports unreachable nodes

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import click
 
-from exchange.output import say, warn
-from exchange.partition_remedies import with_partition
+from replicated_exchange.exchange.output import say, warn
+from replicated_exchange.exchange.partition_remedies import with_partition
 
 _KEY: Final = "partition_scope"
 _NEEDS_ONE: Final = {

@@ -8,12 +8,12 @@ from typing import Any
 
 import click
 
-from cluster.errors import NoQuorum, Unreachable
-from exchange.commands.nodes import concerned
-from exchange.commands.options import EXIT_PROBLEM, ExitWith, named_partition
-from exchange.config.file import Config
-from exchange.output import COLLECTED, report, say, tell, wants_json
-from exchange.partition_remedies import with_partition
+from replicated_exchange.cluster.errors import NoQuorum, Unreachable
+from replicated_exchange.exchange.commands.nodes import concerned
+from replicated_exchange.exchange.commands.options import EXIT_PROBLEM, ExitWith, named_partition
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import COLLECTED, report, say, tell, wants_json
+from replicated_exchange.exchange.partition_remedies import with_partition
 
 
 def home_last(config: Config) -> list[Config]:

@@ -8,16 +8,16 @@ from typing import Any, Final
 
 import click
 
-from cluster.errors import Unreachable
-from cluster.machine import system
-from exchange.commands.nodes import act, ask, end_if_waiting, proposals_in
-from exchange.commands.options import Function, confirm, yes_option
-from exchange.config.file import Config
-from exchange.output import LONGEST_LIST, say, warn
-from oms.commands import Command, CommandKind
-from oms.events import Event
-from oms.operators.outcomes import result_of
-from oms.trading.payments import NOTHING_NEW, reference_problem
+from replicated_exchange.cluster.errors import Unreachable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands.nodes import act, ask, end_if_waiting, proposals_in
+from replicated_exchange.exchange.commands.options import Function, confirm, yes_option
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import LONGEST_LIST, say, warn
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.operators.outcomes import result_of
+from replicated_exchange.oms.trading.payments import NOTHING_NEW, reference_problem
 
 _CONFIRMATION_S: Final = 3.0
 _POLL_S: Final = 0.1

@@ -8,21 +8,27 @@ from typing import Any, Final, TypeAlias
 
 import click
 
-from cluster.machine import system
-from cluster.tools import admin
-from cluster.tools.admin import Unreachable
-from exchange.commands.nodes import act_or_fail, concerned, on_nodes
-from exchange.commands.options import Failed, Function, acting_verb, cli, config_verb
-from exchange.commands.parameters import selection_argument
-from exchange.config.file import Config
-from exchange.config.keys import several
-from exchange.config.process_table import FIX
-from exchange.http_client import CONNECT_ERRORS, get_json
-from exchange.node_queries import configuration
-from exchange.output import Table, joined, report, say
-from oms.commands import HOME, AddReferenceData, CommandKind, Provoke
-from oms.events.table import decode
-from oms.faults import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.tools.admin import Unreachable
+from replicated_exchange.exchange.commands.nodes import act_or_fail, concerned, on_nodes
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    Function,
+    acting_verb,
+    cli,
+    config_verb,
+)
+from replicated_exchange.exchange.commands.parameters import selection_argument
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import several
+from replicated_exchange.exchange.config.process_table import FIX
+from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json
+from replicated_exchange.exchange.node_queries import configuration
+from replicated_exchange.exchange.output import Table, joined, report, say
+from replicated_exchange.oms.commands import HOME, AddReferenceData, CommandKind, Provoke
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.faults import (
     COUNT_MAX,
     COUNTERPARTY,
     COUNTERPARTY_SESSION,
@@ -34,8 +40,8 @@ from oms.faults import (
     FaultName,
     fault_problem,
 )
-from oms.state.reference_data import HIGHEST_QUANTITY
-from protocols.fix_dictionary import FIX50SP2
+from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY
+from replicated_exchange.protocols.fix_dictionary import FIX50SP2
 
 Row: TypeAlias = dict[str, Any]
 

@@ -12,28 +12,35 @@ from typing import Any, Final
 
 import click
 
-from cluster.machine import system
-from cluster.server.tls import is_node_name
-from cluster.settings import Address
-from exchange.commands import options
-from exchange.commands.options import EXIT_USAGE, ExitWith, Failed, cli, config_option, verb
-from exchange.config.file import FILE_NAME, Config
-from exchange.config.keys import several
-from exchange.config.process_table import NODE, OUCH, PROCESSES, ProcessKind
-from exchange.config.sections import Addresses
-from exchange.config.simulated_traders import users_at
-from exchange.config.warnings import warnings
-from exchange.exchange_ids import learn_nodes
-from exchange.output import config_words, program, say
-from exchange.processes import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.tls import is_node_name
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.commands.options import (
+    EXIT_USAGE,
+    ExitWith,
+    Failed,
+    cli,
+    config_option,
+    verb,
+)
+from replicated_exchange.exchange.config.file import FILE_NAME, Config
+from replicated_exchange.exchange.config.keys import several
+from replicated_exchange.exchange.config.process_table import NODE, OUCH, PROCESSES, ProcessKind
+from replicated_exchange.exchange.config.sections import Addresses
+from replicated_exchange.exchange.config.simulated_traders import users_at
+from replicated_exchange.exchange.config.warnings import warnings
+from replicated_exchange.exchange.exchange_ids import learn_nodes
+from replicated_exchange.exchange.output import config_words, program, say
+from replicated_exchange.exchange.processes import (
     check_data_dir,
     command_line,
     end_with_parent,
     find_process,
     running_pid,
 )
-from exchange.traders_status import guard_of
-from exchange.tuning import environment_of
+from replicated_exchange.exchange.traders_status import guard_of
+from replicated_exchange.exchange.tuning import environment_of
 
 _ASKS_AFTER_NS: Final = 90 * 86_400 * 10**9
 _supervised_option = click.option("--supervised", type=int, default=None, hidden=True)
@@ -93,9 +100,9 @@ def up(
     With [sites] it runs the processes of sites.here. While the other site takes the orders, it
     reports "standby" and waits.
     """
-    from exchange.supervision import announcements, lifecycle
-    from exchange.supervision.partitions import PartitionedSupervisor
-    from exchange.supervision.supervisor import Supervisor
+    from replicated_exchange.exchange.supervision import announcements, lifecycle
+    from replicated_exchange.exchange.supervision.partitions import PartitionedSupervisor
+    from replicated_exchange.exchange.supervision.supervisor import Supervisor
 
     if supervised is not None:
         end_with_parent(supervised)
@@ -159,8 +166,8 @@ def up(
 
 def _check_time(partitions: list[Config], *, may_ask: bool) -> None:
     """An unattended start always continues, because the time may really have passed."""
-    from cluster.clock import about_long_stop
-    from exchange.long_stop import long_stop_ns
+    from replicated_exchange.cluster.clock import about_long_stop
+    from replicated_exchange.exchange.long_stop import long_stop_ns
 
     if passed_ns := long_stop_ns(
         [one for each in partitions for one in each.data_dir.glob("node-*")]
@@ -185,7 +192,7 @@ def _other_base_port(config: Config) -> int:
 
 def _check_ports(config: Config) -> None:
     """Name the taken ports once, before many processes each report theirs."""
-    from exchange.doctor.ports import first_holder, taken_ports
+    from replicated_exchange.exchange.doctor.ports import first_holder, taken_ports
 
     if taken := taken_ports(config):
         shift = f"base_port = {_other_base_port(config)}"
@@ -200,7 +207,7 @@ def _check_ports(config: Config) -> None:
 
 
 def _start_detached(config: Config, flags: list[str], timeout_s: int) -> dict[str, Any]:
-    from exchange.supervision import detached
+    from replicated_exchange.exchange.supervision import detached
 
     logs, down = (f"`{program()} {word}{config_words(config)}`" for word in ("logs", "down"))
     try:
@@ -254,7 +261,7 @@ def _add_process(kind: ProcessKind) -> None:
     @config_option
     @_supervised_option
     def run(config: Config, supervised: int | None, number: int = 1, spare: bool = False) -> int:
-        from exchange.wiring.running import run_process
+        from replicated_exchange.exchange.wiring.running import run_process
 
         if kind is NODE and number not in config.node_ids:
             config = learn_nodes(config, number)
@@ -287,7 +294,7 @@ for each in PROCESSES:
 @click.option("--timeout", "timeout_s", type=float, default=2.0, show_default=True)
 def healthcheck(url: str, timeout_s: float) -> None:
     """Exit 0 when URL answers with status 200, else 1."""
-    from exchange.healthcheck import check
+    from replicated_exchange.exchange.healthcheck import check
 
     try:
         click.echo(check(url, timeout_s))

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from cluster.machine import system
-from cluster.settings import Durability
-from cluster.tools import topology
-from cluster.tools.admin import NoQuorum, Unreachable, state_hash
-from exchange.bug_status import bug_warnings, internal_errors
-from exchange.commands.options import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Durability
+from replicated_exchange.cluster.tools import topology
+from replicated_exchange.cluster.tools.admin import NoQuorum, Unreachable, state_hash
+from replicated_exchange.exchange.bug_status import bug_warnings, internal_errors
+from replicated_exchange.exchange.commands.options import (
     EXIT_NO_QUORUM,
     EXIT_OK,
     EXIT_UNREACHABLE,
@@ -18,27 +18,32 @@ from exchange.commands.options import (
     config_verb,
     named_partition,
 )
-from exchange.config.differences import zone_warning
-from exchange.config.file import Config, is_loopback
-from exchange.config.keys import ConfigError
-from exchange.config.partitions import check_against_node
-from exchange.config.settings import client_tls, node_addresses
-from exchange.failed_nodes import IF_ALL_STOP, failure_lines
-from exchange.http_client import aliases_in, leader_of, node_statuses, without_aliases
-from exchange.output import Table, joined, report
-from exchange.pair_status import pair_lines, pair_statuses
-from exchange.partition_remedies import with_partition
-from exchange.records.posttrade_status import (
+from replicated_exchange.exchange.config.differences import zone_warning
+from replicated_exchange.exchange.config.file import Config, is_loopback
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.partitions import check_against_node
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.failed_nodes import IF_ALL_STOP, failure_lines
+from replicated_exchange.exchange.http_client import (
+    aliases_in,
+    leader_of,
+    node_statuses,
+    without_aliases,
+)
+from replicated_exchange.exchange.output import Table, joined, report
+from replicated_exchange.exchange.pair_status import pair_lines, pair_statuses
+from replicated_exchange.exchange.partition_remedies import with_partition
+from replicated_exchange.exchange.records.posttrade_status import (
     hold_warnings,
     only_copy,
     post_trade_lines,
     post_trade_status,
 )
-from exchange.relay_status import relay_statuses
-from exchange.supervision.lifecycle import chosen_partitions
-from exchange.traders_status import read_status, status_line
-from gateway.relay.problems import relay_problems
-from oms.commands.partitions import HOME
+from replicated_exchange.exchange.relay_status import relay_statuses
+from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
+from replicated_exchange.exchange.traders_status import read_status, status_line
+from replicated_exchange.gateway.relay.problems import relay_problems
+from replicated_exchange.oms.commands.partitions import HOME
 
 STATUS_HASH = 10  # what fits into 80 columns
 _AWAY = (
@@ -153,7 +158,7 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
     facts["internal_errors"] = system.run(internal_errors(config)) if answering else []
     lines += bug_warnings(facts["internal_errors"])
     if config.sites.of_nodes and answering:
-        from exchange.site_files import compare_sites
+        from replicated_exchange.exchange.site_files import compare_sites
 
         files = system.run(compare_sites(config))
         facts["differing_keys"] = None if files.unknown else files.keys

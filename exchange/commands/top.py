@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from cluster.machine import system
-from cluster.machine.extras import missing_extra
-from exchange.commands.dates import local_calendar
-from exchange.commands.options import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.extras import missing_extra
+from replicated_exchange.exchange.commands.dates import local_calendar
+from replicated_exchange.exchange.commands.options import (
     EXIT_BUG,
     EXIT_NO_QUORUM,
     EXIT_OK,
@@ -30,13 +30,13 @@ from exchange.commands.options import (
     config_verb,
     named_partition,
 )
-from exchange.config.file import Config
-from exchange.output import print_json, wants_json
-from exchange.supervision.lifecycle import chosen_partitions
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import print_json, wants_json
+from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
 
 if TYPE_CHECKING:
-    from exchange.top.monitor import Monitor
-    from exchange.top.partitions import PartitionedMonitor
+    from replicated_exchange.exchange.top.monitor import Monitor
+    from replicated_exchange.exchange.top.partitions import PartitionedMonitor
 
 _DEPTH = 10
 _WIDTH = 100
@@ -60,7 +60,8 @@ def top(config: Config, symbol: str | None, interval: float, once: bool) -> int:
     """
     if not interval >= 0:  # click takes "nan" for a number in the range
         raise click.UsageError("--interval must be a number from 0.5 to 5")
-    logging.getLogger("cluster").addHandler(logging.NullHandler())  # the screen has the problems
+    # The screen has the problems.
+    logging.getLogger("replicated_exchange.cluster").addHandler(logging.NullHandler())
     if once:
         return system.run(_print_once(config, local_calendar(config).zone, symbol, interval))
     if wants_json():
@@ -71,8 +72,8 @@ def top(config: Config, symbol: str | None, interval: float, once: bool) -> int:
 
 
 def _monitor(config: Config) -> Monitor | PartitionedMonitor:
-    from exchange.top.monitor import Monitor
-    from exchange.top.partitions import PartitionedMonitor
+    from replicated_exchange.exchange.top.monitor import Monitor
+    from replicated_exchange.exchange.top.partitions import PartitionedMonitor
 
     partitions = chosen_partitions(config, named_partition())
     return PartitionedMonitor(partitions) if config.partitions else Monitor(config)
@@ -80,7 +81,7 @@ def _monitor(config: Config) -> Monitor | PartitionedMonitor:
 
 async def _show(config: Config, zone: tzinfo, symbol: str | None, interval_s: float) -> int:
     try:
-        from exchange.top.screen import Top
+        from replicated_exchange.exchange.top.screen import Top
     except ImportError as error:
         sentence = missing_extra("without --once, this command", "top")
         raise ExitWith(EXIT_USAGE, sentence) from error
@@ -108,7 +109,7 @@ def _end_with_the_terminal() -> None:
 async def _print_once(config: Config, zone: tzinfo, symbol: str | None, interval_s: float) -> int:
     from rich.console import Console
 
-    from exchange.top import panels
+    from replicated_exchange.exchange.top import panels
 
     async with _monitor(config) as monitor:
         if symbol is not None:

@@ -8,9 +8,9 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
-from cluster.settings import Text
-from exchange.config import keys
-from exchange.config.keys import ConfigError, Kind, matching
+from replicated_exchange.cluster.settings import Text
+from replicated_exchange.exchange.config import keys
+from replicated_exchange.exchange.config.keys import ConfigError, Kind, matching
 
 BUCKET_URL: Final = Kind(
     matching(r"|s3://[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](/[A-Za-z0-9._-]+)*/?"),

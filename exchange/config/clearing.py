@@ -9,12 +9,23 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import Annotated, Any, Final, TypeAlias
 
-from exchange.config.csv_dates import readings_of
-from exchange.config.keys import NAMES, SYMBOL, ConfigError, Kind, list_of, toml_text
-from exchange.config.trading_day import read_date
-from oms.commands.clearing import ExpectLedger, SetClearingMember, SetClearingRules
-from oms.commands.kinds import Command, CommandKind
-from oms.settlement_dates import (
+from replicated_exchange.exchange.config.csv_dates import readings_of
+from replicated_exchange.exchange.config.keys import (
+    NAMES,
+    SYMBOL,
+    ConfigError,
+    Kind,
+    list_of,
+    toml_text,
+)
+from replicated_exchange.exchange.config.trading_day import read_date
+from replicated_exchange.oms.commands.clearing import (
+    ExpectLedger,
+    SetClearingMember,
+    SetClearingRules,
+)
+from replicated_exchange.oms.commands.kinds import Command, CommandKind
+from replicated_exchange.oms.settlement_dates import (
     DEFAULT_CYCLE,
     DEFAULT_PENALTY_PPM,
     HIGHEST_PENALTY_PPM,

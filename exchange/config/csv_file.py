@@ -18,15 +18,15 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from exchange.config.csv_columns import (
+from replicated_exchange.exchange.config.csv_columns import (
     HeaderError,
     candidates,
     chosen_columns,
     places_of_keys,
     spelled,
 )
-from exchange.config.csv_numbers import Notation, Number, Unit, number_in
-from exchange.config.keys import (
+from replicated_exchange.exchange.config.csv_numbers import Notation, Number, Unit, number_in
+from replicated_exchange.exchange.config.keys import (
     AMOUNT,
     FLAG,
     PRICE,
@@ -37,7 +37,7 @@ from exchange.config.keys import (
     matching,
     several,
 )
-from exchange.config.text_file import read_text_file
+from replicated_exchange.exchange.config.text_file import read_text_file
 
 Member: TypeAlias = tuple[str, Any]
 """The place of a line, and its table as exchange.toml would have it."""

@@ -6,14 +6,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
-from exchange.config.keys import ConfigError, keys_of, several
-from exchange.config.members import (
+from replicated_exchange.exchange.config.keys import ConfigError, keys_of, several
+from replicated_exchange.exchange.config.members import (
     DEFAULT_SYMBOLS,
     LARGEST_VALUE,
     AccountSection,
     InstrumentSection,
 )
-from oms.price import format_exactly
+from replicated_exchange.oms.price import format_exactly
 
 Tables: TypeAlias = Mapping[str, Mapping[str, Any]]
 """The keys that the file gives each member, by the member's name."""

@@ -11,17 +11,17 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
-from exchange.config.fair_access import other_rules, rule_text
-from exchange.config.file import FILE_NAME, Config, reference_data
-from exchange.config.keys import several
-from exchange.config.protection import KEY_OF_RULE, protection_command
-from exchange.config.routing import routing_command
-from exchange.config.simulated_traders import SESSIONS
-from oms.price import format_exactly, format_price
-from oms.state.price_protection_rules import InstrumentProtection
-from oms.state.replicated_configuration import ReplicatedConfiguration
-from oms.state.signups import SignupMode, SignupRules
-from oms.state.users import web_session
+from replicated_exchange.exchange.config.fair_access import other_rules, rule_text
+from replicated_exchange.exchange.config.file import FILE_NAME, Config, reference_data
+from replicated_exchange.exchange.config.keys import several
+from replicated_exchange.exchange.config.protection import KEY_OF_RULE, protection_command
+from replicated_exchange.exchange.config.routing import routing_command
+from replicated_exchange.exchange.config.simulated_traders import SESSIONS
+from replicated_exchange.oms.price import format_exactly, format_price
+from replicated_exchange.oms.state.price_protection_rules import InstrumentProtection
+from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
+from replicated_exchange.oms.state.signups import SignupMode, SignupRules
+from replicated_exchange.oms.state.users import web_session
 
 DIFFERS: Final = f"{FILE_NAME} differs from the configuration in the cluster"
 OLD_IN_FILE: Final = (

@@ -12,11 +12,17 @@ from collections.abc import Collection, Iterator
 from ipaddress import IPv4Network, IPv6Network, collapse_addresses
 from typing import Final, NamedTuple
 
-from cluster.server.tls import is_open_to_others
-from cluster.settings import Address
-from exchange.config.file import ALL_WEB_SESSIONS, LISTS, TABLES, Config, is_loopback
-from exchange.config.keys import ConfigError, keys_of, several
-from exchange.config.process_table import (
+from replicated_exchange.cluster.server.tls import is_open_to_others
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.file import (
+    ALL_WEB_SESSIONS,
+    LISTS,
+    TABLES,
+    Config,
+    is_loopback,
+)
+from replicated_exchange.exchange.config.keys import ConfigError, keys_of, several
+from replicated_exchange.exchange.config.process_table import (
     FIX_MARKET_DATA,
     MARKET_DATA,
     OPERATIONS,
@@ -24,10 +30,10 @@ from exchange.config.process_table import (
     OUCH,
     Process,
 )
-from exchange.config.settings import clients_of, listener_tls, tls_settings
-from gateway.fix.session_layer.settings import FixClientSettings
-from gateway.ouch.settings import OuchUserSettings
-from protocols.soupbintcp import normalized_credential
+from replicated_exchange.exchange.config.settings import clients_of, listener_tls, tls_settings
+from replicated_exchange.gateway.fix.session_layer.settings import FixClientSettings
+from replicated_exchange.gateway.ouch.settings import OuchUserSettings
+from replicated_exchange.protocols.soupbintcp import normalized_credential
 
 _BETWEEN_PROCESSES: Final = ("node_raft", "node_client", "witness")
 _WITHOUT_ORDERS: Final = (MARKET_DATA, FIX_MARKET_DATA, OPERATIONS)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from exchange.config.keys import ConfigError
-from exchange.config.members import InstrumentSection
-from oms.state.fair_access import AccessRule
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.members import InstrumentSection
+from replicated_exchange.oms.state.fair_access import AccessRule
 
 
 def access_rules(instruments: Iterable[InstrumentSection]) -> tuple[AccessRule, ...]:

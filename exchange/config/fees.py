@@ -9,8 +9,8 @@ from typing import Annotated, Any, Final, TypeAlias
 
 from msgspec import Meta
 
-from exchange.config.keys import NAMES, ConfigError, Kind, matching
-from oms.accounts.fee_rates import (
+from replicated_exchange.exchange.config.keys import NAMES, ConfigError, Kind, matching
+from replicated_exchange.oms.accounts.fee_rates import (
     ACCOUNTS_TOGETHER,
     LIQUIDITIES,
     TIER_NAME,
@@ -19,8 +19,8 @@ from oms.accounts.fee_rates import (
     parse_rate,
     row_problem,
 )
-from oms.commands.fees import SetFees
-from oms.commands.kinds import CommandKind
+from replicated_exchange.oms.commands.fees import SetFees
+from replicated_exchange.oms.commands.kinds import CommandKind
 
 Rates: TypeAlias = tuple[tuple[str, Rate], ...]
 """Names of LIQUIDITIES with their rates."""

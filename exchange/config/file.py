@@ -22,32 +22,42 @@ from typing import Annotated, Any, Final, TypeAlias, TypeVar
 
 from msgspec import Meta
 
-from cluster.access import EVERYBODY
-from cluster.codec import MAX_OWNERS
-from cluster.directory import read_copy, read_learned
-from cluster.identity import listed
-from cluster.membership import Membership
-from cluster.settings import NO_KEY, Address
-from exchange.config import keys, location, members, sections
-from exchange.config.archive import ArchiveSection, check_archive
-from exchange.config.clearing import ClearingSection, check_clearing
-from exchange.config.csv_file import COLUMN_OPTION, Warn, read_csv_members
-from exchange.config.defaults import Tables, account_warnings, instrument_warnings
-from exchange.config.fair_access import check_access_rules
-from exchange.config.fees import FeeSection, check_fees
-from exchange.config.kafka import Kafka, check_kafka
-from exchange.config.keys import HIGHEST_PORT, ConfigError, keys_of, several, toml_text
-from exchange.config.kyc import KycSection
-from exchange.config.login import Login, RateClassSection, check_login
-from exchange.config.notifications import Notifications, check_notifications
-from exchange.config.partitions import (
+from replicated_exchange.cluster.access import EVERYBODY
+from replicated_exchange.cluster.codec import MAX_OWNERS
+from replicated_exchange.cluster.directory import read_copy, read_learned
+from replicated_exchange.cluster.identity import listed
+from replicated_exchange.cluster.membership import Membership
+from replicated_exchange.cluster.settings import NO_KEY, Address
+from replicated_exchange.exchange.config import keys, location, members, sections
+from replicated_exchange.exchange.config.archive import ArchiveSection, check_archive
+from replicated_exchange.exchange.config.clearing import ClearingSection, check_clearing
+from replicated_exchange.exchange.config.csv_file import COLUMN_OPTION, Warn, read_csv_members
+from replicated_exchange.exchange.config.defaults import (
+    Tables,
+    account_warnings,
+    instrument_warnings,
+)
+from replicated_exchange.exchange.config.fair_access import check_access_rules
+from replicated_exchange.exchange.config.fees import FeeSection, check_fees
+from replicated_exchange.exchange.config.kafka import Kafka, check_kafka
+from replicated_exchange.exchange.config.keys import (
+    HIGHEST_PORT,
+    ConfigError,
+    keys_of,
+    several,
+    toml_text,
+)
+from replicated_exchange.exchange.config.kyc import KycSection
+from replicated_exchange.exchange.config.login import Login, RateClassSection, check_login
+from replicated_exchange.exchange.config.notifications import Notifications, check_notifications
+from replicated_exchange.exchange.config.partitions import (
     FOLDER_PREFIX,
     PartitionSection,
     check_partitions,
     own_values,
     partition_of,
 )
-from exchange.config.process_table import (
+from replicated_exchange.exchange.config.process_table import (
     DROP_COPY,
     FIX,
     LISTENERS,
@@ -59,29 +69,29 @@ from exchange.config.process_table import (
     Process,
     ProcessKind,
 )
-from exchange.config.protection import Protection, check_protection
-from exchange.config.risk import Operators, Risk, check_margin
-from exchange.config.routing import RoutingSection, VenueSection, check_routing
-from exchange.config.sections import Addresses
-from exchange.config.signup import SignupSection, check_signup
-from exchange.config.sites import Sites, check_sites
-from exchange.config.text_file import read_text_file, toml_problem
-from exchange.config.trading_day import TradingDaySection, check_trading_day
-from exchange.config.tuning import Tuning, check_tuning
-from exchange.data_files import SPARE_RECORDS
-from gateway.fix.session_layer.settings import FixSessionSettings
-from gateway.http.access_files import AccessLogSettings
-from gateway.ouch.settings import OuchUserSettings
-from marketdata.settings import unicast_lines
-from oms.events import users
-from oms.state.reference_data import (
+from replicated_exchange.exchange.config.protection import Protection, check_protection
+from replicated_exchange.exchange.config.risk import Operators, Risk, check_margin
+from replicated_exchange.exchange.config.routing import RoutingSection, VenueSection, check_routing
+from replicated_exchange.exchange.config.sections import Addresses
+from replicated_exchange.exchange.config.signup import SignupSection, check_signup
+from replicated_exchange.exchange.config.sites import Sites, check_sites
+from replicated_exchange.exchange.config.text_file import read_text_file, toml_problem
+from replicated_exchange.exchange.config.trading_day import TradingDaySection, check_trading_day
+from replicated_exchange.exchange.config.tuning import Tuning, check_tuning
+from replicated_exchange.exchange.data_files import SPARE_RECORDS
+from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
+from replicated_exchange.gateway.http.access_files import AccessLogSettings
+from replicated_exchange.gateway.ouch.settings import OuchUserSettings
+from replicated_exchange.marketdata.settings import unicast_lines
+from replicated_exchange.oms.events import users
+from replicated_exchange.oms.state.reference_data import (
     HIGHEST_STOCK_LOCATE,
     Account,
     Instrument,
     SessionDefinition,
     reference_data_problems,
 )
-from oms.state.users import web_session
+from replicated_exchange.oms.state.users import web_session
 
 ALL_WEB_SESSIONS: Final = web_session(EVERYBODY)
 FILE_NAME: Final = location.FILE_NAME

@@ -8,12 +8,17 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.settings import Address
-from exchange.config.file import Config, resolved
-from exchange.config.keys import ConfigError
-from exchange.config.partitions import PartitionSection, Ports, table_text, usual_ports
-from exchange.config.sections import Addresses
-from oms.commands.partitions import HOME, PARTITIONS_MAX
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.file import Config, resolved
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.partitions import (
+    PartitionSection,
+    Ports,
+    table_text,
+    usual_ports,
+)
+from replicated_exchange.exchange.config.sections import Addresses
+from replicated_exchange.oms.commands.partitions import HOME, PARTITIONS_MAX
 
 _TRIES: Final = 20
 _STEP: Final = 100 * PARTITIONS_MAX

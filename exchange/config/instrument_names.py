@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from exchange.config.file import Config
-from oms.commands.identifiers import SetIdentifiers
-from oms.commands.kinds import CommandKind
-from oms.identifiers import ROWS_MAX
-from oms.settlement_dates import FIRST_DATE
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.oms.commands.identifiers import SetIdentifiers
+from replicated_exchange.oms.commands.kinds import CommandKind
+from replicated_exchange.oms.identifiers import ROWS_MAX
+from replicated_exchange.oms.settlement_dates import FIRST_DATE
 
 FROM_THE_START: Final = FIRST_DATE
 """The date of an instrument's first name from the file, so that exports of all days have it."""

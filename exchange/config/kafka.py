@@ -8,8 +8,8 @@ from typing import Annotated, Any, Final
 
 from msgspec import Meta
 
-from exchange.config import keys
-from exchange.config.keys import ConfigError, Kind, list_of, matching
+from replicated_exchange.exchange.config import keys
+from replicated_exchange.exchange.config.keys import ConfigError, Kind, list_of, matching
 
 _MECHANISMS: Final = ("", "plain", "scram-sha-256", "scram-sha-512")
 

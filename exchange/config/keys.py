@@ -24,11 +24,11 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from msgspec import Meta
 
-from cluster.identity import ID_LENGTH_MAX
-from cluster.server.admission.passwords import PasswordHash
-from cluster.settings import BY_NAME, CASELESS, NO_KEY, SECRET, Address, Text
-from oms.price import HIGHEST_PRICE, format_price, parse_amount, parse_price
-from oms.state.reference_data import LONGEST_SYMBOL, is_symbol
+from replicated_exchange.cluster.identity import ID_LENGTH_MAX
+from replicated_exchange.cluster.server.admission.passwords import PasswordHash
+from replicated_exchange.cluster.settings import BY_NAME, CASELESS, NO_KEY, SECRET, Address, Text
+from replicated_exchange.oms.price import HIGHEST_PRICE, format_price, parse_amount, parse_price
+from replicated_exchange.oms.state.reference_data import LONGEST_SYMBOL, is_symbol
 
 HIGHEST_PORT: Final = 65_535
 FEED_RECEIVERS_MAX: Final = 32

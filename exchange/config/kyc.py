@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Final
 
-from exchange.config.keys import PATH, Kind, list_of, toml_text
-from oms.commands.kinds import Command, CommandKind
-from oms.commands.kyc import SetKycRules, SetKycStates
-from oms.events.kyc import ROWS_MAX, KycState
+from replicated_exchange.exchange.config.keys import PATH, Kind, list_of, toml_text
+from replicated_exchange.oms.commands.kinds import Command, CommandKind
+from replicated_exchange.oms.commands.kyc import SetKycRules, SetKycStates
+from replicated_exchange.oms.events.kyc import ROWS_MAX, KycState
 
 _FOLDERS: Final = Kind(
     list_of(PATH.read, most=8),

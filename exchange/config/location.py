@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 from typing import Final
 
-from exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.keys import ConfigError
 
 FILE_NAME: Final = "exchange.toml"
 

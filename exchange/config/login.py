@@ -10,9 +10,9 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from cluster.server.known_hosts import is_protected
-from cluster.settings import Text
-from exchange.config.keys import (
+from replicated_exchange.cluster.server.known_hosts import is_protected
+from replicated_exchange.cluster.settings import Text
+from replicated_exchange.exchange.config.keys import (
     AMOUNT,
     ConfigError,
     Kind,
@@ -22,10 +22,10 @@ from exchange.config.keys import (
     or_nothing,
     toml_text,
 )
-from gateway.login.settings import LoginSettings
-from gateway.web.settings import RateClass
-from oms.events.users import UserRole
-from oms.state.users import LONGEST_SUBJECT, RATE_CLASS
+from replicated_exchange.gateway.login.settings import LoginSettings
+from replicated_exchange.gateway.web.settings import RateClass
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.state.users import LONGEST_SUBJECT, RATE_CLASS
 
 
 def _roles(*roles: UserRole) -> Kind:

@@ -11,12 +11,16 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from cluster.settings import BY_NAME, NO_KEY, Text
-from exchange.config.keys import AMOUNT, LABEL, NAMES, PRICE, SYMBOL, units_of
-from gateway.fix.session_layer.settings import FixClientSettings, FixSessionSettings, FixVersion
-from gateway.ouch.settings import OuchUserSettings
-from gateway.settings import ACCOUNT
-from oms.accounts.limits import AccountType
+from replicated_exchange.cluster.settings import BY_NAME, NO_KEY, Text
+from replicated_exchange.exchange.config.keys import AMOUNT, LABEL, NAMES, PRICE, SYMBOL, units_of
+from replicated_exchange.gateway.fix.session_layer.settings import (
+    FixClientSettings,
+    FixSessionSettings,
+    FixVersion,
+)
+from replicated_exchange.gateway.ouch.settings import OuchUserSettings
+from replicated_exchange.gateway.settings import ACCOUNT
+from replicated_exchange.oms.accounts.limits import AccountType
 
 LARGEST_QUANTITY = 999_999
 LARGEST_VALUE = 10**15

@@ -5,19 +5,19 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from exchange.config.keys import ConfigError, Kind, list_of, matching
-from posttrade.notifications.settings import MailSecurity, NotificationSettings
+from replicated_exchange.exchange.config.keys import ConfigError, Kind, list_of, matching
+from replicated_exchange.posttrade.notifications.settings import MailSecurity, NotificationSettings
 
 
 def _host(text: str) -> str:
-    from posttrade.notifications.targets import rule_of  # noqa: PLC0415
+    from replicated_exchange.posttrade.notifications.targets import rule_of  # noqa: PLC0415
 
     rule_of(text)
     return text
 
 
 def _sender(text: str) -> str:
-    from posttrade.notifications.targets import checked_mail_address  # noqa: PLC0415
+    from replicated_exchange.posttrade.notifications.targets import checked_mail_address  # noqa: PLC0415
 
     return text and checked_mail_address(text)
 

@@ -13,14 +13,14 @@ from typing import Annotated, Any, Final, TypeAlias
 
 from msgspec import Meta
 
-from cluster.identity import ID_LENGTH_MAX
-from cluster.settings import Address
-from exchange.config import keys
-from exchange.config.keys import ConfigError, Kind, keys_of, toml_text
-from exchange.config.process_table import PROCESSES, UNICAST_FEED
-from exchange.config.sections import Addresses
-from marketdata.settings import LOOPBACK
-from oms.commands.partitions import HOME, PARTITIONS_MAX
+from replicated_exchange.cluster.identity import ID_LENGTH_MAX
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config import keys
+from replicated_exchange.exchange.config.keys import ConfigError, Kind, keys_of, toml_text
+from replicated_exchange.exchange.config.process_table import PROCESSES, UNICAST_FEED
+from replicated_exchange.exchange.config.sections import Addresses
+from replicated_exchange.marketdata.settings import LOOPBACK
+from replicated_exchange.oms.commands.partitions import HOME, PARTITIONS_MAX
 
 Ports: TypeAlias = tuple[tuple[str, Any], ...]
 """Keys of [addresses] with their values."""

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from cluster.access import Role
-from cluster.server.tls import WITNESS_NAME, client_name, node_name
-from cluster.settings import Address
+from replicated_exchange.cluster.access import Role
+from replicated_exchange.cluster.server.tls import WITNESS_NAME, client_name, node_name
+from replicated_exchange.cluster.settings import Address
 
 
 class ProcessKind(NamedTuple):
@@ -118,7 +118,7 @@ NODE: Final = ProcessKind(
     verb="node",
     title="a node",
     task="log, matching engine, feed line",
-    service="exchange.wiring.services:node",
+    service="replicated_exchange.exchange.wiring.services:node",
     ports=("node_raft", "node_client", "node_http"),
     is_always_numbered=True,
 )
@@ -126,7 +126,7 @@ FIX: Final = ProcessKind(
     verb="gateway fix",
     title="a FIX gateway",
     task="order entry over FIX 4.2, 4.4 and 5.0 SP2",
-    service="exchange.wiring.services:fix_gateway",
+    service="replicated_exchange.exchange.wiring.services:fix_gateway",
     ports=("fix", "fix_http"),
     client_id="fix.gateway_id",
     listener="fix.tls_",
@@ -138,7 +138,7 @@ OUCH: Final = ProcessKind(
     verb="gateway ouch",
     title="an OUCH gateway",
     task="order entry over OUCH 5.0 and SoupBinTCP",
-    service="exchange.wiring.services:ouch_gateway",
+    service="replicated_exchange.exchange.wiring.services:ouch_gateway",
     ports=("ouch", "ouch_http"),
     client_id="ouch.gateway_id",
     listener="ouch.tls_",
@@ -150,7 +150,7 @@ WEB: Final = ProcessKind(
     verb="gateway web",
     title="a web gateway",
     task="REST, WebSocket and the page",
-    service="exchange.wiring.services:web_gateway",
+    service="replicated_exchange.exchange.wiring.services:web_gateway",
     ports=("web", "web_http"),
     client_id="web.gateway_id",
     role=Role.WEB,
@@ -163,7 +163,7 @@ DROP_COPY: Final = ProcessKind(
     verb="gateway drop-copy",
     title="the drop copy gateway",
     task="FIX sessions that read the reports of others",
-    service="exchange.wiring.services:drop_copy_gateway",
+    service="replicated_exchange.exchange.wiring.services:drop_copy_gateway",
     ports=("drop_copy", "drop_copy_http"),
     client_id="fix.drop_copy_id",
     role=Role.READER,
@@ -176,7 +176,7 @@ MARKET_DATA: Final = ProcessKind(
     verb="marketdata",
     title="the market-data process",
     task="ITCH in, books over HTTP out",
-    service="exchange.wiring.services:market_data",
+    service="replicated_exchange.exchange.wiring.services:market_data",
     ports=("glimpse", "marketdata_http"),
     client_id="marketdata.client_id",
     role=Role.READER,
@@ -190,7 +190,7 @@ FIX_MARKET_DATA: Final = ProcessKind(
     verb="gateway market-data",
     title="a market-data gateway",
     task="subscriptions to books and trades over FIX",
-    service="exchange.wiring.services:market_data_gateway",
+    service="replicated_exchange.exchange.wiring.services:market_data_gateway",
     ports=("fix_market_data", "fix_market_data_http"),
     client_id="fix.market_data_id",
     role=Role.READER,
@@ -202,7 +202,7 @@ ROUTER: Final = ProcessKind(
     verb="gateway router",
     title="the router",
     task="prices and orders at other venues",
-    service="exchange.wiring.services:router",
+    service="replicated_exchange.exchange.wiring.services:router",
     ports=("router_http",),
     client_id="routing.client_id",
 )
@@ -210,7 +210,7 @@ RELAY: Final = ProcessKind(
     verb="relay",
     title="a relay",
     task="cash, common data and stops from the other partitions",
-    service="exchange.wiring.services:relay",
+    service="replicated_exchange.exchange.wiring.services:relay",
     ports=("relay",),
     client_id="cluster.relay_id",
 )
@@ -218,7 +218,7 @@ OPERATIONS: Final = ProcessKind(
     verb="operations",
     title="the operations page",
     task="status, halts, kill switch",
-    service="exchange.wiring.services:operations",
+    service="replicated_exchange.exchange.wiring.services:operations",
     ports=("operations",),
     client_id="operations.client_id",
     role=Role.PAGE,
@@ -229,7 +229,7 @@ POST_TRADE: Final = ProcessKind(
     verb="posttrade",
     title="the post-trade process",
     task="the records of orders and trades",
-    service="exchange.wiring.services:post_trade",
+    service="replicated_exchange.exchange.wiring.services:post_trade",
     ports=("posttrade",),
     client_id="posttrade.client_id",
     optional_ports=("posttrade_web",),
@@ -241,7 +241,7 @@ WITNESS: Final = ProcessKind(
     verb="witness",
     title="the witness",
     task="leases, so that only one of two sites takes orders",
-    service="exchange.wiring.services:witness",
+    service="replicated_exchange.exchange.wiring.services:witness",
     ports=("witness", "witness_http"),
 )
 PROCESSES: Final = (

@@ -8,11 +8,11 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
-from exchange.config.keys import ConfigError
-from exchange.config.members import InstrumentSection
-from oms.commands.kinds import CommandKind
-from oms.commands.market import SetProtection
-from oms.state.price_protection_rules import (
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.members import InstrumentSection
+from replicated_exchange.oms.commands.kinds import CommandKind
+from replicated_exchange.oms.commands.market import SetProtection
+from replicated_exchange.oms.state.price_protection_rules import (
     NO_PROTECTION,
     SECOND_NS,
     InstrumentProtection,

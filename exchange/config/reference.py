@@ -10,9 +10,15 @@ import textwrap
 import tomllib
 from typing import Any, Final
 
-from exchange.config import keys
-from exchange.config.file import CSV_LISTS, LISTS, SAMPLE_CLIENTS, TABLES, Config
-from exchange.config.keys import Key, Kind, keys_of
+from replicated_exchange.exchange.config import keys
+from replicated_exchange.exchange.config.file import (
+    CSV_LISTS,
+    LISTS,
+    SAMPLE_CLIENTS,
+    TABLES,
+    Config,
+)
+from replicated_exchange.exchange.config.keys import Key, Kind, keys_of
 
 _HEADER: Final = """\
 # Configuration

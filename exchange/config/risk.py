@@ -10,15 +10,27 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from cluster.settings import Text
-from exchange.config.csv_file import AVERAGE_PRICE
-from exchange.config.keys import AMOUNT, PRICE_OR_ZERO, SYMBOL, ConfigError, units_of
-from exchange.config.members import AccountSection
-from gateway.settings import ACCOUNT
-from oms.accounts.margin import HIGHEST_RATE_BPS, ONE_RATE, US_RULES, MarginRules, rule_problems
-from oms.commands.accounts import StartLedger
-from oms.commands.kinds import CommandKind
-from oms.commands.margin import SetMarginRules
+from replicated_exchange.cluster.settings import Text
+from replicated_exchange.exchange.config.csv_file import AVERAGE_PRICE
+from replicated_exchange.exchange.config.keys import (
+    AMOUNT,
+    PRICE_OR_ZERO,
+    SYMBOL,
+    ConfigError,
+    units_of,
+)
+from replicated_exchange.exchange.config.members import AccountSection
+from replicated_exchange.gateway.settings import ACCOUNT
+from replicated_exchange.oms.accounts.margin import (
+    HIGHEST_RATE_BPS,
+    ONE_RATE,
+    US_RULES,
+    MarginRules,
+    rule_problems,
+)
+from replicated_exchange.oms.commands.accounts import StartLedger
+from replicated_exchange.oms.commands.kinds import CommandKind
+from replicated_exchange.oms.commands.margin import SetMarginRules
 
 _SECOND_NS = 1_000_000_000
 _UNIT = 10_000

@@ -10,8 +10,8 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
-from cluster.settings import Text
-from exchange.config.keys import (
+from replicated_exchange.cluster.settings import Text
+from replicated_exchange.exchange.config.keys import (
     NAMES,
     SYMBOL,
     ConfigError,
@@ -21,18 +21,23 @@ from exchange.config.keys import (
     matching,
     toml_text,
 )
-from gateway.router.settings import MappedSymbol, Tags, VenueSettings
-from oms.accounts.fee_rates import HIGHEST_PER_SHARE, HIGHEST_PER_VALUE, Rate, parse_rate
-from oms.commands.kinds import Command, CommandKind
-from oms.commands.routing import SetRouting
-from oms.events.routing import (
+from replicated_exchange.gateway.router.settings import MappedSymbol, Tags, VenueSettings
+from replicated_exchange.oms.accounts.fee_rates import (
+    HIGHEST_PER_SHARE,
+    HIGHEST_PER_VALUE,
+    Rate,
+    parse_rate,
+)
+from replicated_exchange.oms.commands.kinds import Command, CommandKind
+from replicated_exchange.oms.commands.routing import SetRouting
+from replicated_exchange.oms.events.routing import (
     DEFAULT_ANSWER_MS,
     LARGEST_ROUND_LOT,
     MOST_ROUND_LOTS,
     MOST_VENUES,
     VENUE_NAME,
 )
-from oms.state.reference_data import is_symbol
+from replicated_exchange.oms.state.reference_data import is_symbol
 
 
 def _read_rate(text: str) -> Rate:

@@ -14,17 +14,22 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from cluster.access import OPERATOR
-from cluster.server.admission.addresses import Network
-from cluster.settings import NO_KEY, Address, ReplicationSettings, Text
-from exchange.config import keys
-from gateway.fix.session_layer.settings import COMP_ID, FixSettings
-from gateway.ouch.settings import OuchSettings
-from gateway.settings import CUT_OFF_AFTER_S
-from gateway.web.settings import WebSettings
-from marketdata import settings as feed
-from marketdata.settings import LOOPBACK, GlimpseSettings, LineSettings, ServerSettings
-from oms.events.codes import TradingState
+from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.cluster.server.admission.addresses import Network
+from replicated_exchange.cluster.settings import NO_KEY, Address, ReplicationSettings, Text
+from replicated_exchange.exchange.config import keys
+from replicated_exchange.gateway.fix.session_layer.settings import COMP_ID, FixSettings
+from replicated_exchange.gateway.ouch.settings import OuchSettings
+from replicated_exchange.gateway.settings import CUT_OFF_AFTER_S
+from replicated_exchange.gateway.web.settings import WebSettings
+from replicated_exchange.marketdata import settings as feed
+from replicated_exchange.marketdata.settings import (
+    LOOPBACK,
+    GlimpseSettings,
+    LineSettings,
+    ServerSettings,
+)
+from replicated_exchange.oms.events.codes import TradingState
 
 
 class LogLevel(StrEnum):

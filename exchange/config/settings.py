@@ -11,17 +11,17 @@ from functools import lru_cache
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from cluster.access import EVERYBODY, OPERATOR, Grant, Role
-from cluster.directory import NodeDirectory
-from cluster.membership import Member, Membership, with_addresses
-from cluster.server.admission.tls import ListenerTls
-from cluster.server.tls import TlsError, client_name, shared_client_context
-from cluster.settings import Address, NodeSettings, SiteRules, TlsSettings
-from exchange.config import process_table as kinds
-from exchange.config.clearing import clearing_commands
-from exchange.config.fair_access import access_rules
-from exchange.config.fees import fees_command
-from exchange.config.file import (
+from replicated_exchange.cluster.access import EVERYBODY, OPERATOR, Grant, Role
+from replicated_exchange.cluster.directory import NodeDirectory
+from replicated_exchange.cluster.membership import Member, Membership, with_addresses
+from replicated_exchange.cluster.server.admission.tls import ListenerTls
+from replicated_exchange.cluster.server.tls import TlsError, client_name, shared_client_context
+from replicated_exchange.cluster.settings import Address, NodeSettings, SiteRules, TlsSettings
+from replicated_exchange.exchange.config import process_table as kinds
+from replicated_exchange.exchange.config.clearing import clearing_commands
+from replicated_exchange.exchange.config.fair_access import access_rules
+from replicated_exchange.exchange.config.fees import fees_command
+from replicated_exchange.exchange.config.file import (
     LISTENER_KEYS,
     Config,
     reference_data,
@@ -29,39 +29,51 @@ from exchange.config.file import (
     tcp_addresses,
     with_learned,
 )
-from exchange.config.instrument_names import first_name_commands, names_in
-from exchange.config.keys import ConfigError, units_of
-from exchange.config.kyc import first_kyc_commands
-from exchange.config.process_table import Process, ProcessKind
-from exchange.config.protection import protection_command
-from exchange.config.risk import ledger_command, margin_commands
-from exchange.config.routing import routing_command
-from exchange.config.shared_keys import with_present_gateways
-from exchange.config.simulated_traders import users_at
-from exchange.config.trading_day import early_closing, phases
-from exchange.service.outage import OUTAGE_S, CallsAfterOutage
-from exchange.service.trading_day import TradingDays
-from gateway.fix.session_layer.schedule import SessionSchedule
-from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from gateway.http import access_files
-from gateway.http.proxy import Proxy
-from gateway.operations.settings import OperationsSettings, Watched
-from gateway.ouch.settings import OuchGatewaySettings
-from gateway.web.settings import PartitionSettings, PostTradeSettings, WebGatewaySettings
-from marketdata.settings import FeedSettings, LineSettings, MarketDataSettings, unicast_lines
-from oms.commands.bookings import SetPaymentLimit, StateOpening
-from oms.commands.dates import SetTimeZone
-from oms.commands.fair_access import SetAccessRules
-from oms.commands.kinds import Command, CommandKind
-from oms.commands.market import SetTradingState
-from oms.commands.operators import SetApprovals
-from oms.commands.partitions import HOME, SetPartitions
-from oms.commands.reference_data import LoadReferenceData
-from oms.commands.signup import SetSignupRules
-from oms.events.codes import TradingState
-from oms.events.partitions import OF_THE_RELAY
-from oms.events.routing import OF_THE_ROUTER
-from oms.state.price_protection_rules import NO_PROTECTION
+from replicated_exchange.exchange.config.instrument_names import first_name_commands, names_in
+from replicated_exchange.exchange.config.keys import ConfigError, units_of
+from replicated_exchange.exchange.config.kyc import first_kyc_commands
+from replicated_exchange.exchange.config.process_table import Process, ProcessKind
+from replicated_exchange.exchange.config.protection import protection_command
+from replicated_exchange.exchange.config.risk import ledger_command, margin_commands
+from replicated_exchange.exchange.config.routing import routing_command
+from replicated_exchange.exchange.config.shared_keys import with_present_gateways
+from replicated_exchange.exchange.config.simulated_traders import users_at
+from replicated_exchange.exchange.config.trading_day import early_closing, phases
+from replicated_exchange.exchange.service.outage import OUTAGE_S, CallsAfterOutage
+from replicated_exchange.exchange.service.trading_day import TradingDays
+from replicated_exchange.gateway.fix.session_layer.schedule import SessionSchedule
+from replicated_exchange.gateway.fix.session_layer.settings import (
+    FixGatewaySettings,
+    FixSessionSettings,
+)
+from replicated_exchange.gateway.http import access_files
+from replicated_exchange.gateway.http.proxy import Proxy
+from replicated_exchange.gateway.operations.settings import OperationsSettings, Watched
+from replicated_exchange.gateway.ouch.settings import OuchGatewaySettings
+from replicated_exchange.gateway.web.settings import (
+    PartitionSettings,
+    PostTradeSettings,
+    WebGatewaySettings,
+)
+from replicated_exchange.marketdata.settings import (
+    FeedSettings,
+    LineSettings,
+    MarketDataSettings,
+    unicast_lines,
+)
+from replicated_exchange.oms.commands.bookings import SetPaymentLimit, StateOpening
+from replicated_exchange.oms.commands.dates import SetTimeZone
+from replicated_exchange.oms.commands.fair_access import SetAccessRules
+from replicated_exchange.oms.commands.kinds import Command, CommandKind
+from replicated_exchange.oms.commands.market import SetTradingState
+from replicated_exchange.oms.commands.operators import SetApprovals
+from replicated_exchange.oms.commands.partitions import HOME, SetPartitions
+from replicated_exchange.oms.commands.reference_data import LoadReferenceData
+from replicated_exchange.oms.commands.signup import SetSignupRules
+from replicated_exchange.oms.events.codes import TradingState
+from replicated_exchange.oms.events.partitions import OF_THE_RELAY
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION
 
 AUTHORITY: Final = "ca.pem"
 """File name of the development authority's certificate."""

@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias
 from urllib.parse import urlsplit
 
-from cluster.settings import Address
-from exchange.config.file import CSV_LISTS, LISTS, TABLES, Config
-from exchange.config.keys import keys_of
-from exchange.config.process_table import NODE, PROCESSES, WEB, WITNESS
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.file import CSV_LISTS, LISTS, TABLES, Config
+from replicated_exchange.exchange.config.keys import keys_of
+from replicated_exchange.exchange.config.process_table import NODE, PROCESSES, WEB, WITNESS
 
 Digests: TypeAlias = dict[str, str]
 

@@ -8,9 +8,9 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
-from cluster.server.known_hosts import is_protected
-from cluster.settings import BY_NAME, Text
-from exchange.config.keys import (
+from replicated_exchange.cluster.server.known_hosts import is_protected
+from replicated_exchange.cluster.settings import BY_NAME, Text
+from replicated_exchange.exchange.config.keys import (
     AMOUNT,
     HOST_NAMES,
     ConfigError,
@@ -19,11 +19,11 @@ from exchange.config.keys import (
     matching,
     units_of,
 )
-from exchange.config.members import LARGEST_QUANTITY, LARGEST_VALUE
-from gateway.web.signup_settings import SignupSettings
-from oms.accounts.limits import IN_MONEY, AccountType, BreachAction, Limits
-from oms.state.signups import SignupMode, SignupRules
-from oms.version import USERS_MAX
+from replicated_exchange.exchange.config.members import LARGEST_QUANTITY, LARGEST_VALUE
+from replicated_exchange.gateway.web.signup_settings import SignupSettings
+from replicated_exchange.oms.accounts.limits import IN_MONEY, AccountType, BreachAction, Limits
+from replicated_exchange.oms.state.signups import SignupMode, SignupRules
+from replicated_exchange.oms.version import USERS_MAX
 
 _TYPE: Final = choice({"cash": AccountType.CASH, "margin": AccountType.MARGIN})
 _DOMAINS: Final = Kind(

@@ -14,11 +14,11 @@ import zlib
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster.machine import system
-from cluster.server.admission.passwords import MAX_CASELESS_LENGTH
-from cluster.server.small_files import PRIVATE, write_file
-from gateway.ouch.settings import OuchUserSettings
-from oms.state.reference_data import SessionDefinition
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.passwords import MAX_CASELESS_LENGTH
+from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
+from replicated_exchange.gateway.ouch.settings import OuchUserSettings
+from replicated_exchange.oms.state.reference_data import SessionDefinition
 
 PASSWORD_FILE: Final = "traders.password"
 _LINE: Final = re.compile(rb"(traders 1 ([a-z0-9]{1,10})) ([0-9a-f]{8})\n")

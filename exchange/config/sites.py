@@ -6,8 +6,8 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-from cluster.settings import Address, SiteRules, Text
-from exchange.config.keys import ConfigError, Kind, list_of, matching, toml_text
+from replicated_exchange.cluster.settings import Address, SiteRules, Text
+from replicated_exchange.exchange.config.keys import ConfigError, Kind, list_of, matching, toml_text
 
 _EXAMPLE: Final = '["east", "east", "east", "west", "west", "west"]'
 _SITES: Final = Kind(

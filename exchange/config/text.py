@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from exchange.config.file import LISTS, TABLES, Config
-from exchange.config.keys import ConfigError, keys_of, toml_text
+from replicated_exchange.exchange.config.file import LISTS, TABLES, Config
+from replicated_exchange.exchange.config.keys import ConfigError, keys_of, toml_text
 
 _HEADER: Final = """\
 # Configuration of one exchange: what an operator decides. `exchange config keys` and

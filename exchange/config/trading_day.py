@@ -10,10 +10,17 @@ from zoneinfo import ZoneInfo
 
 from msgspec import Meta
 
-from exchange.config import keys
-from exchange.config.keys import ConfigError, Kind, list_of, matching, read_time, toml_text
-from exchange.service.trading_day import Phase
-from oms.events.codes import TradingState
+from replicated_exchange.exchange.config import keys
+from replicated_exchange.exchange.config.keys import (
+    ConfigError,
+    Kind,
+    list_of,
+    matching,
+    read_time,
+    toml_text,
+)
+from replicated_exchange.exchange.service.trading_day import Phase
+from replicated_exchange.oms.events.codes import TradingState
 
 CALLS_MAX: Final = 24
 _WEEKDAYS: Final = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Annotated, Any, Final
 
-from exchange.config.keys import ConfigError, Kind, list_of, matching
-from exchange.config.process_table import NODE, Process
+from replicated_exchange.exchange.config.keys import ConfigError, Kind, list_of, matching
+from replicated_exchange.exchange.config.process_table import NODE, Process
 
 HIGHEST_CORE: Final = 8_191
 _RANGE: Final = "[0-9]{1,5}(-[0-9]{1,5})?"

@@ -6,14 +6,14 @@ from collections import defaultdict
 from collections.abc import Collection
 from typing import Final
 
-from cluster.machine import system
-from exchange.config.exposure import check_exposure
-from exchange.config.file import LISTS, Config, tcp_addresses
-from exchange.config.keys import several
-from exchange.config.routing import routing_warnings
-from exchange.config.settings import trading_days
-from gateway.login.settings import suits_passkeys
-from oms.price import format_price
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.config.exposure import check_exposure
+from replicated_exchange.exchange.config.file import LISTS, Config, tcp_addresses
+from replicated_exchange.exchange.config.keys import several
+from replicated_exchange.exchange.config.routing import routing_warnings
+from replicated_exchange.exchange.config.settings import trading_days
+from replicated_exchange.gateway.login.settings import suits_passkeys
+from replicated_exchange.oms.price import format_price
 
 _PLACES: Final = {
     "EST": "America/New_York",

@@ -16,10 +16,10 @@ from decimal import Decimal
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from exchange.console.gateways import Answer, AnswerLost, Gateways, NotSent
-from exchange.console.language import Mistake
-from exchange.output import warn
-from protocols.event_positions import partition_of
+from replicated_exchange.exchange.console.gateways import Answer, AnswerLost, Gateways, NotSent
+from replicated_exchange.exchange.console.language import Mistake
+from replicated_exchange.exchange.output import warn
+from replicated_exchange.protocols.event_positions import partition_of
 
 _LOOKS: Final = 4
 _LOOK_EVERY_S: Final = 0.5

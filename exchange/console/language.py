@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from exchange.typed_numbers import ungrouped
+from replicated_exchange.exchange.typed_numbers import ungrouped
 
 SIDES: Final = {"buy": "BUY", "sell": "SELL", "short": "SELL_SHORT"}
 _TIMES: Final = {

@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Final
 
-from cluster.server.plain_text import plain
-from exchange.console import language
-from exchange.console.gateways import Gateways
-from exchange.console.session import Session
-from exchange.output import tell
+from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.exchange.console import language
+from replicated_exchange.exchange.console.gateways import Gateways
+from replicated_exchange.exchange.console.session import Session
+from replicated_exchange.exchange.output import tell
 
 _ENDS: Final = ("quit", "exit")
 _SUBSCRIBE_S: Final = 5.0
@@ -49,7 +49,7 @@ class Prompt:
 
     def run(self) -> None:
         """Return at `quit` or the end of the input."""
-        from exchange.console.updates import Updates  # noqa: PLC0415  aiohttp takes long to load
+        from replicated_exchange.exchange.console.updates import Updates  # noqa: PLC0415  aiohttp takes long to load
 
         updates = Updates(
             self._gateways,
@@ -79,7 +79,7 @@ class Prompt:
         if not sys.stdout.isatty() or os.environ.get("TERM", "").lower() in ("dumb", "unknown"):
             yield self._read_plain
             return
-        from exchange.console.line_editor import LineEditor  # noqa: PLC0415  slow to load
+        from replicated_exchange.exchange.console.line_editor import LineEditor  # noqa: PLC0415  slow to load
 
         def read() -> str:
             if self._was_interrupted:  # the terminal's driver has dropped the later keys

@@ -10,12 +10,12 @@ from functools import cached_property, partial
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
-from exchange.console import language
-from exchange.console.desk import Desk, Order, Refused, Unknown
-from exchange.console.ladder import print_book
-from exchange.console.language import Mistake
-from exchange.output import counted, print_table, tell
-from oms.calendar import zone_named
+from replicated_exchange.exchange.console import language
+from replicated_exchange.exchange.console.desk import Desk, Order, Refused, Unknown
+from replicated_exchange.exchange.console.ladder import print_book
+from replicated_exchange.exchange.console.language import Mistake
+from replicated_exchange.exchange.output import counted, print_table, tell
+from replicated_exchange.oms.calendar import zone_named
 
 HELP: Final = """\
 buy|sell|short QTY SYMBOL PRICE|market   enter an order: buy 100 AAPL 100.05

@@ -9,9 +9,9 @@ import threading
 from collections.abc import Callable
 from typing import Any, Final
 
-from cluster.server.http_library import aiohttp
-from exchange.console.gateways import Gateways
-from protocols.event_positions import Position, later
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.console.gateways import Gateways
+from replicated_exchange.protocols.event_positions import Position, later
 
 _RETRY_S: Final = 1.0
 _SILENCE_S: Final = 15.0

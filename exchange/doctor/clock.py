@@ -9,8 +9,8 @@ import time
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from exchange.doctor.check import Check, judged, skipped
-from exchange.doctor.machine import Machine
+from replicated_exchange.exchange.doctor.check import Check, judged, skipped
+from replicated_exchange.exchange.doctor.machine import Machine
 
 ERROR_S_MAX: Final = 0.001
 SET_THE_CLOCK: Final = (

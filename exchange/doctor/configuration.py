@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
-from cluster.access import OPERATOR
-from exchange.certificates import Found, certificates_of
-from exchange.config.exposure import findings
-from exchange.config.keys import ConfigError
-from exchange.config.settings import tls_settings
-from exchange.doctor.check import Check, Fault, of_faults, skipped
-from exchange.doctor.machine import Machine
-from exchange.processes import check_no_unfinished_restore
-from exchange.stored_configuration import check_feed_session
-from exchange.wiring.running import WARN_DAYS
+from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.exchange.certificates import Found, certificates_of
+from replicated_exchange.exchange.config.exposure import findings
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import tls_settings
+from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, skipped
+from replicated_exchange.exchange.doctor.machine import Machine
+from replicated_exchange.exchange.processes import check_no_unfinished_restore
+from replicated_exchange.exchange.stored_configuration import check_feed_session
+from replicated_exchange.exchange.wiring.running import WARN_DAYS
 
 
 def checks(machine: Machine) -> Iterator[Check]:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from exchange.config.process_table import NODE
-from exchange.config.tuning import ranges_text, read_ranges
-from exchange.doctor.check import Check, Fault, judged, of_faults, skipped
-from exchange.doctor.machine import Machine
-from exchange.tuning import allowed_cores
+from replicated_exchange.exchange.config.process_table import NODE
+from replicated_exchange.exchange.config.tuning import ranges_text, read_ranges
+from replicated_exchange.exchange.doctor.check import Check, Fault, judged, of_faults, skipped
+from replicated_exchange.exchange.doctor.machine import Machine
+from replicated_exchange.exchange.tuning import allowed_cores
 
 STEAL_MAX: Final = 0.001
 """Even a virtual machine with cores of its own loses a few ticks to its host."""

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from cluster.disk_space import Reserve
-from exchange.doctor.check import Check, Fault, of_faults, size_text, skipped
-from exchange.doctor.machine import Machine
+from replicated_exchange.cluster.disk_space import Reserve
+from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, size_text, skipped
+from replicated_exchange.exchange.doctor.machine import Machine
 
 FLUSHES: Final = 200
 FLUSH_S_MAX: Final = 0.002

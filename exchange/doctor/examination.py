@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from exchange.doctor import (
+from replicated_exchange.exchange.doctor import (
     clock,
     configuration,
     cores,
@@ -16,8 +16,8 @@ from exchange.doctor import (
     ports,
     versions,
 )
-from exchange.doctor.check import Check
-from exchange.doctor.machine import Machine
+from replicated_exchange.exchange.doctor.check import Check
+from replicated_exchange.exchange.doctor.machine import Machine
 
 GROUPS: Final = {
     "configuration": (configuration.checks, "exposure data"),

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from exchange.doctor.check import Check, judged, size_text, skipped
-from exchange.doctor.machine import Machine
+from replicated_exchange.exchange.doctor.check import Check, judged, size_text, skipped
+from replicated_exchange.exchange.doctor.machine import Machine
 
 SWAPPINESS_MAX: Final = 10
 RECEIVE_BUFFER_BYTES_MIN: Final = 8 << 20

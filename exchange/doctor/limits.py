@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from exchange.doctor.check import Check, Fault, of_faults, size_text
-from exchange.doctor.machine import Machine
+from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, size_text
+from replicated_exchange.exchange.doctor.machine import Machine
 
 OPEN_FILES_MIN: Final = 65_536
 TASKS_MIN: Final = 256

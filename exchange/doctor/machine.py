@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-from exchange.config.file import Config
-from exchange.config.process_table import NODE, WITNESS, Process
-from exchange.config.tuning import read_ranges
-from exchange.processes import running_pid
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import NODE, WITNESS, Process
+from replicated_exchange.exchange.config.tuning import read_ranges
+from replicated_exchange.exchange.processes import running_pid
 
 
 @dataclass(frozen=True)

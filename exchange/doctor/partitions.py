@@ -7,12 +7,12 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from cluster.machine import system
-from exchange.doctor.check import Check, Fault, of_faults
-from exchange.doctor.examination import NAMES, examine, named
-from exchange.doctor.machine import Machine
-from exchange.relay_status import relay_statuses
-from gateway.relay.problems import relay_problems
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults
+from replicated_exchange.exchange.doctor.examination import NAMES, examine, named
+from replicated_exchange.exchange.doctor.machine import Machine
+from replicated_exchange.exchange.relay_status import relay_statuses
+from replicated_exchange.gateway.relay.problems import relay_problems
 
 _OF_PEERS: Final = named(["peers"])
 _OF_THE_MACHINE: Final = named(["versions", "clock"])

@@ -8,26 +8,26 @@ import ssl
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
-import native
-from cluster.access import OPERATOR
-from cluster.machine import system
-from cluster.tools import admin
-from cluster.tools.topology import LAG_S_MAX, problems, topology
-from exchange.config.differences import zone_warning
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import NODE
-from exchange.config.settings import client_tls, has_https, node_addresses
-from exchange.doctor import sites, spares
-from exchange.doctor.check import Check, Fault, of_faults, skipped
-from exchange.doctor.clock import ERROR_S_MAX, SET_THE_CLOCK
-from exchange.doctor.machine import Machine
-from exchange.exchange_ids import configured_exchange
-from exchange.http_client import build_of, leader_of, readiness
-from exchange.pair_status import PairStatus, pair_statuses
-from exchange.pairs import not_ready
-from exchange.records.posttrade_status import post_trade_status
-from exchange.site_files import Comparison, compare_sites
-from exchange.wiring.running import build_labels
+from replicated_exchange import native
+from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.tools.topology import LAG_S_MAX, problems, topology
+from replicated_exchange.exchange.config.differences import zone_warning
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import NODE
+from replicated_exchange.exchange.config.settings import client_tls, has_https, node_addresses
+from replicated_exchange.exchange.doctor import sites, spares
+from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, skipped
+from replicated_exchange.exchange.doctor.clock import ERROR_S_MAX, SET_THE_CLOCK
+from replicated_exchange.exchange.doctor.machine import Machine
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.http_client import build_of, leader_of, readiness
+from replicated_exchange.exchange.pair_status import PairStatus, pair_statuses
+from replicated_exchange.exchange.pairs import not_ready
+from replicated_exchange.exchange.records.posttrade_status import post_trade_status
+from replicated_exchange.exchange.site_files import Comparison, compare_sites
+from replicated_exchange.exchange.wiring.running import build_labels
 
 TIMEOUT_S: Final = 3.0
 _NAMES: Final = (

@@ -9,15 +9,15 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster.server.plain_text import plain
-from cluster.settings import Address
-from exchange.config.file import Config, is_loopback
-from exchange.config.process_table import MARKET_DATA, NODE
-from exchange.config.tuning import ranges_text
-from exchange.doctor.check import Check, Fault, judged, of_faults, skipped
-from exchange.doctor.kernel import sysctl
-from exchange.doctor.machine import Machine, is_own
-from marketdata.settings import unicast_lines
+from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.file import Config, is_loopback
+from replicated_exchange.exchange.config.process_table import MARKET_DATA, NODE
+from replicated_exchange.exchange.config.tuning import ranges_text
+from replicated_exchange.exchange.doctor.check import Check, Fault, judged, of_faults, skipped
+from replicated_exchange.exchange.doctor.kernel import sysctl
+from replicated_exchange.exchange.doctor.machine import Machine, is_own
+from replicated_exchange.marketdata.settings import unicast_lines
 
 _LINES: Final = ("line_a", "line_b")
 _COMMAND_CHARACTERS_MAX: Final = 200

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from cluster.sites.safety import facts_of, value_text
-from exchange.config.process_table import MARKET_DATA, WITNESS
-from exchange.config.sites import waiting_text
-from exchange.doctor.check import Check, Fault, of_faults, skipped
-from exchange.doctor.machine import Machine
-from exchange.output import joined
-from exchange.records.posttrade_status import post_trade_lines
-from exchange.site_files import REMEDY, Comparison
+from replicated_exchange.cluster.sites.safety import facts_of, value_text
+from replicated_exchange.exchange.config.process_table import MARKET_DATA, WITNESS
+from replicated_exchange.exchange.config.sites import waiting_text
+from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, skipped
+from replicated_exchange.exchange.doctor.machine import Machine
+from replicated_exchange.exchange.output import joined
+from replicated_exchange.exchange.records.posttrade_status import post_trade_lines
+from replicated_exchange.exchange.site_files import REMEDY, Comparison
 
 _START: Final = "Start each, read data/log/NAME.log on its machine, and allow its HTTP port."
 _WARNING: Final = "WARNING: "

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from exchange.config.file import is_loopback
-from exchange.config.process_table import NODE, Process
-from exchange.doctor.check import Check, Fault, of_faults, skipped
-from exchange.doctor.machine import Machine
-from exchange.pair_status import GUIDE, PairStatus, pair_lines
-from exchange.pairs import pair_of
+from replicated_exchange.exchange.config.file import is_loopback
+from replicated_exchange.exchange.config.process_table import NODE, Process
+from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, skipped
+from replicated_exchange.exchange.doctor.machine import Machine
+from replicated_exchange.exchange.pair_status import GUIDE, PairStatus, pair_lines
+from replicated_exchange.exchange.pairs import pair_of
 
 
 def readiness(pairs: Sequence[PairStatus] | None) -> Check:

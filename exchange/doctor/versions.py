@@ -9,15 +9,15 @@ from contextlib import closing
 from importlib import metadata
 from typing import Final
 
-from cluster.machine import versions
-from cluster.machine.extras import EXTRAS, how_to_install
-from cluster.machine.versions import is_older, lowest_of
-from exchange.config.process_table import POST_TRADE
-from exchange.doctor.check import Check, Fault, judged, of_faults, skipped
-from exchange.doctor.machine import Machine
-from exchange.records.store_location import store_location
-from posttrade.consumer import Unavailable
-from posttrade.store.connect import connect
+from replicated_exchange.cluster.machine import versions
+from replicated_exchange.cluster.machine.extras import EXTRAS, how_to_install
+from replicated_exchange.cluster.machine.versions import is_older, lowest_of
+from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.doctor.check import Check, Fault, judged, of_faults, skipped
+from replicated_exchange.exchange.doctor.machine import Machine
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.store.connect import connect
 
 _PROGRAM: Final = "replicated-exchange"
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
-from cluster.tools.topology import LAG_S_MAX
-from exchange.config.process_table import PROCESSES
+from replicated_exchange.cluster.tools.topology import LAG_S_MAX
+from replicated_exchange.exchange.config.process_table import PROCESSES
 
 _SOURCE: Final = {"type": "prometheus", "uid": "${datasource}"}
 _COLUMNS: Final = 24

@@ -9,10 +9,16 @@ from ipaddress import ip_address
 from pathlib import PurePath
 from typing import Any, Final, NamedTuple
 
-from exchange.config.file import Config
-from exchange.config.process_table import OPERATIONS, Process
-from exchange.monitoring.dashboards import dashboards
-from exchange.monitoring.rules import PAGE, RUNBOOKS, SUPERSEDED, TICKET, rule_file
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import OPERATIONS, Process
+from replicated_exchange.exchange.monitoring.dashboards import dashboards
+from replicated_exchange.exchange.monitoring.rules import (
+    PAGE,
+    RUNBOOKS,
+    SUPERSEDED,
+    TICKET,
+    rule_file,
+)
 
 RULES: Final = "exchange-rules.yml"
 DASHBOARDS: Final = "grafana/dashboards"

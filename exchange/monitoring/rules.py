@@ -15,8 +15,8 @@ import textwrap
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
-from cluster.tools.topology import LAG_S_MAX
-from gateway.relay.problems import BEHIND_S_MAX
+from replicated_exchange.cluster.tools.topology import LAG_S_MAX
+from replicated_exchange.gateway.relay.problems import BEHIND_S_MAX
 
 RUNBOOKS: Final = "docs/operate/runbooks.md"
 PAGE, TICKET = "page", "ticket"

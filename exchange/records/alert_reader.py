@@ -7,13 +7,13 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from cluster.access import OPERATOR
-from exchange.config.file import Config
-from exchange.records.store_location import alerts_path
-from exchange.records.store_reader import operators_port
-from exchange.serving_records import of_serving
-from posttrade.consumer import Unavailable
-from posttrade.reports import remote
+from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.records.store_location import alerts_path
+from replicated_exchange.exchange.records.store_reader import operators_port
+from replicated_exchange.exchange.serving_records import of_serving
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.reports import remote
 
 _SILENCE_S: Final = 20.0
 
@@ -27,7 +27,7 @@ class AlertReader:
 
     def answer(self, question: str, values: Mapping[str, Any]) -> dict[str, Any]:
         """This blocks. Raises Unavailable, and ValueError for a wrong value."""
-        from posttrade.surveillance import questions  # noqa: PLC0415
+        from replicated_exchange.posttrade.surveillance import questions  # noqa: PLC0415
 
         config = self._config
         if not config.has_surveillance:

@@ -5,22 +5,22 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import date, timedelta
 
-from cluster.gaps import Gaps
-from exchange.service.replicated import ExchangeService
-from matching.types import BUY, SELL
-from oms.events import Event, EventKind
-from oms.operators.surveillance import PARAMETER
-from oms.state.exchange_state import ExchangeState
-from oms.trading.reports import book_added, instrument_added
-from posttrade.archive.history import Span, history
-from posttrade.archive.manifest import Damaged, Manifest
-from posttrade.archive.reading import Archive
-from posttrade.archive.replay import replay
-from posttrade.consumer import OutOfReach, Unavailable
-from posttrade.surveillance.alerts import Alert
-from posttrade.surveillance.memory import Memory
-from posttrade.surveillance.monitor import KINDS, Monitor
-from posttrade.surveillance.notes import Settings
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.operators.surveillance import PARAMETER
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.reports import book_added, instrument_added
+from replicated_exchange.posttrade.archive.history import Span, history
+from replicated_exchange.posttrade.archive.manifest import Damaged, Manifest
+from replicated_exchange.posttrade.archive.reading import Archive
+from replicated_exchange.posttrade.archive.replay import replay
+from replicated_exchange.posttrade.consumer import OutOfReach, Unavailable
+from replicated_exchange.posttrade.surveillance.alerts import Alert
+from replicated_exchange.posttrade.surveillance.memory import Memory
+from replicated_exchange.posttrade.surveillance.monitor import KINDS, Monitor
+from replicated_exchange.posttrade.surveillance.notes import Settings
 
 
 def counting_spans(archive: Archive, first: date, last: date) -> list[Span]:

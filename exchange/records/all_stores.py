@@ -9,11 +9,11 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from cluster.server.limited_log import LimitedLog
-from exchange.config.file import Config
-from exchange.config.process_table import Process
-from exchange.records.store_reader import StoreReader
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.records.store_reader import StoreReader
+from replicated_exchange.posttrade.consumer import Unavailable
 
 _PATIENCE_S: Final = 10.0
 
@@ -41,7 +41,7 @@ def merged_answer(
 ) -> Generator[Any, None, None]:
     """As posttrade.reports.questions.answer, with the state of home's store. For the post-trade
     process of home, whose `at_least` concerns only its own store."""
-    from posttrade.merged.answers import merged  # noqa: PLC0415
+    from replicated_exchange.posttrade.merged.answers import merged  # noqa: PLC0415
 
     def items(each: Config, name: str, /, **asked: Any) -> Iterator[Any]:
         with naming(each):

@@ -9,22 +9,26 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
-from cluster.machine.folders import make_folder
-from cluster.reader import EventReader
-from exchange.config import settings
-from exchange.config.archive import BUCKET_URL, ArchiveSection, check_bucket_keys
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import POST_TRADE, Process
-from exchange.exchange_ids import configured_exchange, has_own_archive
-from oms.events.table import Category, kinds_of
-from posttrade.consumer import EventSource, Unavailable
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.archive import (
+    BUCKET_URL,
+    ArchiveSection,
+    check_bucket_keys,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import POST_TRADE, Process
+from replicated_exchange.exchange.exchange_ids import configured_exchange, has_own_archive
+from replicated_exchange.oms.events.table import Category, kinds_of
+from replicated_exchange.posttrade.consumer import EventSource, Unavailable
 
 if TYPE_CHECKING:
-    from cluster.retention.client import ArchiveClient
-    from posttrade.archive.archiver import Archiver, Supplement
-    from posttrade.archive.reading import Archive
-    from posttrade.restore_confirmation import Takeover
+    from replicated_exchange.cluster.retention.client import ArchiveClient
+    from replicated_exchange.posttrade.archive.archiver import Archiver, Supplement
+    from replicated_exchange.posttrade.archive.reading import Archive
+    from replicated_exchange.posttrade.restore_confirmation import Takeover
 
 _PATIENCE_S: Final = 5.0
 _ATTEMPTS: Final = 6
@@ -36,14 +40,14 @@ class _Age:
     """The cipher of encrypted backups, as a posttrade.archive.reading.Cipher."""
 
     def __init__(self, path: Path) -> None:
-        from exchange.backups.encryption import read_keys
+        from replicated_exchange.exchange.backups.encryption import read_keys
 
         with self._errors():
             self._keys = read_keys(path)
 
     @contextmanager
     def _errors(self, instead: str = "") -> Iterator[None]:
-        from exchange.backups.manifest import BackupError
+        from replicated_exchange.exchange.backups.manifest import BackupError
 
         try:
             yield
@@ -56,14 +60,14 @@ class _Age:
 
     @contextmanager
     def writing(self, write: Callable[[bytes], object]) -> Iterator[BinaryIO]:
-        from exchange.backups.encryption import encrypting
+        from replicated_exchange.exchange.backups.encryption import encrypting
 
         with encrypting(write, self._keys) as file:
             yield file
 
     @contextmanager
     def reading(self, path: Path) -> Iterator[BinaryIO]:
-        from exchange.backups.encryption import decrypting
+        from replicated_exchange.exchange.backups.encryption import decrypting
 
         # The file has passed its checksum, so only the key can be wrong.
         wrong = f"the archive has a part that was not encrypted for a key in {self._keys.path}"
@@ -88,9 +92,9 @@ def _open(
     key: Path | None = None,
     scratch: Path | None = None,
 ) -> Archive:
-    from posttrade.archive.bucket import Bucket, BucketSettings
-    from posttrade.archive.reading import Archive
-    from posttrade.archive.storage import Folder
+    from replicated_exchange.posttrade.archive.bucket import Bucket, BucketSettings
+    from replicated_exchange.posttrade.archive.reading import Archive
+    from replicated_exchange.posttrade.archive.storage import Folder
 
     location, key = location or section.s3 or str(section.folder), key or section.key
     cipher = None if key is None else _Age(key)
@@ -132,7 +136,7 @@ def event_source(
     """Return a reader of these events of all sessions with the archive, if any, behind it."""
     if not config.archive.is_configured:
         return reader
-    from posttrade.archive.source import ArchiveThenNodes
+    from replicated_exchange.posttrade.archive.source import ArchiveThenNodes
 
     wanted = kinds_of(map(Category, categories)) - kinds_of([Category.SECRET])
     return ArchiveThenNodes(_opener(config), reader, wanted if kinds is None else wanted & {*kinds})
@@ -140,8 +144,8 @@ def event_source(
 
 def archive_client(config: Config, process: Process | None = None) -> ArchiveClient:
     """A client with the certificate of a process, or else of the operator."""
-    from cluster.retention.client import ArchiveClient
-    from cluster.tools.admin import tool_name
+    from replicated_exchange.cluster.retention.client import ArchiveClient
+    from replicated_exchange.cluster.tools.admin import tool_name
 
     return ArchiveClient(
         process.client_id if process else tool_name(),
@@ -174,7 +178,7 @@ def archiver(
     config: Config, process: Process, supplements: Sequence[Supplement], takeover: Takeover
 ) -> Archiver:
     """The part of the post-trade process. The configuration must have an archive."""
-    from posttrade.archive.archiver import Archiver, ArchiverSettings
+    from replicated_exchange.posttrade.archive.archiver import Archiver, ArchiverSettings
 
     own = config.archive
     limits = own.part_bytes, own.part_after_s, own.retention_days, has_own_archive(config)

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from cluster.gaps import Gaps
-from cluster.reader import EventReader, Position
-from cluster.replica import Action
-from oms.events import EventKind
-from oms.operators.records import Record
-from posttrade.archive.actions import STARTING_KINDS, Actions, Numbered
-from posttrade.archive.history import counting, history
-from posttrade.archive.manifest import Manifest
-from posttrade.archive.reading import Archive
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.cluster.replica import Action
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.operators.records import Record
+from replicated_exchange.posttrade.archive.actions import STARTING_KINDS, Actions, Numbered
+from replicated_exchange.posttrade.archive.history import counting, history
+from replicated_exchange.posttrade.archive.manifest import Manifest
+from replicated_exchange.posttrade.archive.reading import Archive
 
 KINDS = STARTING_KINDS | {
     EventKind.COMMAND_REFUSED,

@@ -10,22 +10,22 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from cluster.access import OPERATOR
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.settings import client_tls, node_addresses
-from exchange.exchange_ids import configured_exchange
-from exchange.records.archive_location import open_archive
-from exchange.records.own_records import confirm_archive
-from posttrade.archive.history import counting
-from posttrade.audit.archived import ArchivedPart
-from posttrade.audit.notes import Invalid, Key
-from posttrade.audit.questions import NodeClient
-from posttrade.audit.witnesses import Witnesses
+from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.records.archive_location import open_archive
+from replicated_exchange.exchange.records.own_records import confirm_archive
+from replicated_exchange.posttrade.archive.history import counting
+from replicated_exchange.posttrade.audit.archived import ArchivedPart
+from replicated_exchange.posttrade.audit.notes import Invalid, Key
+from replicated_exchange.posttrade.audit.questions import NodeClient
+from replicated_exchange.posttrade.audit.witnesses import Witnesses
 
 if TYPE_CHECKING:
-    from posttrade.archive.manifest import Manifest
-    from posttrade.archive.reading import Archive
+    from replicated_exchange.posttrade.archive.manifest import Manifest
+    from replicated_exchange.posttrade.archive.reading import Archive
 
 _KEYS_BYTES_MAX: Final = 1 << 20
 

@@ -12,16 +12,25 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Annotated, Any, Final
 
-from exchange.config.csv_dates import IN_A_TEXT, readings_of
-from exchange.config.csv_file import COLUMN_OPTION, Warn, read_csv_members
-from exchange.config.file import read_table
-from exchange.config.keys import LABEL, ConfigError, several
-from exchange.records.custodian_lines import Line, Names, read_lines
-from exchange.records.custodian_tables import ASSETS, QUANTITIES, Table, read_tables
-from exchange.records.running_balances import Movement, calendars_of, closing_line
-from oms.settlement_dates import as_date, as_number
-from posttrade.clearing.ledger import CASH
-from posttrade.reconciliation.comparison import Key, Statement
+from replicated_exchange.exchange.config.csv_dates import IN_A_TEXT, readings_of
+from replicated_exchange.exchange.config.csv_file import COLUMN_OPTION, Warn, read_csv_members
+from replicated_exchange.exchange.config.file import read_table
+from replicated_exchange.exchange.config.keys import LABEL, ConfigError, several
+from replicated_exchange.exchange.records.custodian_lines import Line, Names, read_lines
+from replicated_exchange.exchange.records.custodian_tables import (
+    ASSETS,
+    QUANTITIES,
+    Table,
+    read_tables,
+)
+from replicated_exchange.exchange.records.running_balances import (
+    Movement,
+    calendars_of,
+    closing_line,
+)
+from replicated_exchange.oms.settlement_dates import as_date, as_number
+from replicated_exchange.posttrade.clearing.ledger import CASH
+from replicated_exchange.posttrade.reconciliation.comparison import Key, Statement
 
 _UNIT: Final = 10_000
 _HIGHEST: Final = 10**18

@@ -10,19 +10,25 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Final
 
-from exchange.config.csv_columns import spelled, unspaced
-from exchange.config.csv_file import COLUMN_OPTION, Row, Warn
-from exchange.config.csv_numbers import CURRENCY_CODES, Notation, Number, Unit, number_in
-from exchange.config.keys import LABEL, ConfigError
-from exchange.config.text_file import UNREADABLE
-from exchange.records.custodian_tables import (
+from replicated_exchange.exchange.config.csv_columns import spelled, unspaced
+from replicated_exchange.exchange.config.csv_file import COLUMN_OPTION, Row, Warn
+from replicated_exchange.exchange.config.csv_numbers import (
+    CURRENCY_CODES,
+    Notation,
+    Number,
+    Unit,
+    number_in,
+)
+from replicated_exchange.exchange.config.keys import LABEL, ConfigError
+from replicated_exchange.exchange.config.text_file import UNREADABLE
+from replicated_exchange.exchange.records.custodian_tables import (
     ASSETS,
     BALANCES,
     MOVEMENTS,
     QUANTITIES,
     Table,
 )
-from posttrade.clearing.ledger import CASH
+from replicated_exchange.posttrade.clearing.ledger import CASH
 
 _SIGNS: Final = {
     **dict.fromkeys(("c", "cr", "crdt", "credit", "l", "long", "+"), 1),

@@ -15,7 +15,7 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import Final
 
-from exchange.config.csv_columns import (
+from replicated_exchange.exchange.config.csv_columns import (
     SKIP,
     HeaderError,
     candidates,
@@ -24,8 +24,8 @@ from exchange.config.csv_columns import (
     spelled,
     unspaced,
 )
-from exchange.config.csv_dates import readings_of
-from exchange.config.csv_file import (
+from replicated_exchange.exchange.config.csv_dates import readings_of
+from replicated_exchange.exchange.config.csv_file import (
     COLUMN_OPTION,
     COLUMNS_MAX,
     DELIMITERS,
@@ -37,8 +37,8 @@ from exchange.config.csv_file import (
     row_problem,
     rows_in,
 )
-from exchange.config.keys import ConfigError, several
-from exchange.config.text_file import read_text_file
+from replicated_exchange.exchange.config.keys import ConfigError, several
+from replicated_exchange.exchange.config.text_file import read_text_file
 
 _FILE_EXAMPLE: Final = 'a first line "date,account,asset,quantity", then "2027-01-05,ACC1,AAPL,100"'
 ASSETS: Final = ("asset", "isin", "cusip")

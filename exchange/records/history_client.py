@@ -9,9 +9,9 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.machine import system
-from cluster.server.http_library import aiohttp
-from cluster.settings import Address
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.settings import Address
 
 PATIENCE_S: Final = 1_800.0
 """How long a file may take to be written."""

@@ -5,13 +5,13 @@ from __future__ import annotations
 from contextlib import closing, suppress
 from dataclasses import replace
 
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.exchange_ids import has_no_log, was_reset
-from exchange.records.archive_location import FEW_ATTEMPTS, open_archive
-from exchange.records.store_location import store_location
-from posttrade.consumer import Unavailable
-from posttrade.store.connect import connect
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.exchange_ids import has_no_log, was_reset
+from replicated_exchange.exchange.records.archive_location import FEW_ATTEMPTS, open_archive
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.store.connect import connect
 
 
 def log_at_servers(config: Config, node_id: int) -> str:

@@ -7,23 +7,23 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from cluster.access import OPERATOR
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.machine import system
-from cluster.reader import EventReader
-from cluster.tools.admin import tool_name
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.exchange_ids import configured_exchange
-from exchange.records.store_location import store_location
-from exchange.serving_records import of_serving
-from posttrade.consumer import Unavailable
-from posttrade.dates import ZoneChanges, changes_at
-from posttrade.same_history import check_store, if_nodes_answer
+from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.tools.admin import tool_name
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.exchange.serving_records import of_serving
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.dates import ZoneChanges, changes_at
+from replicated_exchange.posttrade.same_history import check_store, if_nodes_answer
 
 if TYPE_CHECKING:
-    from posttrade.archive.manifest import Manifest
+    from replicated_exchange.posttrade.archive.manifest import Manifest
 
 
 def confirm_store(config: Config, event_seq: int, time_ns: int, process: str = OPERATOR) -> bool:
@@ -37,7 +37,7 @@ def confirm_store(config: Config, event_seq: int, time_ns: int, process: str = O
 
 def confirm_archive(config: Config, location: str, parts: Sequence[Manifest]) -> None:
     """Raises Unavailable if the nodes contradict the archive, and ConfigError."""
-    from posttrade.archive.source import check_archive  # noqa: PLC0415
+    from replicated_exchange.posttrade.archive.source import check_archive  # noqa: PLC0415
 
     if_nodes_answer(check_archive(_nodes(config, OPERATOR), location, parts))
 
@@ -46,8 +46,8 @@ def zone_changes(config: Config) -> ZoneChanges:
     """As the nodes have them, or else the store. They are empty if neither can be read."""
     with suppress(ClientRefused, NoQuorum, Unreachable, ConfigError):
         return system.run(changes_at(_nodes(config, OPERATOR)))
-    from posttrade.reports.selection import Store  # noqa: PLC0415
-    from posttrade.store.connect import read_store  # noqa: PLC0415
+    from replicated_exchange.posttrade.reports.selection import Store  # noqa: PLC0415
+    from replicated_exchange.posttrade.store.connect import read_store  # noqa: PLC0415
 
     with suppress(Unavailable, OSError), read_store(store_location(of_serving(config))) as database:
         return Store(database).calendar.changes

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from cluster.gaps import Gaps
-from exchange.config.file import Config
-from exchange.config.process_table import POST_TRADE
-from exchange.config.sites import waiting_text
-from exchange.http_client import readiness
-from exchange.output import counted
-from exchange.serving_records import STANDBY_PATH, first_answer
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.config.sites import waiting_text
+from replicated_exchange.exchange.http_client import readiness
+from replicated_exchange.exchange.output import counted
+from replicated_exchange.exchange.serving_records import STANDBY_PATH, first_answer
 
 _TIMEOUT_S = 1.0
 

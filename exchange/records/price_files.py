@@ -11,11 +11,11 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Final, TypeAlias
 
-from exchange.config.csv_dates import readings_of
-from exchange.config.csv_file import AVERAGE_PRICE, Warn, read_csv_members
-from exchange.config.file import read_table
-from exchange.config.keys import LABEL, ConfigError
-from oms.settlement_dates import as_number, date_text
+from replicated_exchange.exchange.config.csv_dates import readings_of
+from replicated_exchange.exchange.config.csv_file import AVERAGE_PRICE, Warn, read_csv_members
+from replicated_exchange.exchange.config.file import read_table
+from replicated_exchange.exchange.config.keys import LABEL, ConfigError
+from replicated_exchange.oms.settlement_dates import as_number, date_text
 
 Prices: TypeAlias = dict[int, float]
 """The closes of one instrument by date, as YYYYMMDD."""

@@ -12,8 +12,8 @@ from datetime import date
 from decimal import Decimal
 from typing import NamedTuple
 
-from exchange.config.csv_dates import readings_of
-from exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.csv_dates import readings_of
+from replicated_exchange.exchange.config.keys import ConfigError
 
 
 class Movement(NamedTuple):

@@ -10,9 +10,9 @@ from itertools import takewhile
 from operator import attrgetter
 from typing import Any, Final
 
-from cluster.gaps import Gaps
-from cluster.reader import EventReader, Position
-from oms.accounts.statement import (
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.oms.accounts.statement import (
     CASH,
     OPENING_BALANCE,
     OPENING_CASH,
@@ -20,8 +20,8 @@ from oms.accounts.statement import (
     Statement,
     with_opening,
 )
-from oms.events import BookingReason, Event
-from posttrade.missed_events import Missed, touching
+from replicated_exchange.oms.events import BookingReason, Event
+from replicated_exchange.posttrade.missed_events import Missed, touching
 
 _MOVE: Final = BookingReason.PARTITION_MOVE.name.lower()
 

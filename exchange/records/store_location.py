@@ -5,10 +5,10 @@ from __future__ import annotations
 from datetime import UTC, tzinfo
 from pathlib import Path
 
-from exchange.config.file import Config
-from exchange.exchange_ids import configured_exchange
-from posttrade.fence import Fence
-from posttrade.store.database import Location
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.posttrade.fence import Fence
+from replicated_exchange.posttrade.store.database import Location
 
 
 def store_location(config: Config, fence: Fence | None = None) -> Location:

@@ -11,19 +11,19 @@ from concurrent.futures import Future
 from contextlib import closing
 from typing import Any, Final
 
-from cluster.access import OPERATOR
-from cluster.machine import system
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.process_table import POST_TRADE
-from exchange.records.own_records import confirm_store
-from exchange.records.store_location import store_location
-from exchange.serving_records import of_serving
-from gateway.http.tokens import Tokens, read_or_make_key
-from gateway.records.store_search import AskStore
-from posttrade.consumer import Unavailable
-from posttrade.reports import questions, remote
-from posttrade.store.connect import NoStore
+from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.records.own_records import confirm_store
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.exchange.serving_records import of_serving
+from replicated_exchange.gateway.http.tokens import Tokens, read_or_make_key
+from replicated_exchange.gateway.records.store_search import AskStore
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.reports import questions, remote
+from replicated_exchange.posttrade.store.connect import NoStore
 
 PAGE_S: Final = 5.0
 """How long the operations page waits for the store before it searches the log."""

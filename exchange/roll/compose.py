@@ -8,8 +8,13 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
-from exchange.output import joined
-from exchange.roll.platform import CommandFailed, RollStopped, ask_program, output_of
+from replicated_exchange.exchange.output import joined
+from replicated_exchange.exchange.roll.platform import (
+    CommandFailed,
+    RollStopped,
+    ask_program,
+    output_of,
+)
 
 _COMMAND_S: Final = 120.0
 _NODE: Final = r"(p\d-)?node-?\d+"

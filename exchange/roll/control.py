@@ -18,7 +18,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
-from gateway.control import Refused, short_name
+from replicated_exchange.gateway.control import Refused, short_name
 
 Restart = Callable[[str, str], Awaitable[int]]
 """restart(process, program) -> pid. Raises Refused."""

@@ -7,13 +7,18 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.machine import system
-from exchange.config.file import Config
-from exchange.processes import find_process, has_started
-from exchange.roll.control import SupervisorLink
-from exchange.roll.platform import NotRestarted, RollStopped, ask_program, output_of
-from exchange.roll.steps import Steps
-from gateway.control import Refused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.processes import find_process, has_started
+from replicated_exchange.exchange.roll.control import SupervisorLink
+from replicated_exchange.exchange.roll.platform import (
+    NotRestarted,
+    RollStopped,
+    ask_program,
+    output_of,
+)
+from replicated_exchange.exchange.roll.steps import Steps
+from replicated_exchange.gateway.control import Refused
 
 _RESTART_S: Final = 60.0
 """`exchange up` kills a child long before."""

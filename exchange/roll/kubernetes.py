@@ -9,8 +9,8 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
-from exchange.pairs import doubted_in, holds_name
-from exchange.roll.platform import (
+from replicated_exchange.exchange.pairs import doubted_in, holds_name
+from replicated_exchange.exchange.roll.platform import (
     CommandFailed,
     RollStopped,
     chosen,

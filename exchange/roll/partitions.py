@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
-from cluster.server.tls import is_node_name
-from exchange.config.file import Config
-from exchange.roll.platform import Platform, RollStopped
+from replicated_exchange.cluster.server.tls import is_node_name
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.roll.platform import Platform, RollStopped
 
 
 def plan_in_turn(

@@ -8,9 +8,9 @@ import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple, Protocol
 
-from cluster.machine import system
-from cluster.spares import IS_READY, RAN_ALONE
-from exchange.output import counted, joined
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.spares import IS_READY, RAN_ALONE
+from replicated_exchange.exchange.output import counted, joined
 
 _LONGEST_QUOTE: Final = 600
 

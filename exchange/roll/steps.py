@@ -7,26 +7,37 @@ import contextlib
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 
-from cluster.errors import no_node_answers
-from cluster.machine import system
-from cluster.status import CLOSE_ENTRIES
-from cluster.tools import admin
-from exchange import pairs
-from exchange.active_rules import OldProgram, require_known
-from exchange.config.file import Config
-from exchange.config.process_table import MARKET_DATA, NODE, POST_TRADE, RELAY, Process
-from exchange.config.settings import any_client_tls, client_tls, has_https, node_addresses
-from exchange.config.sites import waiting_text
-from exchange.http_client import leader_of, readiness, without_aliases
-from exchange.processes import find_process
-from exchange.roll.platform import (
+from replicated_exchange.cluster.errors import no_node_answers
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.status import CLOSE_ENTRIES
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange import pairs
+from replicated_exchange.exchange.active_rules import OldProgram, require_known
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import (
+    MARKET_DATA,
+    NODE,
+    POST_TRADE,
+    RELAY,
+    Process,
+)
+from replicated_exchange.exchange.config.settings import (
+    any_client_tls,
+    client_tls,
+    has_https,
+    node_addresses,
+)
+from replicated_exchange.exchange.config.sites import waiting_text
+from replicated_exchange.exchange.http_client import leader_of, readiness, without_aliases
+from replicated_exchange.exchange.processes import find_process
+from replicated_exchange.exchange.roll.platform import (
     RollStopped,
     chosen,
     obstacle_to_takeover,
     wait_until,
     waits_in_order,
 )
-from oms.version import SHARED_RULES_VERSION
+from replicated_exchange.oms.version import SHARED_RULES_VERSION
 
 POLL_S: Final = 0.2
 _ANSWER_S: Final = 2.0

@@ -7,11 +7,11 @@ import logging
 from datetime import UTC
 from typing import Final
 
-from oms.calendar import Calendar, zone_named
-from oms.commands import CommandKind, StartTradeDate
-from oms.settlement_dates import plus_days
-from oms.state.exchange_state import ExchangeState
-from oms.trading.dates import reached_date
+from replicated_exchange.oms.calendar import Calendar, zone_named
+from replicated_exchange.oms.commands import CommandKind, StartTradeDate
+from replicated_exchange.oms.settlement_dates import plus_days
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.dates import reached_date
 
 logger = logging.getLogger(__name__)
 

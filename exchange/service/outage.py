@@ -13,14 +13,14 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from cluster.codec import TOOL_PREFIX
-from oms.commands.kinds import Command, CommandKind
-from oms.commands.market import PostponePhases
-from oms.events.codes import TradingState
-from oms.state.trading_day import TradingDay
+from replicated_exchange.cluster.codec import TOOL_PREFIX
+from replicated_exchange.oms.commands.kinds import Command, CommandKind
+from replicated_exchange.oms.commands.market import PostponePhases
+from replicated_exchange.oms.events.codes import TradingState
+from replicated_exchange.oms.state.trading_day import TradingDay
 
 if TYPE_CHECKING:  # only a node needs the state, which takes long to load
-    from oms.state.exchange_state import ExchangeState
+    from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 OUTAGE_S: Final = 5
 """Failovers take less than a second. Gateways reject orders that have waited this long
@@ -80,7 +80,7 @@ class CallsAfterOutage:
     def _missed_indications(self, state: ExchangeState, now_ns: int) -> bool:
         """Whether an auction call was interrupted. A leader publishes an indication every
         second, except while an instrument is busy, for example with the auction itself."""
-        from oms.state.trading_state import AUCTIONS
+        from replicated_exchange.oms.state.trading_state import AUCTIONS
 
         return any(
             0 < listing.indicated_ns < now_ns - self.outage_ns
@@ -114,7 +114,7 @@ class CallsAfterOutage:
         Of the calls that were missed entirely, only the first and the closing auction take place:
         an intraday auction right after another has nothing to trade.
         """
-        from oms.state.trading_state import COLLECTING
+        from replicated_exchange.oms.state.trading_state import COLLECTING
 
         found: list[tuple[int, int]] = []
         state_before, since_ns, is_late = day.phase, now_ns, True

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cluster.interface import LeaderTask
-from cluster.service import Command
-from oms.commands import CommandKind, SetPartitions
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.cluster.interface import LeaderTask
+from replicated_exchange.cluster.service import Command
+from replicated_exchange.oms.commands import CommandKind, SetPartitions
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 FIRST_RULES = 6
 

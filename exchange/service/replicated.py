@@ -7,7 +7,7 @@ from heapq import merge
 from operator import itemgetter
 from typing import Any, Final
 
-from cluster.service import (
+from replicated_exchange.cluster.service import (
     Command,
     Event,
     NewCommand,
@@ -18,10 +18,10 @@ from cluster.service import (
     Secrets,
     Service,
 )
-from exchange.service.dates import date_in, next_date
-from exchange.service.user_access import UserAccess
-from oms import credentials
-from oms.commands import (
+from replicated_exchange.exchange.service.dates import date_in, next_date
+from replicated_exchange.exchange.service.user_access import UserAccess
+from replicated_exchange.oms import credentials
+from replicated_exchange.oms.commands import (
     ClockTick,
     CommandKind,
     ContinueWork,
@@ -32,31 +32,44 @@ from oms.commands import (
     Settle,
     WorkBriefly,
 )
-from oms.events import EventKind, RoleGranted
-from oms.events.table import Category, kinds_of
-from oms.handlers.fair_access import next_release_ns
-from oms.handlers.market import clock_is_due
-from oms.operators import routing
-from oms.operators.competition import due_end
-from oms.operators.outcomes import Outcome
-from oms.operators.records import Record, begin_record, end_record
-from oms.partitions.queries import partition_facts, partition_metrics, partition_warnings
-from oms.partitions.summaries import breaker_warnings
-from oms.queries.clearing import payout_warnings
-from oms.queries.margin import call_metrics
-from oms.queries.signup import signup_metrics
-from oms.queries.table import OPERATOR_QUERIES, QUERIES
-from oms.state.exchange_state import ExchangeState
-from oms.state.quarantine import group_of
-from oms.state.snapshots.snapshot import UnknownVersion, hashed_parts, without_secrets
-from oms.state.work import JobKind
-from oms.state_machine import ExchangeStateMachine
-from oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
-from oms.trading.dates import due_run
-from oms.trading.marks import far_marks
-from oms.trading.records import opening_commands, opening_is_due
-from oms.trading.restore_renumbering import count_from, renumber
-from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION, SHARED_RULES_VERSION
+from replicated_exchange.oms.events import EventKind, RoleGranted
+from replicated_exchange.oms.events.table import Category, kinds_of
+from replicated_exchange.oms.handlers.fair_access import next_release_ns
+from replicated_exchange.oms.handlers.market import clock_is_due
+from replicated_exchange.oms.operators import routing
+from replicated_exchange.oms.operators.competition import due_end
+from replicated_exchange.oms.operators.outcomes import Outcome
+from replicated_exchange.oms.operators.records import Record, begin_record, end_record
+from replicated_exchange.oms.partitions.queries import (
+    partition_facts,
+    partition_metrics,
+    partition_warnings,
+)
+from replicated_exchange.oms.partitions.summaries import breaker_warnings
+from replicated_exchange.oms.queries.clearing import payout_warnings
+from replicated_exchange.oms.queries.margin import call_metrics
+from replicated_exchange.oms.queries.signup import signup_metrics
+from replicated_exchange.oms.queries.table import OPERATOR_QUERIES, QUERIES
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.quarantine import group_of
+from replicated_exchange.oms.state.snapshots.snapshot import (
+    UnknownVersion,
+    hashed_parts,
+    without_secrets,
+)
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
+from replicated_exchange.oms.trading.dates import due_run
+from replicated_exchange.oms.trading.marks import far_marks
+from replicated_exchange.oms.trading.records import opening_commands, opening_is_due
+from replicated_exchange.oms.trading.restore_renumbering import count_from, renumber
+from replicated_exchange.oms.version import (
+    OLDEST_RULES_VERSION,
+    RULES,
+    RULES_VERSION,
+    SHARED_RULES_VERSION,
+)
 
 _MANY_ORDERS: Final = 2_000
 """To trade with twice as many takes less than a fifth of the time after which a silent leader is

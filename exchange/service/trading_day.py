@@ -11,16 +11,16 @@ from dataclasses import dataclass
 from datetime import date, time, timedelta, tzinfo
 from typing import TYPE_CHECKING, NamedTuple
 
-from exchange.service.outage import CallsAfterOutage
-from oms.commands.kinds import Command, CommandKind
-from oms.commands.market import ClockTick, ScheduleTradingDay
-from oms.events.codes import TradingState
-from oms.local_time import local_date, local_time_ns
-from oms.queries.public_facts import WeeklyHours
-from oms.state.trading_day import TradingDay
+from replicated_exchange.exchange.service.outage import CallsAfterOutage
+from replicated_exchange.oms.commands.kinds import Command, CommandKind
+from replicated_exchange.oms.commands.market import ClockTick, ScheduleTradingDay
+from replicated_exchange.oms.events.codes import TradingState
+from replicated_exchange.oms.local_time import local_date, local_time_ns
+from replicated_exchange.oms.queries.public_facts import WeeklyHours
+from replicated_exchange.oms.state.trading_day import TradingDay
 
 if TYPE_CHECKING:  # only a node needs the state, which takes long to load
-    from oms.state.exchange_state import ExchangeState
+    from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 _DAY = timedelta(days=1)
 _DAYS_AHEAD_MAX = 366

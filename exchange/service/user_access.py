@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
-from cluster.access import Role
-from cluster.service import Event, ServiceAccess
-from gateway.records import trade_history
-from gateway.records.rows import STEPS
-from oms.events import EventKind, UsersReported
-from oms.events.clearing import OF_THE_LEDGER
-from oms.events.partitions import OF_THE_RELAY
-from oms.events.routing import OF_THE_ROUTER
-from oms.events.sessions import RECORDS_PREFIX
-from oms.events.users import ALL_WEB_SESSIONS, TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
-from oms.operators.declaration import Sender
-from oms.operators.table import DECLARED
-from oms.state.exchange_state import ExchangeState
-from oms.state.users import User, web_session
+from replicated_exchange.cluster.access import Role
+from replicated_exchange.cluster.service import Event, ServiceAccess
+from replicated_exchange.gateway.records import trade_history
+from replicated_exchange.gateway.records.rows import STEPS
+from replicated_exchange.oms.events import EventKind, UsersReported
+from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
+from replicated_exchange.oms.events.partitions import OF_THE_RELAY
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.events.sessions import RECORDS_PREFIX
+from replicated_exchange.oms.events.users import (
+    ALL_WEB_SESSIONS,
+    TO_OPERATIONS_PAGES,
+    TO_WEB_GATEWAYS,
+    UserRole,
+)
+from replicated_exchange.oms.operators.declaration import Sender
+from replicated_exchange.oms.operators.table import DECLARED
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.users import User, web_session
 
 
 class UserAccess(ServiceAccess):

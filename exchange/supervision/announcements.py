@@ -7,11 +7,11 @@ import signal
 from datetime import UTC
 from typing import Any, Final
 
-from cluster.machine import system
-from exchange.config.file import Config
-from exchange.config.process_table import FIX, OPERATIONS, OUCH, WEB, Process
-from exchange.config.settings import listener_tls
-from exchange.output import config_words, joined, program, tell
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import FIX, OPERATIONS, OUCH, WEB, Process
+from replicated_exchange.exchange.config.settings import listener_tls
+from replicated_exchange.exchange.output import config_words, joined, program, tell
 
 Event = dict[str, Any]
 

@@ -8,16 +8,16 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from cluster.machine import system
-from cluster.machine.build import run_module
-from exchange.config.file import Config
-from exchange.config.settings import has_https
-from exchange.http_client import readiness
-from exchange.log_reader import LogReader
-from exchange.output import say
-from exchange.processes import writing_to
-from exchange.supervision.announcements import Event, ending
-from exchange.supervision.lifecycle import lock_owner
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.settings import has_https
+from replicated_exchange.exchange.http_client import readiness
+from replicated_exchange.exchange.log_reader import LogReader
+from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.processes import writing_to
+from replicated_exchange.exchange.supervision.announcements import Event, ending
+from replicated_exchange.exchange.supervision.lifecycle import lock_owner
 
 LOG_NAME: Final = "up"
 _LOG_BYTES: Final = 1 << 20
@@ -46,7 +46,7 @@ def start(config: Config, options: Sequence[str], timeout_s: float) -> Event:
         output = path.open("ab")
     with output, contextlib.closing(LogReader(path)) as log:
         child = subprocess.Popen(
-            [*run_module("exchange"), "up", *file, *options, "--in-background"],
+            [*run_module("replicated_exchange"), "up", *file, *options, "--in-background"],
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,

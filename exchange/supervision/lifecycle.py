@@ -15,10 +15,10 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from cluster.machine import system
-from cluster.machine.folders import has_left
-from exchange.config.file import Config
-from exchange.processes import running_pid, writing_to
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import has_left
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.processes import running_pid, writing_to
 
 _POLL_S: Final = 0.05
 

@@ -7,9 +7,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from exchange.config.file import Config
-from exchange.supervision.announcements import Event
-from exchange.supervision.supervisor import Supervisor, Together, take_signals
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.supervision.announcements import Event
+from replicated_exchange.exchange.supervision.supervisor import Supervisor, Together, take_signals
 
 _OF_ALL: Final = ("event", "seconds", "not_ready", "pids", "durability")
 """The keys of the event "ready" that no partition has of its own."""

@@ -12,31 +12,44 @@ import time
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from cluster.machine.build import run_module
-from cluster.machine.forks import CRASHES
-from cluster.server.tls import is_node_name
-from cluster.sites import losses
-from cluster.tools.admin import Unreachable, ask_follower
-from cluster.waits import wait_at_most
-from exchange import pairs
-from exchange.config.differences import DIFFERS, differences, zone_warning
-from exchange.config.file import Config, is_loopback, with_learned
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import FIX, NODE, PROCESSES, RELAY, WEB, Process
-from exchange.config.settings import client_tls, node_addresses
-from exchange.config.shared_keys import with_present_gateways
-from exchange.config.sites import check_here
-from exchange.failed_nodes import IF_ALL_STOP
-from exchange.http_client import leader_of, node_statuses
-from exchange.node_queries import configuration
-from exchange.partition_remedies import with_partition
-from exchange.processes import command_line, find_process, has_started, running_pid, traders_line
-from exchange.roll import control
-from exchange.supervision.announcements import Event, as_json, ending
-from exchange.traders_status import NAME as TRADERS
-from exchange.tuning import environment_of
-from gateway.control import Refused
-from oms.calendar import TradeDateFacts, ZoneChange
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.machine.forks import CRASHES
+from replicated_exchange.cluster.server.tls import is_node_name
+from replicated_exchange.cluster.sites import losses
+from replicated_exchange.cluster.tools.admin import Unreachable, ask_follower
+from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.exchange import pairs
+from replicated_exchange.exchange.config.differences import DIFFERS, differences, zone_warning
+from replicated_exchange.exchange.config.file import Config, is_loopback, with_learned
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import (
+    FIX,
+    NODE,
+    PROCESSES,
+    RELAY,
+    WEB,
+    Process,
+)
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.config.shared_keys import with_present_gateways
+from replicated_exchange.exchange.config.sites import check_here
+from replicated_exchange.exchange.failed_nodes import IF_ALL_STOP
+from replicated_exchange.exchange.http_client import leader_of, node_statuses
+from replicated_exchange.exchange.node_queries import configuration
+from replicated_exchange.exchange.partition_remedies import with_partition
+from replicated_exchange.exchange.processes import (
+    command_line,
+    find_process,
+    has_started,
+    running_pid,
+    traders_line,
+)
+from replicated_exchange.exchange.roll import control
+from replicated_exchange.exchange.supervision.announcements import Event, as_json, ending
+from replicated_exchange.exchange.traders_status import NAME as TRADERS
+from replicated_exchange.exchange.tuning import environment_of
+from replicated_exchange.gateway.control import Refused
+from replicated_exchange.oms.calendar import TradeDateFacts, ZoneChange
 
 _LOST_EVENTS_S = 30.0
 _PROGRESS_S = 10.0
@@ -208,7 +221,7 @@ class Supervisor:
 
     def _line_of(self, process: Process, program: str) -> list[str]:
         line = command_line(self._config, process, supervised=True)
-        return [program, *line[len(run_module("exchange")) :]] if program else line
+        return [program, *line[len(run_module("replicated_exchange")) :]] if program else line
 
     async def _roll(self, name: str, program: str) -> int:
         """Restart a child for `exchange cluster roll`, and return its pid. `program` is the command

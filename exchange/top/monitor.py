@@ -13,22 +13,28 @@ from urllib.parse import quote
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from cluster.client import ClusterClient, ConnectionState
-from cluster.errors import ClientRefused
-from cluster.machine import system
-from cluster.machine.timings import percentile_us
-from cluster.reader import EventReader
-from cluster.spares import IS_READY
-from cluster.tools import admin
-from cluster.tools.topology import problems, topology
-from exchange.config.file import Config
-from exchange.config.process_table import NODE, Process
-from exchange.config.settings import client_tls, has_https, node_addresses
-from exchange.exchange_ids import configured_exchange
-from exchange.http_client import CONNECT_ERRORS, get_json, get_text, one_ready, readiness
-from gateway.operations.health import leader_of
-from gateway.operations.history import Measurement
-from gateway.operations.sampler import Reading, Sampler
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.timings import percentile_us
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.spares import IS_READY
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.tools.topology import problems, topology
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import NODE, Process
+from replicated_exchange.exchange.config.settings import client_tls, has_https, node_addresses
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.http_client import (
+    CONNECT_ERRORS,
+    get_json,
+    get_text,
+    one_ready,
+    readiness,
+)
+from replicated_exchange.gateway.operations.health import leader_of
+from replicated_exchange.gateway.operations.history import Measurement
+from replicated_exchange.gateway.operations.sampler import Reading, Sampler
 
 LATENCY_WINDOW_S: Final = 10
 RATES: Final = {

@@ -13,9 +13,9 @@ from typing import Any, Final
 
 from rich.text import Text
 
-from cluster.server.plain_text import plain
-from cluster.tools import topology
-from exchange.config.partitions import FOLDER_PREFIX
+from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.cluster.tools import topology
+from replicated_exchange.exchange.config.partitions import FOLDER_PREFIX
 
 Facts = Mapping[str, Any]
 Cell = str | tuple[str, str]

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from typing import Final
 
-from exchange.config.file import Config
-from exchange.relay_status import relay_statuses
-from exchange.top.monitor import RATES, Facts, Monitor
-from gateway.relay.problems import relay_problems
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.relay_status import relay_statuses
+from replicated_exchange.exchange.top.monitor import RATES, Facts, Monitor
+from replicated_exchange.gateway.relay.problems import relay_problems
 
 _STAGES_OF_NODES: Final = 3
 """They end the list of latencies."""

@@ -15,11 +15,11 @@ from textual.containers import Horizontal
 from textual.widget import Widget
 from textual.widgets import Footer, Input
 
-from cluster.machine import system
-from cluster.waits import wait_at_most
-from exchange.top import panels
-from exchange.top.monitor import LATENCY_WINDOW_S, Facts, Monitor
-from exchange.top.partitions import PartitionedMonitor
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.exchange.top import panels
+from replicated_exchange.exchange.top.monitor import LATENCY_WINDOW_S, Facts, Monitor
+from replicated_exchange.exchange.top.partitions import PartitionedMonitor
 
 _HISTORY: Final = 300
 _DEPTH_MAX: Final = 50

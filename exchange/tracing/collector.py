@@ -8,15 +8,26 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final, NamedTuple, TypeAlias
 
-from cluster.errors import NO_NODE_ANSWERS, NOT_LISTENING, Unreachable
-from cluster.tools import admin
-from cluster.traces import NODE_PAGE, SAMPLES_KEPT, TRACES_QUERY, ClientSample, NodeSample
-from exchange.config.file import Config
-from exchange.config.process_table import MARKET_DATA, NODE, Process, ProcessKind
-from exchange.config.settings import client_tls
-from exchange.http_client import CONNECT_ERRORS, get_json, one_ready
-from exchange.tracing.spans import Trace, joined
-from marketdata.arrivals import ARRIVALS_MAX
+from replicated_exchange.cluster.errors import NO_NODE_ANSWERS, NOT_LISTENING, Unreachable
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.traces import (
+    NODE_PAGE,
+    SAMPLES_KEPT,
+    TRACES_QUERY,
+    ClientSample,
+    NodeSample,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import (
+    MARKET_DATA,
+    NODE,
+    Process,
+    ProcessKind,
+)
+from replicated_exchange.exchange.config.settings import client_tls
+from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json, one_ready
+from replicated_exchange.exchange.tracing.spans import Trace, joined
+from replicated_exchange.marketdata.arrivals import ARRIVALS_MAX
 
 _TIMEOUT_S: Final = 3.0
 _SETTLE_S: Final = 0.1

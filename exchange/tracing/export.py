@@ -13,12 +13,11 @@ from opentelemetry.sdk.trace.export import SpanExporter, SpanExportResult
 from opentelemetry.sdk.util.instrumentation import InstrumentationScope
 from opentelemetry.trace import SpanContext, SpanKind, TraceFlags
 
-from exchange.installation import DISTRIBUTION
-from exchange.tracing.spans import Span, Trace
+from replicated_exchange.exchange.tracing.spans import Span, Trace
 
 _TRACES_PER_REQUEST: Final = 50
 _TIMEOUT_S: Final = 5
-_SCOPE: Final = InstrumentationScope(DISTRIBUTION)
+_SCOPE: Final = InstrumentationScope("replicated-exchange")
 
 
 def exporter_for(protocol: str, url: str) -> SpanExporter:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from oms import commands
-from oms.commands import Command, CommandKind
+from replicated_exchange.oms import commands
+from replicated_exchange.oms.commands import Command, CommandKind
 
 
 class Request(NamedTuple):

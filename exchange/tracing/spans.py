@@ -9,8 +9,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from cluster.traces import ClientSample, NodeSample
-from exchange.tracing.requests import Request
+from replicated_exchange.cluster.traces import ClientSample, NodeSample
+from replicated_exchange.exchange.tracing.requests import Request
 
 STAGES: Final = (
     *("gateway.read", "gateway.queue", "failover", "to_leader"),

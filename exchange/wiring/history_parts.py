@@ -6,19 +6,19 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.reader import EventReader
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.process_table import Process
-from exchange.exchange_ids import configured_exchange
-from marketdata.feed import ItchFeed
-from marketdata.feed_orders import new_orders
-from posttrade.consumer import Consumer
-from posttrade.follower import ConsumerRunner
-from posttrade.history.recorder import Recorder
-from posttrade.history.service import HistoryService
-from posttrade.history.writer import HistoryWriter
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.feed_orders import new_orders
+from replicated_exchange.posttrade.consumer import Consumer
+from replicated_exchange.posttrade.follower import ConsumerRunner
+from replicated_exchange.posttrade.history.recorder import Recorder
+from replicated_exchange.posttrade.history.service import HistoryService
+from replicated_exchange.posttrade.history.writer import HistoryWriter
 
 _FOLDER = "history"
 _PATIENCE_S = 2.0

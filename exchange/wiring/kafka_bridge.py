@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from cluster.reader import EventReader
-from exchange.config import settings
-from exchange.config.file import Config, same_names
-from exchange.config.process_table import Process
-from exchange.exchange_ids import configured_exchange
-from oms.events.table import Category
-from posttrade.bus.bridge import Bridge
-from posttrade.bus.nodes import Nodes
-from posttrade.bus.settings import BusSettings
-from posttrade.fence import Fence
-from posttrade.restore_confirmation import Takeover
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config, same_names
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.oms.events.table import Category
+from replicated_exchange.posttrade.bus.bridge import Bridge
+from replicated_exchange.posttrade.bus.nodes import Nodes
+from replicated_exchange.posttrade.bus.settings import BusSettings
+from replicated_exchange.posttrade.fence import Fence
+from replicated_exchange.posttrade.restore_confirmation import Takeover
 
 _PATIENCE_S = 5.0
 

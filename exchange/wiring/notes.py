@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import dataclasses
 
-from cluster.notes import Notes
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.process_table import Process
-from exchange.exchange_ids import exchange_of_gateway
+from replicated_exchange.cluster.notes import Notes
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.exchange_ids import exchange_of_gateway
 
 
 def notes_of(config: Config, process: Process, site: str = "", *, is_own: bool = True) -> Notes:

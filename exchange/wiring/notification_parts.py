@@ -9,31 +9,31 @@ from dataclasses import replace
 from functools import partial
 from importlib.util import find_spec
 
-from cluster.machine.extras import missing_extra
-from cluster.reader import EventReader
-from cluster.server.tls import TlsError, load_authority
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import Process
-from exchange.exchange_ids import configured_exchange
-from exchange.records.archive_location import event_source
-from posttrade.follower import ConsumerRunner
-from posttrade.gateway_port import PortRoute
-from posttrade.notifications.database import Database
-from posttrade.notifications.dispatcher import Dispatcher
-from posttrade.notifications.letters import LetterRules, Letters
-from posttrade.notifications.mail import Mailer
-from posttrade.notifications.officers import Announcer
-from posttrade.notifications.routes import Requests
-from posttrade.notifications.settings import FILE_NAME, NotificationSettings
-from posttrade.notifications.standing import Log, Standing
-from posttrade.notifications.watcher import NewEvents, Watcher
-from posttrade.notifications.webhooks import Webhooks
-from posttrade.restore_confirmation import Takeover
-from posttrade.server import Part
-from posttrade.surveillance.merging import AskAlerts
-from posttrade.surveillance.writer import AlertWriter
+from replicated_exchange.cluster.machine.extras import missing_extra
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.server.tls import TlsError, load_authority
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.records.archive_location import event_source
+from replicated_exchange.posttrade.follower import ConsumerRunner
+from replicated_exchange.posttrade.gateway_port import PortRoute
+from replicated_exchange.posttrade.notifications.database import Database
+from replicated_exchange.posttrade.notifications.dispatcher import Dispatcher
+from replicated_exchange.posttrade.notifications.letters import LetterRules, Letters
+from replicated_exchange.posttrade.notifications.mail import Mailer
+from replicated_exchange.posttrade.notifications.officers import Announcer
+from replicated_exchange.posttrade.notifications.routes import Requests
+from replicated_exchange.posttrade.notifications.settings import FILE_NAME, NotificationSettings
+from replicated_exchange.posttrade.notifications.standing import Log, Standing
+from replicated_exchange.posttrade.notifications.watcher import NewEvents, Watcher
+from replicated_exchange.posttrade.notifications.webhooks import Webhooks
+from replicated_exchange.posttrade.restore_confirmation import Takeover
+from replicated_exchange.posttrade.server import Part
+from replicated_exchange.posttrade.surveillance.merging import AskAlerts
+from replicated_exchange.posttrade.surveillance.writer import AlertWriter
 
 
 def notification_parts(
@@ -91,8 +91,8 @@ def notification_parts(
 
 
 def _alerts_of(partition: Config, process: Process) -> AskAlerts:
-    from exchange.records.alert_reader import AlertReader  # noqa: PLC0415
-    from exchange.records.all_stores import seen_by  # noqa: PLC0415
+    from replicated_exchange.exchange.records.alert_reader import AlertReader  # noqa: PLC0415
+    from replicated_exchange.exchange.records.all_stores import seen_by  # noqa: PLC0415
 
     return AlertReader(seen_by(process, partition)).answer
 

@@ -6,17 +6,26 @@ from collections.abc import Generator, Mapping
 from functools import partial
 from typing import Any
 
-from cluster.access import OPERATOR
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.instrument_names import names_in
-from exchange.config.process_table import Process
-from exchange.records.alert_reader import AlertReader
-from exchange.records.all_stores import merged_answer, naming, seen_by
-from exchange.records.store_reader import LEDGER_S, PAGE_S, StoreReader, store_asker
-from exchange.wiring.partitions import connectors
-from gateway.operations.partitions.sources import FurtherPartition, Partitioned, Records
-from posttrade.surveillance.merging import merged
+from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.instrument_names import names_in
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.records.alert_reader import AlertReader
+from replicated_exchange.exchange.records.all_stores import merged_answer, naming, seen_by
+from replicated_exchange.exchange.records.store_reader import (
+    LEDGER_S,
+    PAGE_S,
+    StoreReader,
+    store_asker,
+)
+from replicated_exchange.exchange.wiring.partitions import connectors
+from replicated_exchange.gateway.operations.partitions.sources import (
+    FurtherPartition,
+    Partitioned,
+    Records,
+)
+from replicated_exchange.posttrade.surveillance.merging import merged
 
 
 class _AllStores(StoreReader):

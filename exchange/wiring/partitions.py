@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from cluster.client import ClusterClient
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.process_table import Process
-from exchange.exchange_ids import configured_exchange
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.exchange_ids import configured_exchange
 
 
 def connectors(config: Config, process: Process) -> dict[int, Callable[..., ClusterClient]]:

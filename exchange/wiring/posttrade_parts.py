@@ -10,42 +10,57 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from cluster.access import Names, names_in
-from cluster.client import ClusterClient
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.machine import system
-from cluster.reader import EventReader, Position
-from cluster.retention.client import NodeFailure
-from cluster.server.http_library import web
-from cluster.server.tls import client_name, server_context
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.process_table import POST_TRADE, WEB, Process
-from exchange.exchange_ids import configured_exchange
-from exchange.records import archive_location
-from exchange.records.store_location import alerts_path, store_location, store_zone
-from gateway.http.tokens import Tokens, read_or_make_key
-from posttrade.business_metrics import BusinessCounter
-from posttrade.consumer import GATHER_S, Consumer, EventSource, Unavailable
-from posttrade.fence import Fence
-from posttrade.follower import ConsumerRunner
-from posttrade.gateway_port import Caller, Certificates, GatewayPort, PortRoute, Refusal
-from posttrade.gateway_roles import GatewayRoles
-from posttrade.reports.entries import NEVER_SEQ
-from posttrade.reports.routes import OfAllStores, ReportRoutes
-from posttrade.restore_confirmation import Takeover
-from posttrade.retention_holds import HoldReporter, Report, report_of, report_of_archive
-from posttrade.server import Part, PostTradeServer
-from posttrade.skip_gap import gap_routes
-from posttrade.store.source import LateOpening, StoreSource
-from posttrade.store.writer import StoreWriter
-from posttrade.store_upkeep import Caretaker
+from replicated_exchange.cluster.access import Names, names_in
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.cluster.retention.client import NodeFailure
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.tls import client_name, server_context
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import POST_TRADE, WEB, Process
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.records import archive_location
+from replicated_exchange.exchange.records.store_location import (
+    alerts_path,
+    store_location,
+    store_zone,
+)
+from replicated_exchange.gateway.http.tokens import Tokens, read_or_make_key
+from replicated_exchange.posttrade.business_metrics import BusinessCounter
+from replicated_exchange.posttrade.consumer import GATHER_S, Consumer, EventSource, Unavailable
+from replicated_exchange.posttrade.fence import Fence
+from replicated_exchange.posttrade.follower import ConsumerRunner
+from replicated_exchange.posttrade.gateway_port import (
+    Caller,
+    Certificates,
+    GatewayPort,
+    PortRoute,
+    Refusal,
+)
+from replicated_exchange.posttrade.gateway_roles import GatewayRoles
+from replicated_exchange.posttrade.reports.entries import NEVER_SEQ
+from replicated_exchange.posttrade.reports.routes import OfAllStores, ReportRoutes
+from replicated_exchange.posttrade.restore_confirmation import Takeover
+from replicated_exchange.posttrade.retention_holds import (
+    HoldReporter,
+    Report,
+    report_of,
+    report_of_archive,
+)
+from replicated_exchange.posttrade.server import Part, PostTradeServer
+from replicated_exchange.posttrade.skip_gap import gap_routes
+from replicated_exchange.posttrade.store.source import LateOpening, StoreSource
+from replicated_exchange.posttrade.store.writer import StoreWriter
+from replicated_exchange.posttrade.store_upkeep import Caretaker
 
 if TYPE_CHECKING:
-    from posttrade.archive.archiver import Supplement
-    from posttrade.ledger.fail_statements import Submit
-    from posttrade.ledger.writer import LedgerWriter
-    from posttrade.surveillance.writer import AlertWriter
+    from replicated_exchange.posttrade.archive.archiver import Supplement
+    from replicated_exchange.posttrade.ledger.fail_statements import Submit
+    from replicated_exchange.posttrade.ledger.writer import LedgerWriter
+    from replicated_exchange.posttrade.surveillance.writer import AlertWriter
 
 
 class Holder(NamedTuple):
@@ -67,7 +82,10 @@ def server(config: Config, process: Process, holder: Holder | None = None) -> Po
     reports: list[Report] = []
     takeover = takeover_of(config, process)
     if config.store.enabled:
-        from posttrade.ledger.fail_statements import StatingFollower, submit_once  # noqa: PLC0415
+        from replicated_exchange.posttrade.ledger.fail_statements import (  # noqa: PLC0415
+            StatingFollower,
+            submit_once,
+        )
 
         connect = partial(cluster_client, config, process, from_event_seq=0)
         submit = holder.submit if holder else partial(submit_once, connect)
@@ -94,23 +112,23 @@ def server(config: Config, process: Process, holder: Holder | None = None) -> Po
             _of_all_stores(config, process),
         ).routes()
     if config.kafka.brokers:
-        from exchange.wiring.kafka_bridge import kafka_bridge  # noqa: PLC0415
+        from replicated_exchange.exchange.wiring.kafka_bridge import kafka_bridge  # noqa: PLC0415
 
         parts.append(follower(config, process, kafka_bridge(config, process, takeover, fence)))
     surveillance = _surveillance(config, process) if config.surveillance.enabled else None
     if config.notifications.is_enabled:
-        from exchange.wiring.notification_parts import notification_parts  # noqa: PLC0415
+        from replicated_exchange.exchange.wiring.notification_parts import notification_parts  # noqa: PLC0415
 
         share = holder.share if holder else None
         parts += notification_parts(config, process, for_web, takeover, surveillance, share)
     if surveillance is not None:
-        from posttrade.surveillance.routes import alert_routes  # noqa: PLC0415
+        from replicated_exchange.posttrade.surveillance.routes import alert_routes  # noqa: PLC0415
 
         parts.append(surveillance[0])
         for_web += alert_routes(alerts_path(config))
     for_operators: list[web.RouteDef] = []
     if config.history.enabled:
-        from exchange.wiring.history_parts import history_parts  # noqa: PLC0415
+        from replicated_exchange.exchange.wiring.history_parts import history_parts  # noqa: PLC0415
 
         recording, history = history_parts(config, process, partial(follower, config, process))
         parts += [recording, history]
@@ -137,7 +155,7 @@ def server(config: Config, process: Process, holder: Holder | None = None) -> Po
 def _of_all_stores(config: Config, process: Process) -> OfAllStores | None:
     if config.partition or not config.partitions:
         return None
-    from exchange.records.all_stores import merged_answer  # noqa: PLC0415
+    from replicated_exchange.exchange.records.all_stores import merged_answer  # noqa: PLC0415
 
     return partial(merged_answer, config, process)
 
@@ -181,7 +199,7 @@ async def _next_kept(config: Config, process: Process, after: int) -> tuple[int,
     first, _ = await nodes.extent()
     archive = await asyncio.to_thread(archive_location.open_archive, config)
     if archive is not None:
-        from posttrade.archive.history import history  # noqa: PLC0415
+        from replicated_exchange.posttrade.archive.history import history  # noqa: PLC0415
 
         for part, last in history(await asyncio.to_thread(archive.parts), await nodes.gaps()):
             if after < last and part.first_event < first:
@@ -202,7 +220,7 @@ async def _restate(config: Config, process: Process, effect: str) -> None:
 
 
 def alert_writer(config: Config) -> AlertWriter:
-    from posttrade.surveillance.writer import AlertWriter  # noqa: PLC0415
+    from replicated_exchange.posttrade.surveillance.writer import AlertWriter  # noqa: PLC0415
 
     return AlertWriter(alerts_path(config), {each.account: each.firm for each in config.accounts})
 
@@ -217,8 +235,8 @@ def _supplements(config: Config, process: Process) -> list[Supplement]:
     """Each part of the archive gets a checkpoint, and the hashes that prove its events."""
     if not config.audit.checkpoint_s:
         return []
-    from exchange.records.audit_sources import witnesses  # noqa: PLC0415
-    from posttrade.audit.archived import supplement  # noqa: PLC0415
+    from replicated_exchange.exchange.records.audit_sources import witnesses  # noqa: PLC0415
+    from replicated_exchange.posttrade.audit.archived import supplement  # noqa: PLC0415
 
     return [partial(supplement, witnesses(config, process.name))]
 
@@ -253,7 +271,7 @@ async def _is_reading_of_home(
     config: Config, process: Process, certificate: Names, path: str
 ) -> bool:
     """Home's post-trade process reads the stores for statements, and the alerts for officers."""
-    from posttrade.reports.remote import ALERTS_PATH, PATH  # noqa: PLC0415
+    from replicated_exchange.posttrade.reports.remote import ALERTS_PATH, PATH  # noqa: PLC0415
 
     name = client_name((config.whole or config).process(POST_TRADE).client_id)
     if name not in certificate or not path.startswith((PATH, ALERTS_PATH)):
@@ -318,8 +336,8 @@ def store_writer(
 
 
 def ledger_writer(config: Config, takeover: Takeover, fence: Fence | None = None) -> LedgerWriter:
-    from posttrade.clearing.state import Member  # noqa: PLC0415
-    from posttrade.ledger.writer import LedgerWriter  # noqa: PLC0415
+    from replicated_exchange.posttrade.clearing.state import Member  # noqa: PLC0415
+    from replicated_exchange.posttrade.ledger.writer import LedgerWriter  # noqa: PLC0415
 
     members = [Member(each.account, each.firm, int(each.type)) for each in config.accounts]
     return LedgerWriter(store_location(config, fence), store_zone(config), members, takeover)

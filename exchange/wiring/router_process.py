@@ -5,12 +5,17 @@ from __future__ import annotations
 import ssl
 from pathlib import Path
 
-from cluster.server.tls import TlsError, check_private, load_authority, load_pair
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import Process
-from gateway.router.settings import RouterSettings, VenueSettings
+from replicated_exchange.cluster.server.tls import (
+    TlsError,
+    check_private,
+    load_authority,
+    load_pair,
+)
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.gateway.router.settings import RouterSettings, VenueSettings
 
 
 def router_settings(config: Config, process: Process) -> RouterSettings:

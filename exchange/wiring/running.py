@@ -20,34 +20,42 @@ from typing import Any
 
 import uvloop
 
-import native
-from cluster import process_metrics
-from cluster.client import ClientRefused
-from cluster.errors import EntryFailed, NodeRemoved, Superseded
-from cluster.machine import system, versions
-from cluster.machine.folders import working_in
-from cluster.server.small_files import write_file
-from cluster.storage.segment import JournalError
-from cluster.tools.admin import Unreachable
-from exchange import VERSION, log, processes, tuning
-from exchange.active_rules import OldProgram, RulesCheck
-from exchange.config import settings
-from exchange.config.differences import DIFFERS, differences, zone_warning
-from exchange.config.exposure import check_exposure
-from exchange.config.file import FILE_NAME, Config
-from exchange.config.keys import ConfigError
-from exchange.config.partitions import check_none_removed
-from exchange.config.process_table import FIX, NODE, OPERATIONS, OUCH, POST_TRADE, WITNESS, Process
-from exchange.config.sites import check_here
-from exchange.config.warnings import exchange_warnings
-from exchange.failed_nodes import noting_failure
-from exchange.loading import loading
-from exchange.machine_clock import guarding_process
-from exchange.node_queries import configuration
-from exchange.partition_remedies import with_partition
-from exchange.wiring.services import Factory
-from oms.state.replicated_configuration import named_accounts, outline
-from oms.version import RULES_VERSION
+from replicated_exchange import native
+from replicated_exchange.cluster import process_metrics
+from replicated_exchange.cluster.client import ClientRefused
+from replicated_exchange.cluster.errors import EntryFailed, NodeRemoved, Superseded
+from replicated_exchange.cluster.machine import system, versions
+from replicated_exchange.cluster.machine.folders import working_in
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.cluster.tools.admin import Unreachable
+from replicated_exchange.exchange import VERSION, log, processes, tuning
+from replicated_exchange.exchange.active_rules import OldProgram, RulesCheck
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.differences import DIFFERS, differences, zone_warning
+from replicated_exchange.exchange.config.exposure import check_exposure
+from replicated_exchange.exchange.config.file import FILE_NAME, Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.partitions import check_none_removed
+from replicated_exchange.exchange.config.process_table import (
+    FIX,
+    NODE,
+    OPERATIONS,
+    OUCH,
+    POST_TRADE,
+    WITNESS,
+    Process,
+)
+from replicated_exchange.exchange.config.sites import check_here
+from replicated_exchange.exchange.config.warnings import exchange_warnings
+from replicated_exchange.exchange.failed_nodes import noting_failure
+from replicated_exchange.exchange.loading import loading
+from replicated_exchange.exchange.machine_clock import guarding_process
+from replicated_exchange.exchange.node_queries import configuration
+from replicated_exchange.exchange.partition_remedies import with_partition
+from replicated_exchange.exchange.wiring.services import Factory
+from replicated_exchange.oms.state.replicated_configuration import named_accounts, outline
+from replicated_exchange.oms.version import RULES_VERSION
 
 EXIT_OK = 0
 EXIT_SUPERSEDED = 1
@@ -82,7 +90,7 @@ def run_process(config: Config, process: Process, supervised_by: int | None) -> 
     warnings = check_exposure(config, {process.name})
     expiries_s: dict[str, float] = {}
     if config.tls.authority or settings.listener_tls(config, process.kind):
-        from exchange.certificates import certificates_of  # slow to import
+        from replicated_exchange.exchange.certificates import certificates_of  # slow to import
 
         for found in certificates_of(config, process.name):
             expiries_s[found.path.name] = found.not_after.timestamp()
@@ -114,7 +122,7 @@ def factory_of(config: Config, process: Process) -> Factory:
     make = factory_for(config)
     if not waits:
         return make
-    from exchange.wiring.failover.waiting import AtActiveSite
+    from replicated_exchange.exchange.wiring.failover.waiting import AtActiveSite
 
     check_here(config.sites)
     return partial(
@@ -151,7 +159,10 @@ def _run_until_stopped(
 
     with processes.pid_file(config, name), working_in(config.data_dir):
         if supervised_by is None and (notes := os.environ.get("EXCHANGE_HEALTH_NOTES")):
-            from exchange.healthcheck import url_of, write_notes  # see deploy/entrypoint
+            from replicated_exchange.exchange.healthcheck import (  # see deploy/entrypoint
+                url_of,
+                write_notes,
+            )
 
             write_notes(Path(notes), config.data_dir / "run", [url_of(config, process)])
         try:

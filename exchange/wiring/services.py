@@ -10,15 +10,15 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Protocol, TypeAlias, TypeVar
 
-from cluster.client import ClusterClient
-from cluster.interface import LeaderTask
-from exchange.config import settings
-from exchange.config.exposure import Unsafe, check_exposure
-from exchange.config.file import FILE_NAME, Config, with_learned
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import Process
-from exchange.config.simulated_traders import users_at
-from exchange.exchange_ids import (
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.interface import LeaderTask
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.exposure import Unsafe, check_exposure
+from replicated_exchange.exchange.config.file import FILE_NAME, Config, with_learned
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.config.simulated_traders import users_at
+from replicated_exchange.exchange.exchange_ids import (
     configured_exchange,
     exchange_of_gateway,
     local_log,
@@ -46,13 +46,13 @@ Factory: TypeAlias = Callable[[], Service]
 
 def node(config: Config, process: Process) -> Factory:
     """Raft, matching and the feed."""
-    from cluster.node.node import Node
-    from cluster.traces import NodeTrace
-    from exchange.service.replicated import ExchangeService
-    from exchange.stored_configuration import check_feed_session
-    from exchange.tracing.requests import describe
-    from marketdata.publisher import SINK_NAME, ItchPublisher
-    from oms.queries.public_facts import hours
+    from replicated_exchange.cluster.node.node import Node
+    from replicated_exchange.cluster.traces import NodeTrace
+    from replicated_exchange.exchange.service.replicated import ExchangeService
+    from replicated_exchange.exchange.stored_configuration import check_feed_session
+    from replicated_exchange.exchange.tracing.requests import describe
+    from replicated_exchange.marketdata.publisher import SINK_NAME, ItchPublisher
+    from replicated_exchange.oms.queries.public_facts import hours
 
     own = settings.node_settings(config, process.number)
     feed = settings.feed_settings(config, process.number)
@@ -60,14 +60,14 @@ def node(config: Config, process: Process) -> Factory:
     days = settings.trading_days(config)
     scheduled_commands: LeaderTask | None = None if days is None else days.due_commands
     if config.partitions:
-        from exchange.service.partitions import with_partitions
+        from replicated_exchange.exchange.service.partitions import with_partitions
 
         numbers = config.partition, len(config.partitions)
         scheduled_commands = with_partitions(*numbers, scheduled_commands)
     queries = {"hours": partial(hours, None if days is None else days.weekly_hours())}
     kind: Callable[..., Node] = Node
     if every_s := config.audit.checkpoint_s:
-        from posttrade.audit.signing_node import SigningNode
+        from replicated_exchange.posttrade.audit.signing_node import SigningNode
 
         kind = partial(SigningNode, config.data_dir / f"audit-{process.number}", every_s)
 
@@ -75,7 +75,7 @@ def node(config: Config, process: Process) -> Factory:
         # A node that starts again on a snapshot may have learned of other nodes meanwhile.
         learned, known = with_learned(config).learned, local_log(config, process.number)
         if not known and (config.store.postgres or config.archive.s3):
-            from exchange.records.outside_records import log_at_servers
+            from replicated_exchange.exchange.records.outside_records import log_at_servers
 
             known = log_at_servers(config, process.number)
         now = dataclasses.replace(own, learned=learned, local_log=known)
@@ -89,7 +89,7 @@ def node(config: Config, process: Process) -> Factory:
 
 def fix_gateway(config: Config, process: Process) -> Factory:
     """Order entry over FIX."""
-    from gateway.fix.server import FaultyFixGateway, FixGateway
+    from replicated_exchange.gateway.fix.server import FaultyFixGateway, FixGateway
 
     return _with_stores(
         config, process, FaultyFixGateway if config.fix.test_exchange else FixGateway
@@ -98,19 +98,23 @@ def fix_gateway(config: Config, process: Process) -> Factory:
 
 def drop_copy_gateway(config: Config, process: Process) -> Factory:
     """Copies of reports over FIX."""
-    from gateway.fix.server import DropCopyGateway
+    from replicated_exchange.gateway.fix.server import DropCopyGateway
 
     return _with_stores(config, process, DropCopyGateway)
 
 
 def _with_stores(config: Config, process: Process, gateway: Callable[..., Service]) -> Factory:
-    from exchange.wiring.failover.fix_spare import GatewayWithSpare, uses_the_log, watch_file
-    from exchange.wiring.notes import notes_of
+    from replicated_exchange.exchange.wiring.failover.fix_spare import (
+        GatewayWithSpare,
+        uses_the_log,
+        watch_file,
+    )
+    from replicated_exchange.exchange.wiring.notes import notes_of
 
     read = partial(settings.session_gateway_settings, process=process)
     if config.partitions and read(config).partitions:
-        from exchange.wiring.partitions import connectors
-        from gateway.fix.partitions.server import COMMON
+        from replicated_exchange.exchange.wiring.partitions import connectors
+        from replicated_exchange.gateway.fix.partitions.server import COMMON
 
         others = connectors(config, process)
         gateway = partial(COMMON[gateway], connectors=others, partition_of=config.partition_of)
@@ -126,8 +130,8 @@ def _with_stores(config: Config, process: Process, gateway: Callable[..., Servic
 
 def market_data_gateway(config: Config, process: Process) -> Factory:
     """Market data over FIX: the sessions are a gateway's, and their content is the feed's."""
-    from gateway.fix.market_data.server import MarketDataGateway
-    from marketdata.fix.follower import FeedFollower
+    from replicated_exchange.gateway.fix.market_data.server import MarketDataGateway
+    from replicated_exchange.marketdata.fix.follower import FeedFollower
 
     nodes = settings.node_addresses(config)  # the follower asks those that the gateway knows
     follower = partial(
@@ -148,7 +152,7 @@ def market_data_gateway(config: Config, process: Process) -> Factory:
 
 def ouch_gateway(config: Config, process: Process) -> Factory:
     """Order entry over OUCH."""
-    from gateway.ouch.server import OuchGateway
+    from replicated_exchange.gateway.ouch.server import OuchGateway
 
     settings_of = partial(settings.ouch_gateway_settings, number=process.number)
     return _reloadable(config, process, OuchGateway, settings_of)
@@ -156,8 +160,8 @@ def ouch_gateway(config: Config, process: Process) -> Factory:
 
 def web_gateway(config: Config, process: Process) -> Factory:
     """REST and WebSocket."""
-    from gateway.web.server import WebGateway
-    from gateway.web.v1.kyc import read_secrets
+    from replicated_exchange.gateway.web.server import WebGateway
+    from replicated_exchange.gateway.web.v1.kyc import read_secrets
 
     try:
         if config.kyc.webhook_secret_file is not None:
@@ -168,8 +172,8 @@ def web_gateway(config: Config, process: Process) -> Factory:
     if not config.partitions:
         return partial(WebGateway, own, cluster=_cluster_client(config, process))
 
-    from exchange.wiring.partitions import connectors
-    from gateway.web.partitions.server import PartitionedWebGateway
+    from replicated_exchange.exchange.wiring.partitions import connectors
+    from replicated_exchange.gateway.web.partitions.server import PartitionedWebGateway
 
     connect = connectors(config, process)
     further = [
@@ -185,16 +189,16 @@ def web_gateway(config: Config, process: Process) -> Factory:
 
 def router(config: Config, process: Process) -> Factory:
     """A FIX client at other venues."""
-    from exchange.wiring.router_process import router_settings
-    from gateway.router.server import RouterServer
+    from replicated_exchange.exchange.wiring.router_process import router_settings
+    from replicated_exchange.gateway.router.server import RouterServer
 
     return partial(RouterServer, router_settings(config, process), _cluster_client(config, process))
 
 
 def relay(config: Config, process: Process) -> Factory:
     """The messages of the other partitions."""
-    from exchange.wiring.partitions import connectors
-    from gateway.relay.server import RelayServer, RelaySettings
+    from replicated_exchange.exchange.wiring.partitions import connectors
+    from replicated_exchange.gateway.relay.server import RelayServer, RelaySettings
 
     if not config.partitions:
         raise ConfigError(
@@ -211,9 +215,9 @@ def relay(config: Config, process: Process) -> Factory:
 
 def operations(config: Config, process: Process) -> Factory:
     """The operations page."""
-    from exchange.records.alert_reader import AlertReader
-    from exchange.records.store_reader import LEDGER_S, PAGE_S, store_asker
-    from gateway.operations.server import OperationsSite
+    from replicated_exchange.exchange.records.alert_reader import AlertReader
+    from replicated_exchange.exchange.records.store_reader import LEDGER_S, PAGE_S, store_asker
+    from replicated_exchange.gateway.operations.server import OperationsSite
 
     own = settings.operations_settings(config, process.number)
     tls = settings.client_tls(config, process.name)
@@ -222,7 +226,7 @@ def operations(config: Config, process: Process) -> Factory:
     reader, notifies = AlertReader(config, process.name), config.notifications.is_enabled
     partitions = None
     if config.partitions:
-        from exchange.wiring.operations_parts import partitioned
+        from replicated_exchange.exchange.wiring.operations_parts import partitioned
 
         partitions = partitioned(config, process)
     return partial(
@@ -240,12 +244,12 @@ def operations(config: Config, process: Process) -> Factory:
 
 def market_data(config: Config, process: Process) -> Factory:
     """Books, trades and the feed's history."""
-    from marketdata.server import MarketDataServer
+    from replicated_exchange.marketdata.server import MarketDataServer
 
     own = settings.marketdata_settings(config, process.number)
     tls = settings.client_tls(config, process.name)
     if config.only_reads:
-        from cluster.sites.query_client import QueryClient
+        from replicated_exchange.cluster.sites.query_client import QueryClient
 
         client = partial(QueryClient, own.client_id, own.nodes, on_batch=lambda _: None, tls=tls)
         return lambda: MarketDataServer(own, client())
@@ -254,18 +258,18 @@ def market_data(config: Config, process: Process) -> Factory:
 
 def post_trade(config: Config, process: Process) -> Factory:
     """The records of orders and trades."""
-    from exchange.wiring.posttrade_parts import server
+    from replicated_exchange.exchange.wiring.posttrade_parts import server
 
     if config.spare_of(process) is None:
         return partial(server, config, process)
-    from exchange.wiring.failover.posttrade_spare import PostTradeWithSpare
+    from replicated_exchange.exchange.wiring.failover.posttrade_spare import PostTradeWithSpare
 
     return partial(PostTradeWithSpare, config, process)
 
 
 def witness(config: Config, process: Process) -> Factory:
     """The witness of two sites."""
-    from cluster.sites.witness_server import WitnessServer, WitnessSettings
+    from replicated_exchange.cluster.sites.witness_server import WitnessServer, WitnessSettings
 
     own = WitnessSettings(
         cluster_id=config.cluster.id,
@@ -294,7 +298,7 @@ def reread_settings(
 ) -> _Settings:
     """The settings that the file has now for a running gateway. Raises Refused if the file is wrong
     or unsafe."""
-    from gateway.control import Refused
+    from replicated_exchange.gateway.control import Refused
 
     if started.source is None and users_at(started.data_dir / process.name):
         return settings_of(started)  # only the simulated traders can be new

@@ -23,25 +23,31 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final, NamedTuple
 
-from cluster.client_port.note_board import DIGESTS
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.machine import system
-from cluster.notes import Found, Notes, pack_note
-from cluster.reader import EventReader
-from cluster.sites.link import Links
-from cluster.sites.messages import Facts, Look
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.process_table import POST_TRADE, Process
-from exchange.site_files import FileNote
-from exchange.wiring.notes import notes_of
-from posttrade.consumer import Unavailable
-from posttrade.exports import short_codes
-from posttrade.notifications import other_site
-from posttrade.notifications.database import Database, now_ms
-from posttrade.notifications.other_site import LACKING, Copy, Progress, has_served, turn_of
-from posttrade.notifications.outbox import Outbox
-from posttrade.notifications.settings import FILE_NAME
+from replicated_exchange.cluster.client_port.note_board import DIGESTS
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.notes import Found, Notes, pack_note
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.sites.link import Links
+from replicated_exchange.cluster.sites.messages import Facts, Look
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import POST_TRADE, Process
+from replicated_exchange.exchange.site_files import FileNote
+from replicated_exchange.exchange.wiring.notes import notes_of
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.exports import short_codes
+from replicated_exchange.posttrade.notifications import other_site
+from replicated_exchange.posttrade.notifications.database import Database, now_ms
+from replicated_exchange.posttrade.notifications.other_site import (
+    LACKING,
+    Copy,
+    Progress,
+    has_served,
+    turn_of,
+)
+from replicated_exchange.posttrade.notifications.outbox import Outbox
+from replicated_exchange.posttrade.notifications.settings import FILE_NAME
 
 NOTIFICATIONS: Final = "webhooks, mail addresses and price alerts"
 SHORT_CODES: Final = "short codes"

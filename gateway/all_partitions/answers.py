@@ -8,9 +8,9 @@ from itertools import chain
 from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
-from gateway.all_partitions.nodes import Partitions, local_number
-from oms.accounts.limits import Status
-from oms.commands import HOME, CommandKind
+from replicated_exchange.gateway.all_partitions.nodes import Partitions, local_number
+from replicated_exchange.oms.accounts.limits import Status
+from replicated_exchange.oms.commands import HOME, CommandKind
 
 Row: TypeAlias = dict[str, Any]
 Rule: TypeAlias = Callable[[list[Any]], Any]

@@ -9,16 +9,28 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from cluster.codec import GRANT
-from cluster.errors import ClientRefused, NoQuorum
-from cluster.machine import system
-from cluster.reader import EventReader, Position
-from cluster.tools import admin
-from gateway.all_partitions.nodes import AWAY, Partitions, local_number, unique_number
-from oms.commands import HOME, Command, CommandKind
-from oms.events import CancelReason, Event, EventKind, OrderCanceled
-from oms.operators.outcomes import Outcome, TaskWatch, answer_to, result_of
-from oms.operators.reach import Reach, divided, is_followed, may_be_stop, reach_of, symbols_in
+from replicated_exchange.cluster.codec import GRANT
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.gateway.all_partitions.nodes import (
+    AWAY,
+    Partitions,
+    local_number,
+    unique_number,
+)
+from replicated_exchange.oms.commands import HOME, Command, CommandKind
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, OrderCanceled
+from replicated_exchange.oms.operators.outcomes import Outcome, TaskWatch, answer_to, result_of
+from replicated_exchange.oms.operators.reach import (
+    Reach,
+    divided,
+    is_followed,
+    may_be_stop,
+    reach_of,
+    symbols_in,
+)
 
 _FIRST_PAUSE_S: Final = 0.01
 _LONGEST_PAUSE_S: Final = 0.5

@@ -5,12 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from gateway.all_partitions.commands import await_followers
-from gateway.all_partitions.nodes import Partitions
-from oms.commands import HOME, as_tuples
-from oms.partitions.common_data import CommonAccount, CommonFirm, CommonRules, CommonUser
-from oms.price import format_exactly
-from oms.state.partitions import Topic, wait_text
+from replicated_exchange.gateway.all_partitions.commands import await_followers
+from replicated_exchange.gateway.all_partitions.nodes import Partitions
+from replicated_exchange.oms.commands import HOME, as_tuples
+from replicated_exchange.oms.partitions.common_data import (
+    CommonAccount,
+    CommonFirm,
+    CommonRules,
+    CommonUser,
+)
+from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.state.partitions import Topic, wait_text
 
 _FIELDS: Final = {
     Topic.RULES: CommonRules._fields,

@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final, TypeVar
 
-from cluster.errors import NO_NODE_ANSWERS, NoQuorum, Unreachable
-from cluster.gaps import SHARD_NUMBERS, shard_among
-from cluster.tools import admin
-from oms.commands.partitions import HOME
+from replicated_exchange.cluster.errors import NO_NODE_ANSWERS, NoQuorum, Unreachable
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS, shard_among
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.oms.commands.partitions import HOME
 
 T = TypeVar("T")
 AWAY: Final = (Unreachable, NoQuorum)

@@ -12,17 +12,24 @@ from collections.abc import Callable, Container
 from dataclasses import dataclass, field
 from typing import Annotated, Final, Generic, Protocol, TypeVar
 
-from cluster.server.admission.addresses import objection
-from cluster.server.admission.password_checks import RIGHT, WRONG, PasswordChecks
-from cluster.server.admission.passwords import PasswordHash
-from cluster.server.connection_slots import eviction_candidate
-from cluster.server.limited_log import LimitedLog
-from gateway.fix.connection import Connection
-from gateway.fix.session_layer.logon import password_of
-from gateway.fix.session_layer.session import LOGON, FixSession, Traffic
-from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from protocols.fix import NS_PER_SECOND, FixMessage
-from protocols.fix_validation import printable
+from replicated_exchange.cluster.server.admission.addresses import objection
+from replicated_exchange.cluster.server.admission.password_checks import (
+    RIGHT,
+    WRONG,
+    PasswordChecks,
+)
+from replicated_exchange.cluster.server.admission.passwords import PasswordHash
+from replicated_exchange.cluster.server.connection_slots import eviction_candidate
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.session_layer.logon import password_of
+from replicated_exchange.gateway.fix.session_layer.session import LOGON, FixSession, Traffic
+from replicated_exchange.gateway.fix.session_layer.settings import (
+    FixGatewaySettings,
+    FixSessionSettings,
+)
+from replicated_exchange.protocols.fix import NS_PER_SECOND, FixMessage
+from replicated_exchange.protocols.fix_validation import printable
 
 CLOSE_TIMEOUT_S: Final = 10
 """For a client to answer a Logout or to close the connection (FIX 4.4, volume 2, Logout)."""

@@ -30,23 +30,35 @@ from datetime import tzinfo
 from itertools import takewhile
 from typing import NamedTuple, Protocol
 
-import native
-from gateway.fix.application.dialects import DIALECTS, Dialect
-from gateway.fix.application.open_requests import Listings, Notes
-from gateway.fix.application.request_templates import request_templates, rules_of
-from gateway.fix.application.requests import Sender
-from gateway.fix.connection import Connection
-from gateway.fix.receipts import Receipt
-from gateway.fix.redelivery import Redelivery, first_missing
-from gateway.fix.restores import NextLogon, is_cut, next_logon_after
-from gateway.fix.session_layer.session import FixSession, Role, Traffic
-from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from gateway.fix.session_layer.store import Numbering, SessionStore
-from native.events import NumberedEvents
-from oms.events import Event, SessionRestored
-from oms.identifiers import DEFAULT_CURRENCY
-from protocols.fix import NS_PER_SECOND, FixMessage, Frames, parse_utc_timestamp, possible_resend
-from protocols.fix_dictionary import VERSIONS
+from replicated_exchange import native
+from replicated_exchange.gateway.fix.application.dialects import DIALECTS, Dialect
+from replicated_exchange.gateway.fix.application.open_requests import Listings, Notes
+from replicated_exchange.gateway.fix.application.request_templates import (
+    request_templates,
+    rules_of,
+)
+from replicated_exchange.gateway.fix.application.requests import Sender
+from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.receipts import Receipt
+from replicated_exchange.gateway.fix.redelivery import Redelivery, first_missing
+from replicated_exchange.gateway.fix.restores import NextLogon, is_cut, next_logon_after
+from replicated_exchange.gateway.fix.session_layer.session import FixSession, Role, Traffic
+from replicated_exchange.gateway.fix.session_layer.settings import (
+    FixGatewaySettings,
+    FixSessionSettings,
+)
+from replicated_exchange.gateway.fix.session_layer.store import Numbering, SessionStore
+from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.oms.events import Event, SessionRestored
+from replicated_exchange.oms.identifiers import DEFAULT_CURRENCY
+from replicated_exchange.protocols.fix import (
+    NS_PER_SECOND,
+    FixMessage,
+    Frames,
+    parse_utc_timestamp,
+    possible_resend,
+)
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 logger = logging.getLogger(__name__)
 

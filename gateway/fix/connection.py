@@ -7,14 +7,14 @@ import socket
 from collections.abc import Callable
 from typing import Protocol
 
-import native
-from cluster.access import Names
-from cluster.server.failures import reports_disk_errors
-from cluster.server.tls import names_of
-from cluster.tcp import TcpConnection
-from gateway.fix.inbox import Inbox
-from gateway.fix.session_layer.session import FixSession, Traffic
-from protocols.fix import FixDecoder
+from replicated_exchange import native
+from replicated_exchange.cluster.access import Names
+from replicated_exchange.cluster.server.failures import reports_disk_errors
+from replicated_exchange.cluster.server.tls import names_of
+from replicated_exchange.cluster.tcp import TcpConnection
+from replicated_exchange.gateway.fix.inbox import Inbox
+from replicated_exchange.gateway.fix.session_layer.session import FixSession, Traffic
+from replicated_exchange.protocols.fix import FixDecoder
 
 _PIECE_BYTES = 64 << 10
 """Bytes decoded in one turn of the loop: some hundred orders, answered by one write. With much

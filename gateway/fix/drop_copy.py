@@ -12,22 +12,34 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from gateway.fix.application.dialects import Dialect
-from gateway.fix.application.failed_reports import report_or_news
-from gateway.fix.application.open_requests import Notes
-from gateway.fix.application.reports import ORDER_REPORTS, application_message
-from gateway.fix.application.requests import NOT_AUTHORIZED, OTHER, REJECTS, business_reject
-from gateway.fix.application.texts import Message
-from gateway.fix.client_session import ClientSession, TimedEvent, Times
-from gateway.fix.connection import Connection
-from gateway.fix.inbox import Inbox
-from gateway.fix.order_entry import OrderEntry
-from gateway.fix.session_layer.session import Received
-from gateway.fix.session_layer.settings import FixSessionSettings
-from oms.events import Event, EventKind, OrderAccepted, OrderRejected, OrderReplaced, SessionOpened
-from protocols.fix import format_utc_timestamp
-from protocols.ouch50_fields import decode_text
-from protocols.ouch50_tails import cl_ord_id_of_enter, cl_ord_id_of_replace
+from replicated_exchange.gateway.fix.application.dialects import Dialect
+from replicated_exchange.gateway.fix.application.failed_reports import report_or_news
+from replicated_exchange.gateway.fix.application.open_requests import Notes
+from replicated_exchange.gateway.fix.application.reports import ORDER_REPORTS, application_message
+from replicated_exchange.gateway.fix.application.requests import (
+    NOT_AUTHORIZED,
+    OTHER,
+    REJECTS,
+    business_reject,
+)
+from replicated_exchange.gateway.fix.application.texts import Message
+from replicated_exchange.gateway.fix.client_session import ClientSession, TimedEvent, Times
+from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.inbox import Inbox
+from replicated_exchange.gateway.fix.order_entry import OrderEntry
+from replicated_exchange.gateway.fix.session_layer.session import Received
+from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    OrderAccepted,
+    OrderRejected,
+    OrderReplaced,
+    SessionOpened,
+)
+from replicated_exchange.protocols.fix import format_utc_timestamp
+from replicated_exchange.protocols.ouch50_fields import decode_text
+from replicated_exchange.protocols.ouch50_tails import cl_ord_id_of_enter, cl_ord_id_of_replace
 
 _WITHOUT_MARK: Final = (
     EventKind.CANCEL_REJECTED,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 
-from protocols.fix import FixMessage, Frames
+from replicated_exchange.protocols.fix import FixMessage, Frames
 
 
 class Inbox(deque[FixMessage | Frames]):

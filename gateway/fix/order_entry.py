@@ -33,24 +33,24 @@ from functools import partial
 from operator import attrgetter
 from typing import Any, Final
 
-import native
-from cluster.client import COMMANDS_PER_FRAME, ClusterClient, EventBatch
-from cluster.codec import FROM_OLDEST_EVENT, pack
-from cluster.machine.folders import make_folder
-from cluster.server import bugs
-from gateway.audience import Numbered, audience_of, events_by_reader
-from gateway.control import Refused
-from gateway.fix.admission import ConnectionAdmission, Counters
-from gateway.fix.application.failed_reports import report_or_news
-from gateway.fix.application.open_requests import (
+from replicated_exchange import native
+from replicated_exchange.cluster.client import COMMANDS_PER_FRAME, ClusterClient, EventBatch
+from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT, pack
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.gateway.audience import Numbered, audience_of, events_by_reader
+from replicated_exchange.gateway.control import Refused
+from replicated_exchange.gateway.fix.admission import ConnectionAdmission, Counters
+from replicated_exchange.gateway.fix.application.failed_reports import report_or_news
+from replicated_exchange.gateway.fix.application.open_requests import (
     LISTED_KINDS,
     LONG_ANSWERS,
     MAX_EXTRA_COMMANDS,
     Listings,
 )
-from gateway.fix.application.report_templates import Reporter, report_templates
-from gateway.fix.application.reports import REPORTED_KINDS, application_message
-from gateway.fix.application.requests import (
+from replicated_exchange.gateway.fix.application.report_templates import Reporter, report_templates
+from replicated_exchange.gateway.fix.application.reports import REPORTED_KINDS, application_message
+from replicated_exchange.gateway.fix.application.requests import (
     NOT_AVAILABLE,
     OTHER,
     REQUESTS,
@@ -59,13 +59,18 @@ from gateway.fix.application.requests import (
     business_reject,
     translate,
 )
-from gateway.fix.application.texts import Facts, news, reject_text
-from gateway.fix.client_session import ClientSession, Submitter, TimedEvent, Times
-from gateway.fix.connection import Connection
-from gateway.fix.inbox import Inbox
-from gateway.fix.receipts import Receipt, ReceiptFile
-from gateway.fix.redelivery import Redeliveries, Redelivery
-from gateway.fix.restores import (
+from replicated_exchange.gateway.fix.application.texts import Facts, news, reject_text
+from replicated_exchange.gateway.fix.client_session import (
+    ClientSession,
+    Submitter,
+    TimedEvent,
+    Times,
+)
+from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.inbox import Inbox
+from replicated_exchange.gateway.fix.receipts import Receipt, ReceiptFile
+from replicated_exchange.gateway.fix.redelivery import Redeliveries, Redelivery
+from replicated_exchange.gateway.fix.restores import (
     FOLDER_IS_LOST,
     MUST_RESET,
     NextLogon,
@@ -75,10 +80,10 @@ from gateway.fix.restores import (
     must_reset,
     restore_news,
 )
-from gateway.fix.session_layer.logon import logon_problem, version_of
-from gateway.fix.session_layer.retention import Retention
-from gateway.fix.session_layer.schedule import Periods
-from gateway.fix.session_layer.session import (
+from replicated_exchange.gateway.fix.session_layer.logon import logon_problem, version_of
+from replicated_exchange.gateway.fix.session_layer.retention import Retention
+from replicated_exchange.gateway.fix.session_layer.schedule import Periods
+from replicated_exchange.gateway.fix.session_layer.session import (
     HEARTBEAT,
     LOGON,
     LOGOUT,
@@ -90,22 +95,31 @@ from gateway.fix.session_layer.session import (
     SessionState,
     Traffic,
 )
-from gateway.fix.session_layer.session import Event as SessionEvent
-from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from gateway.fix.session_layer.store import (
+from replicated_exchange.gateway.fix.session_layer.session import Event as SessionEvent
+from replicated_exchange.gateway.fix.session_layer.settings import (
+    FixGatewaySettings,
+    FixSessionSettings,
+)
+from replicated_exchange.gateway.fix.session_layer.store import (
     PROGRESS_FILE,
     ProgressFile,
     SessionStore,
     StoreError,
     store_path,
 )
-from gateway.order_entry import INTERNAL_ERROR, BaseOrderEntry, PastEvent
-from gateway.outage import expire_stale
-from native.events import NumberedEvents
-from oms.commands import CommandKind, OpenSession
-from oms.events import Event, EventKind, SessionClosed, SessionOpened, SessionRefused
-from oms.events.table import decode
-from protocols.fix import (
+from replicated_exchange.gateway.order_entry import INTERNAL_ERROR, BaseOrderEntry, PastEvent
+from replicated_exchange.gateway.outage import expire_stale
+from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.oms.commands import CommandKind, OpenSession
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    SessionClosed,
+    SessionOpened,
+    SessionRefused,
+)
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.protocols.fix import (
     NS_PER_SECOND,
     FixMessage,
     Frames,
@@ -113,7 +127,7 @@ from protocols.fix import (
     encode_body,
     format_utc_timestamp,
 )
-from protocols.fix_validation import printable
+from replicated_exchange.protocols.fix_validation import printable
 
 logger = logging.getLogger(__name__)
 

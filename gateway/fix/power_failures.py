@@ -16,13 +16,13 @@ import logging
 from pathlib import Path
 from typing import Final
 
-from cluster.machine import system
-from cluster.machine.folders import make_folder
-from cluster.server.small_files import write_file
-from gateway.fix.checksum_line import with_checksum
-from gateway.fix.restores import mark_as_copy
-from gateway.fix.session_layer import closed_files
-from gateway.fix.session_layer.store import PROGRESS_FILE, cut_to_intact_part
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.gateway.fix.checksum_line import with_checksum
+from replicated_exchange.gateway.fix.restores import mark_as_copy
+from replicated_exchange.gateway.fix.session_layer import closed_files
+from replicated_exchange.gateway.fix.session_layer.store import PROGRESS_FILE, cut_to_intact_part
 
 FILE_NAME: Final = "unsynced"
 _CAUSE: Final = "machine-failed"

@@ -19,10 +19,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from cluster.gaps import SHARD_NUMBERS
-from cluster.server.small_files import is_missing_or_empty, write_file
-from gateway.fix.checksum_line import checked, with_checksum
-from protocols.fix_dictionary import VERSIONS
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.cluster.server.small_files import is_missing_or_empty, write_file
+from replicated_exchange.gateway.fix.checksum_line import checked, with_checksum
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 FILE_NAME: Final = "receipts"
 _MAGIC: Final = b"FIXRECEIPTS 1"

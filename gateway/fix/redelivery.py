@@ -17,16 +17,20 @@ from bisect import bisect_left
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeAlias
 
-from cluster.server.failures import report_failure
-from gateway.fix.application.dialects import DIALECTS
-from gateway.fix.application.failed_reports import report_or_news
-from gateway.fix.application.open_requests import Notes
-from gateway.fix.application.report_templates import Reporter
-from gateway.fix.application.texts import Message, news
-from gateway.fix.receipts import Receipt
-from gateway.fix.session_layer.store import NextFile, SessionStore, StoredMessage
-from protocols.fix import FixEncoder, format_utc_timestamp, possible_resend
-from protocols.fix_dictionary import VERSIONS
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.gateway.fix.application.dialects import DIALECTS
+from replicated_exchange.gateway.fix.application.failed_reports import report_or_news
+from replicated_exchange.gateway.fix.application.open_requests import Notes
+from replicated_exchange.gateway.fix.application.report_templates import Reporter
+from replicated_exchange.gateway.fix.application.texts import Message, news
+from replicated_exchange.gateway.fix.receipts import Receipt
+from replicated_exchange.gateway.fix.session_layer.store import (
+    NextFile,
+    SessionStore,
+    StoredMessage,
+)
+from replicated_exchange.protocols.fix import FixEncoder, format_utc_timestamp, possible_resend
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 _PIECE: Final = 500
 _SAMPLE: Final = 32

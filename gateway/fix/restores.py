@@ -19,12 +19,17 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Final
 
-from cluster.gaps import ORIGIN_NS
-from cluster.machine import system
-from gateway.fix.application.texts import Message, news
-from gateway.fix.session_layer.store import PROGRESS_FILE, Numbering, ProgressFile, SessionStore
-from oms.events import SessionRestored
-from protocols.fix import NS_PER_SECOND, FixMessage, format_utc_timestamp
+from replicated_exchange.cluster.gaps import ORIGIN_NS
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.fix.application.texts import Message, news
+from replicated_exchange.gateway.fix.session_layer.store import (
+    PROGRESS_FILE,
+    Numbering,
+    ProgressFile,
+    SessionStore,
+)
+from replicated_exchange.oms.events import SessionRestored
+from replicated_exchange.protocols.fix import NS_PER_SECOND, FixMessage, format_utc_timestamp
 
 MUST_RESET: Final = (
     "The exchange was restored and has lost messages of this session. Log on with "

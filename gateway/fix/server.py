@@ -9,27 +9,27 @@ from datetime import UTC
 from functools import partial
 from typing import Final
 
-from cluster.client import ClusterClient
-from cluster.codec import FROM_OLDEST_EVENT
-from cluster.machine import system
-from cluster.notes import Notes, pack_note
-from cluster.server.failures import report_failure
-from gateway.currency import Currency
-from gateway.dates import Dates
-from gateway.fix.connection import Connection
-from gateway.fix.drop_copy import DropCopy
-from gateway.fix.faults.order_entry import FaultyConnection, FaultyOrderEntry
-from gateway.fix.order_entry import OrderEntry
-from gateway.fix.power_failures import close_folder, open_folder
-from gateway.fix.receipts import decoded, encoded
-from gateway.fix.session_layer.session import SessionState
-from gateway.fix.session_layer.settings import FixGatewaySettings
-from gateway.fix.session_layer.store import store_path
-from gateway.metrics import Gauge
-from gateway.process import ClusterFactory
-from gateway.session_process import SessionGateway
-from oms.queries.instrument_names import InstrumentNames
-from protocols.fix import NS_PER_SECOND
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.notes import Notes, pack_note
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.gateway.currency import Currency
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.drop_copy import DropCopy
+from replicated_exchange.gateway.fix.faults.order_entry import FaultyConnection, FaultyOrderEntry
+from replicated_exchange.gateway.fix.order_entry import OrderEntry
+from replicated_exchange.gateway.fix.power_failures import close_folder, open_folder
+from replicated_exchange.gateway.fix.receipts import decoded, encoded
+from replicated_exchange.gateway.fix.session_layer.session import SessionState
+from replicated_exchange.gateway.fix.session_layer.settings import FixGatewaySettings
+from replicated_exchange.gateway.fix.session_layer.store import store_path
+from replicated_exchange.gateway.metrics import Gauge
+from replicated_exchange.gateway.process import ClusterFactory
+from replicated_exchange.gateway.session_process import SessionGateway
+from replicated_exchange.oms.queries.instrument_names import InstrumentNames
+from replicated_exchange.protocols.fix import NS_PER_SECOND
 
 _RECEIPTS: Final = "receipts"
 _RECEIPT_S: Final = 60

@@ -24,8 +24,8 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import Meta
 
-from cluster.machine.folders import make_folder
-from cluster.server.small_files import write_file
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.server.small_files import write_file
 
 FOLDER: Final = "access"
 """In DATA. It has a folder for each process."""

@@ -17,17 +17,24 @@ from typing import Final
 
 import msgspec
 
-from cluster.machine import system
-from cluster.server.http_library import web
-from cluster.server.limited_log import LimitedLog
-from cluster.server.websockets import Socket
-from gateway.http.access_files import OTHERS, USERS, VERSION, AccessLogSettings, Series, moment
-from gateway.http.api_keys import is_key_id
-from gateway.http.authentication import Identity
-from gateway.http.counters import Counters
-from gateway.http.errors import Code
-from gateway.http.proxy import Proxy, connected
-from oms.events.users import UserRole
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.cluster.server.websockets import Socket
+from replicated_exchange.gateway.http.access_files import (
+    OTHERS,
+    USERS,
+    VERSION,
+    AccessLogSettings,
+    Series,
+    moment,
+)
+from replicated_exchange.gateway.http.api_keys import is_key_id
+from replicated_exchange.gateway.http.authentication import Identity
+from replicated_exchange.gateway.http.counters import Counters
+from replicated_exchange.gateway.http.errors import Code
+from replicated_exchange.gateway.http.proxy import Proxy, connected
+from replicated_exchange.oms.events.users import UserRole
 
 WRITE_AFTER_S: Final = 0.2
 QUEUED_LINES_MAX: Final = 50_000

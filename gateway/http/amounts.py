@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Final
 
-from oms.price import format_price
+from replicated_exchange.oms.price import format_price
 
 NS_PER_S: Final = 1_000_000_000
 _LATEST_NS: Final = 2**63 - 1

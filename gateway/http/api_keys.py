@@ -10,7 +10,7 @@ import hashlib
 import string
 from typing import Final, NamedTuple
 
-from cluster.machine import system
+from replicated_exchange.cluster.machine import system
 
 _ID_ALPHABET: Final = string.ascii_uppercase + string.digits
 _ID_LENGTH: Final = 20

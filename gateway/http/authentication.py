@@ -10,17 +10,21 @@ from enum import StrEnum
 from math import inf
 from typing import Final, NamedTuple, Protocol
 
-from cluster.machine import system
-from cluster.server.admission.password_checks import RIGHT, TOO_MANY, PasswordChecks
-from cluster.server.admission.passwords import PasswordHash
-from cluster.server.http_library import aiohttp, web
-from gateway.http.api_keys import digest_of
-from gateway.http.errors import ApiError, Code
-from gateway.http.proxy import Proxy
-from gateway.http.tokens import Claims, Tokens
-from gateway.http.user_directory import UserDirectory
-from oms.events.users import UserRole
-from oms.state.users import User
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.password_checks import (
+    RIGHT,
+    TOO_MANY,
+    PasswordChecks,
+)
+from replicated_exchange.cluster.server.admission.passwords import PasswordHash
+from replicated_exchange.cluster.server.http_library import aiohttp, web
+from replicated_exchange.gateway.http.api_keys import digest_of
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.proxy import Proxy
+from replicated_exchange.gateway.http.tokens import Claims, Tokens
+from replicated_exchange.gateway.http.user_directory import UserDirectory
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.state.users import User
 
 COOKIE: Final = "exchange_login"
 LOGIN_S: Final = 12 * 3_600

@@ -12,9 +12,9 @@ from urllib.parse import parse_qsl
 import msgspec
 from msgspec import inspect
 
-from cluster.server.http_library import aiohttp, web
-from gateway.http.errors import ApiError, Code
-from gateway.http.validation_texts import is_wrong_choice, located, sentence
+from replicated_exchange.cluster.server.http_library import aiohttp, web
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.validation_texts import is_wrong_choice, located, sentence
 
 BODY_BYTES_MAX: Final = 64 << 10
 BODY_S_MAX: Final = 5.0

@@ -14,17 +14,28 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from cluster.machine import system
-from cluster.server.http_library import web
-from cluster.server.repeated_requests import REPEAT, Reply, reply_of
-from gateway.http.access_log import CODE, NOTE, AccessLog, Note
-from gateway.http.authentication import KEY_HEADER, NOBODY, Authentication, Identity
-from gateway.http.counters import Counters
-from gateway.http.decoding import form, json_decoder, parameters, read_body, refuse_undefined
-from gateway.http.errors import ApiError, Code
-from gateway.http.rate_limit import RateLimit
-from oms.events.users import UserRole
-from oms.state.users import User
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.repeated_requests import REPEAT, Reply, reply_of
+from replicated_exchange.gateway.http.access_log import CODE, NOTE, AccessLog, Note
+from replicated_exchange.gateway.http.authentication import (
+    KEY_HEADER,
+    NOBODY,
+    Authentication,
+    Identity,
+)
+from replicated_exchange.gateway.http.counters import Counters
+from replicated_exchange.gateway.http.decoding import (
+    form,
+    json_decoder,
+    parameters,
+    read_body,
+    refuse_undefined,
+)
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.rate_limit import RateLimit
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.state.users import User
 
 JSON: Final = "application/json"
 FORM: Final = "application/x-www-form-urlencoded"

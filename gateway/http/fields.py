@@ -6,9 +6,9 @@ from typing import Annotated, Final, cast
 
 from msgspec import Meta, Raw
 
-from gateway.http.amounts import parse_time
-from gateway.http.errors import ApiError, Code
-from oms.price import parse_price
+from replicated_exchange.gateway.http.amounts import parse_time
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.oms.price import parse_price
 
 HIGHEST_QUANTITY: Final = 2**32 - 1
 _LONGEST: Final = 32

@@ -11,8 +11,8 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.http.endpoint import FORM, JSON, PROBLEM_JSON, Access, Call, Route
-from gateway.http.errors import Problem
+from replicated_exchange.gateway.http.endpoint import FORM, JSON, PROBLEM_JSON, Access, Call, Route
+from replicated_exchange.gateway.http.errors import Problem
 
 _REFERENCE: Final = "#/components/schemas/{name}"
 _PATH_PARAMETER: Final = re.compile(r"{(\w+)}")

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
-from cluster.server.admission.addresses import Network, may_come_from
-from cluster.server.known_hosts import is_protected, is_same_origin
-from gateway.http.errors import ApiError, Code
+from replicated_exchange.cluster.server.admission.addresses import Network, may_come_from
+from replicated_exchange.cluster.server.known_hosts import is_protected, is_same_origin
+from replicated_exchange.gateway.http.errors import ApiError, Code
 
 if TYPE_CHECKING:  # every command reads the settings, and aiohttp takes long to load
-    from cluster.server.http_library import web
+    from replicated_exchange.cluster.server.http_library import web
 
 _PROXIES_MAX: Final = 16
 _SHOWN_MAX: Final = 100

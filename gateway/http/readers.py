@@ -7,9 +7,9 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from cluster.server.http_library import web
-from cluster.server.websockets import Pacer, WebSocketReader
-from gateway.http.authentication import Identity
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.websockets import Pacer, WebSocketReader
+from replicated_exchange.gateway.http.authentication import Identity
 
 
 class StreamLimit:

@@ -16,9 +16,9 @@ from html import escape
 from pathlib import Path
 from typing import Final
 
-from cluster.server.http_library import web
-from gateway.http.endpoint import add_public
-from gateway.http.errors import TITLES, status_of
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.gateway.http.endpoint import add_public
+from replicated_exchange.gateway.http.errors import TITLES, status_of
 
 _TYPES: Final = {
     ".css": "text/css",

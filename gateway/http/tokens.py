@@ -15,9 +15,9 @@ from typing import Final
 
 import msgspec
 
-from cluster.machine import system
-from cluster.machine.folders import make_folder
-from cluster.server.small_files import PRIVATE, is_missing_or_empty, write_file
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.server.small_files import PRIVATE, is_missing_or_empty, write_file
 
 _KEY_BYTES: Final = 32
 _LONGEST: Final = 1_024

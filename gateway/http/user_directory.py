@@ -7,11 +7,11 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
-from cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
-from cluster.machine import system
-from gateway.http.errors import ApiError, Code
-from gateway.http.user_table import UserTable
-from oms.commands import (
+from replicated_exchange.cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.user_table import UserTable
+from replicated_exchange.oms.commands import (
     ChangePassword,
     Command,
     CommandKind,
@@ -20,8 +20,8 @@ from oms.commands import (
     SetFactor,
     UseCode,
 )
-from oms.events import Event, EventKind, UsersReported
-from oms.state.users import User
+from replicated_exchange.oms.events import Event, EventKind, UsersReported
+from replicated_exchange.oms.state.users import User
 
 CONFIRMATION_S: Final = 5.0
 """How long a request waits for the exchange to confirm a change."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from cluster.codec import pack, unpack
-from oms.state.users import User
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.oms.state.users import User
 
 _UNPACKED_MAX: Final = 50_000
 

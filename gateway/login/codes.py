@@ -12,14 +12,14 @@ from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
-from cluster.machine import system
-from cluster.server.admission.delays import NS_PER_SECOND, Delays
-from cluster.server.limited_log import LimitedLog
-from cluster.server.small_files import is_missing_or_empty
-from gateway.http.errors import ApiError, Code
-from gateway.http.tokens import read_or_make_key
-from gateway.login.sealing import seal, unseal
-from oms.state.users import RECOVERY_CODES, STEP_S, STEPS_OF_DRIFT, User
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.delays import NS_PER_SECOND, Delays
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.cluster.server.small_files import is_missing_or_empty
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.tokens import read_or_make_key
+from replicated_exchange.gateway.login.sealing import seal, unseal
+from replicated_exchange.oms.state.users import RECOVERY_CODES, STEP_S, STEPS_OF_DRIFT, User
 
 SECRET_BYTES: Final = 20
 DIGITS: Final = 6

@@ -6,16 +6,16 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from cluster.machine import system
-from cluster.server.http_library import web
-from gateway.http.authentication import Identity, Pending
-from gateway.http.endpoint import Access, Call, Route, json_response
-from gateway.http.errors import ApiError, Code
-from gateway.login import codes
-from gateway.login.logins import PENDING_S, Logins
-from gateway.login.passkey_json import Assertion
-from gateway.login.password_routes import Text
-from oms.state.users import User
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.gateway.http.authentication import Identity, Pending
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route, json_response
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.login import codes
+from replicated_exchange.gateway.login.logins import PENDING_S, Logins
+from replicated_exchange.gateway.login.passkey_json import Assertion
+from replicated_exchange.gateway.login.password_routes import Text
+from replicated_exchange.oms.state.users import User
 
 _PATH: Final = "/v1/second-factor"
 _Confirmation = Literal["nothing", "password", "code", "login"]

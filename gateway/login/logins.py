@@ -9,23 +9,28 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
 
-from cluster.machine import system
-from cluster.server.http_library import web
-from gateway.http.access_log import LOGIN, NOTE
-from gateway.http.authentication import LOGIN_S, Authentication, Identity, Pending
-from gateway.http.endpoint import Call, json_response
-from gateway.http.errors import ApiError, Code
-from gateway.http.rate_limit import RateLimit
-from gateway.http.user_directory import CONFIRMATION_S
-from gateway.login.codes import Codes, Proof
-from gateway.login.passkey_json import Assertion
-from gateway.login.sealing import Tickets
-from gateway.login.settings import LoginSettings
-from oms.commands import CommandKind, UsePasskey
-from oms.state.users import User
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.gateway.http.access_log import LOGIN, NOTE
+from replicated_exchange.gateway.http.authentication import (
+    LOGIN_S,
+    Authentication,
+    Identity,
+    Pending,
+)
+from replicated_exchange.gateway.http.endpoint import Call, json_response
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.rate_limit import RateLimit
+from replicated_exchange.gateway.http.user_directory import CONFIRMATION_S
+from replicated_exchange.gateway.login.codes import Codes, Proof
+from replicated_exchange.gateway.login.passkey_json import Assertion
+from replicated_exchange.gateway.login.sealing import Tickets
+from replicated_exchange.gateway.login.settings import LoginSettings
+from replicated_exchange.oms.commands import CommandKind, UsePasskey
+from replicated_exchange.oms.state.users import User
 
 if TYPE_CHECKING:
-    from gateway.login.passkeys import Passkeys, Signed
+    from replicated_exchange.gateway.login.passkeys import Passkeys, Signed
 
 PENDING_S: Final = 10 * 60
 """The time that a person has for the next step of a login or of an enrolment."""
@@ -69,7 +74,7 @@ class Logins:
         self._equity_of, self._name_of = equity_of, name_of
         self.passkeys: Passkeys | None = None
         if settings.passkeys:
-            from gateway.login import passkeys  # noqa: PLC0415
+            from replicated_exchange.gateway.login import passkeys  # noqa: PLC0415
 
             name = settings.authenticator_name
             self.passkeys = passkeys.Passkeys(self.tickets, authentication.proxy, name)

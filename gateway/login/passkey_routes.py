@@ -6,23 +6,29 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from msgspec import Meta, Struct
 
-from cluster.machine import system
-from cluster.server.http_library import web
-from gateway.http.access_log import NOTE
-from gateway.http.amounts import NS_PER_S
-from gateway.http.authentication import NOBODY
-from gateway.http.endpoint import Access, Call, Route, json_response
-from gateway.http.errors import ApiError, Code
-from gateway.login.codes import new_recovery_codes
-from gateway.login.factor_routes import EnrolmentRequest, OneCode, confirmed, person_in, proven
-from gateway.login.logins import Logins
-from gateway.login.passkey_json import Assertion, Attestation
-from oms.commands import AddPasskey, CommandKind, RemovePasskey, RenamePasskey
-from oms.local_time import time_text
-from oms.state.users import PASSKEYS_PER_USER_MAX, Passkey, User
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.gateway.http.access_log import NOTE
+from replicated_exchange.gateway.http.amounts import NS_PER_S
+from replicated_exchange.gateway.http.authentication import NOBODY
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route, json_response
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.login.codes import new_recovery_codes
+from replicated_exchange.gateway.login.factor_routes import (
+    EnrolmentRequest,
+    OneCode,
+    confirmed,
+    person_in,
+    proven,
+)
+from replicated_exchange.gateway.login.logins import Logins
+from replicated_exchange.gateway.login.passkey_json import Assertion, Attestation
+from replicated_exchange.oms.commands import AddPasskey, CommandKind, RemovePasskey, RenamePasskey
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.state.users import PASSKEYS_PER_USER_MAX, Passkey, User
 
 if TYPE_CHECKING:
-    from gateway.login.passkeys import Passkeys
+    from replicated_exchange.gateway.login.passkeys import Passkeys
 
 _SINCE_RULES: Final = 6
 _PATH: Final = "/v1/passkeys"

@@ -17,15 +17,15 @@ from webauthn import helpers
 from webauthn.helpers import base64url_to_bytes, bytes_to_base64url, structs
 from webauthn.helpers.cose import COSEAlgorithmIdentifier
 
-from cluster.machine import system
-from cluster.server.http_library import web
-from cluster.server.limited_log import LimitedLog
-from gateway.http.errors import ApiError, Code
-from gateway.http.proxy import Proxy
-from gateway.login.passkey_json import Assertion, Attestation
-from gateway.login.sealing import Tickets
-from gateway.login.settings import suits_passkeys
-from oms.state.users import Passkey, User
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.proxy import Proxy
+from replicated_exchange.gateway.login.passkey_json import Assertion, Attestation
+from replicated_exchange.gateway.login.sealing import Tickets
+from replicated_exchange.gateway.login.settings import suits_passkeys
+from replicated_exchange.oms.state.users import Passkey, User
 
 _ALGORITHMS: Final = [
     COSEAlgorithmIdentifier.ECDSA_SHA_256,

@@ -7,13 +7,16 @@ from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 
-from cluster.server.admission.passwords import MAX_PASSWORD_LENGTH, hash_password
-from cluster.server.http_library import web
-from gateway.http.authentication import NOBODY
-from gateway.http.endpoint import Access, Call, Route, problem_response
-from gateway.http.errors import ApiError, Code
-from gateway.login.logins import Logins
-from gateway.login.passkey_json import Assertion
+from replicated_exchange.cluster.server.admission.passwords import (
+    MAX_PASSWORD_LENGTH,
+    hash_password,
+)
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.gateway.http.authentication import NOBODY
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route, problem_response
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.login.logins import Logins
+from replicated_exchange.gateway.login.passkey_json import Assertion
 
 NEW_PASSWORD_LENGTH_MIN: Final = 8
 

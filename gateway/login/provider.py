@@ -12,11 +12,11 @@ from urllib.parse import quote_plus, urlencode
 
 import msgspec
 
-from cluster.machine import system
-from cluster.server.http_library import aiohttp
-from cluster.server.known_hosts import is_protected
-from gateway.login.id_tokens import Expected, Refused, subject_in
-from gateway.login.settings import LoginSettings
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.known_hosts import is_protected
+from replicated_exchange.gateway.login.id_tokens import Expected, Refused, subject_in
+from replicated_exchange.gateway.login.settings import LoginSettings
 
 _ANSWER_S: Final = 10.0
 _ANSWER_BYTES_MAX: Final = 256 * 1_024

@@ -9,18 +9,18 @@ from typing import Final
 
 import msgspec
 
-from cluster.server.http_library import web
-from cluster.server.known_hosts import is_same_origin
-from cluster.server.limited_log import LimitedLog
-from gateway.http.access_log import CODE
-from gateway.http.authentication import Pending
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import Code
-from gateway.login.id_tokens import Refused
-from gateway.login.logins import LOGGED_OUT, PENDING_S, Logins
-from gateway.login.provider import Flow, Provider, Unavailable
-from gateway.login.subjects import forms_of
-from oms.state.users import User
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.known_hosts import is_same_origin
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.gateway.http.access_log import CODE
+from replicated_exchange.gateway.http.authentication import Pending
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import Code
+from replicated_exchange.gateway.login.id_tokens import Refused
+from replicated_exchange.gateway.login.logins import LOGGED_OUT, PENDING_S, Logins
+from replicated_exchange.gateway.login.provider import Flow, Provider, Unavailable
+from replicated_exchange.gateway.login.subjects import forms_of
+from replicated_exchange.oms.state.users import User
 
 CALLBACK: Final = "/v1/login/callback"
 _PURPOSE: Final = "login through the provider"

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from gateway.http.endpoint import Route
-from gateway.login.factor_routes import FactorHandlers
-from gateway.login.logins import Logins
-from gateway.login.passkey_routes import PasskeyHandlers
-from gateway.login.password_routes import PasswordHandlers
-from gateway.login.provider_routes import ProviderHandlers
+from replicated_exchange.gateway.http.endpoint import Route
+from replicated_exchange.gateway.login.factor_routes import FactorHandlers
+from replicated_exchange.gateway.login.logins import Logins
+from replicated_exchange.gateway.login.passkey_routes import PasskeyHandlers
+from replicated_exchange.gateway.login.password_routes import PasswordHandlers
+from replicated_exchange.gateway.login.provider_routes import ProviderHandlers
 
 
 def routes_of(logins: Logins, person: type[Struct]) -> list[Route]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from typing import Final
 
-from cluster.machine import system
+from replicated_exchange.cluster.machine import system
 
 _VERSION: Final = "v1."
 _NONCE_BYTES: Final = 12

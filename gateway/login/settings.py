@@ -7,9 +7,9 @@ from decimal import Decimal
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from cluster.server.known_hosts import is_protected
-from oms.events.users import UserRole
-from oms.state.users import User
+from replicated_exchange.cluster.server.known_hosts import is_protected
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.state.users import User
 
 
 def suits_passkeys(url: str) -> bool:

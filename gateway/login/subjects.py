@@ -6,7 +6,7 @@ import hashlib
 from pathlib import Path
 from typing import Final
 
-from oms.state.users import SUBJECT_DIGEST
+from replicated_exchange.oms.state.users import SUBJECT_DIGEST
 
 _KEY_BYTES_MIN: Final = 16
 

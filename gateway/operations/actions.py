@@ -10,16 +10,21 @@ from typing import Annotated, Any, Final, Literal, Protocol
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
-from cluster.codec import REASON_LENGTH
-from cluster.settings import Address
-from cluster.tools import admin
-from gateway.all_partitions.commands import Given, give
-from gateway.all_partitions.nodes import AWAY, Partitions, local_number, unique_number
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.operations.facts import PartitionQuery, change_number, partition_in
-from oms.accounts.limits import HIGHEST_VALUE, Scope, Setter, Status
-from oms.commands import (
+from replicated_exchange.cluster.codec import REASON_LENGTH
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.gateway.all_partitions.commands import Given, give
+from replicated_exchange.gateway.all_partitions.nodes import (
+    AWAY,
+    Partitions,
+    local_number,
+    unique_number,
+)
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.operations.facts import PartitionQuery, change_number, partition_in
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, Scope, Setter, Status
+from replicated_exchange.oms.commands import (
     HOME,
     AdjustCash,
     ApproveChange,
@@ -28,20 +33,20 @@ from oms.commands import (
     ResetFactor,
     SetStatus,
 )
-from oms.events import (
+from replicated_exchange.oms.events import (
     CashAdjusted,
     Event,
     EventKind,
     StatusSet,
     TradingAction,
 )
-from oms.events.codes import TradingState
-from oms.operators import outcomes
-from oms.operators.limits import limits_change
-from oms.operators.market import state_change
-from oms.operators.outcomes import TaskWatch, answer_to, result_of
-from oms.price import PAYMENT_DECIMALS, money_text, parse_amount
-from oms.trading.payments import LONGEST_NOTE, NOTHING_NEW
+from replicated_exchange.oms.events.codes import TradingState
+from replicated_exchange.oms.operators import outcomes
+from replicated_exchange.oms.operators.limits import limits_change
+from replicated_exchange.oms.operators.market import state_change
+from replicated_exchange.oms.operators.outcomes import TaskWatch, answer_to, result_of
+from replicated_exchange.oms.price import PAYMENT_DECIMALS, money_text, parse_amount
+from replicated_exchange.oms.trading.payments import LONGEST_NOTE, NOTHING_NEW
 
 _NOTES_SHOWN: Final = 5
 

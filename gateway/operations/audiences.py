@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from cluster.codec import GRANT, MEMBERS
-from cluster.replica import Action
-from oms.audience import Audience
-from oms.commands import CommandKind
-from oms.operators.records import Record
-from oms.operators.table import audience_of
+from replicated_exchange.cluster.codec import GRANT, MEMBERS
+from replicated_exchange.cluster.replica import Action
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.operators.records import Record
+from replicated_exchange.oms.operators.table import audience_of
 
 
 def audiences_of(actions: Iterable[Action]) -> Iterator[Audience]:

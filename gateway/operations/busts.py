@@ -6,16 +6,16 @@ from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 
-from gateway.days import DAY_EVENTS, start_of_two_days
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.operations.actions import Actions, Outcome, Reason
-from gateway.operations.lookup import Lookup
-from gateway.records.log_search import Readers
-from gateway.records.trade_history import KINDS, WHY_NOT, TradeHistory
-from oms.commands import BustTrade, Command, CommandKind
-from oms.events import BustRefusal, BustRefused, Event, EventKind, TradeBusted
-from oms.price import money_text
+from replicated_exchange.gateway.days import DAY_EVENTS, start_of_two_days
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.operations.actions import Actions, Outcome, Reason
+from replicated_exchange.gateway.operations.lookup import Lookup
+from replicated_exchange.gateway.records.log_search import Readers
+from replicated_exchange.gateway.records.trade_history import KINDS, WHY_NOT, TradeHistory
+from replicated_exchange.oms.commands import BustTrade, Command, CommandKind
+from replicated_exchange.oms.events import BustRefusal, BustRefused, Event, EventKind, TradeBusted
+from replicated_exchange.oms.price import money_text
 
 _READING_S: Final = 120.0
 

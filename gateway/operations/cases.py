@@ -8,22 +8,33 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
-from cluster.server.http_library import web
-from gateway.dates import Dates
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.http.user_directory import UserDirectory
-from gateway.operations.actions import Actions, Outcome, Reason
-from gateway.operations.compliance import AT, Compliance, Selection, no_such_alert, selected_by
-from gateway.operations.facts import Facts, PageQuery
-from gateway.operations.lookup import Name
-from oms.commands import Command, CommandKind, NoteSurveillance, SetKycStates
-from oms.events import Event, EventKind, KycStateSet
-from oms.events.kyc import KycState
-from oms.events.users import UserRole
-from oms.operators import surveillance
-from oms.operators.cases import UNCONFIRMED, CaseStep, case_command, selection_text
-from oms.operators.kyc import ACCOUNTS_PER_PAGE
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.user_directory import UserDirectory
+from replicated_exchange.gateway.operations.actions import Actions, Outcome, Reason
+from replicated_exchange.gateway.operations.compliance import (
+    AT,
+    Compliance,
+    Selection,
+    no_such_alert,
+    selected_by,
+)
+from replicated_exchange.gateway.operations.facts import Facts, PageQuery
+from replicated_exchange.gateway.operations.lookup import Name
+from replicated_exchange.oms.commands import Command, CommandKind, NoteSurveillance, SetKycStates
+from replicated_exchange.oms.events import Event, EventKind, KycStateSet
+from replicated_exchange.oms.events.kyc import KycState
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.operators import surveillance
+from replicated_exchange.oms.operators.cases import (
+    UNCONFIRMED,
+    CaseStep,
+    case_command,
+    selection_text,
+)
+from replicated_exchange.oms.operators.kyc import ACCOUNTS_PER_PAGE
 
 _MEDIA_TYPES: Final = {"json": "application/json", "csv": "text/csv"}
 

@@ -9,15 +9,15 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.operations.actions import Actions, Outcome, Reason
-from gateway.operations.lookup import ROWS, Lookup, Name
-from gateway.records.log_search import Readers
-from gateway.records.store_search import AskStore
-from oms.commands import CommandKind, Settle
-from oms.events import Event, EventKind
-from oms.price import money_text, parse_price
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.operations.actions import Actions, Outcome, Reason
+from replicated_exchange.gateway.operations.lookup import ROWS, Lookup, Name
+from replicated_exchange.gateway.records.log_search import Readers
+from replicated_exchange.gateway.records.store_search import AskStore
+from replicated_exchange.oms.commands import CommandKind, Settle
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.price import money_text, parse_price
 
 _CATCH_UP_S: Final = 10.0
 _POLL_S: Final = 0.1

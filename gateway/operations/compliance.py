@@ -10,13 +10,20 @@ from typing import Annotated, Any, Final, Literal, TypeAlias
 
 from msgspec import Meta, Struct
 
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.operations.lookup import ROWS, Lookup, MemberQuery, Name, Number, time_ns_of
-from gateway.records.log_search import Readers
-from gateway.records.rows import NEVER_NS
-from gateway.records.store_search import AskStore
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.operations.lookup import (
+    ROWS,
+    Lookup,
+    MemberQuery,
+    Name,
+    Number,
+    time_ns_of,
+)
+from replicated_exchange.gateway.records.log_search import Readers
+from replicated_exchange.gateway.records.rows import NEVER_NS
+from replicated_exchange.gateway.records.store_search import AskStore
 
 AskAlerts: TypeAlias = Callable[[str, Mapping[str, Any]], Awaitable[dict[str, Any]]]
 """Asks a question of posttrade/surveillance/questions.py. Raises ValueError for a wrong value, and

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
-from cluster.codec import GRANT, MEMBERS
-from cluster.confirmed_losses import confirmation_in
-from cluster.membership import change_text
-from cluster.replica import Action
-from gateway.operations.summaries import summary
-from oms.commands import CommandKind
-from oms.operators.confirmations import CONFIRMING
-from oms.operators.outcomes import Outcome
-from oms.operators.records import Record
-from oms.operators.table import command_text
+from replicated_exchange.cluster.codec import GRANT, MEMBERS
+from replicated_exchange.cluster.confirmed_losses import confirmation_in
+from replicated_exchange.cluster.membership import change_text
+from replicated_exchange.cluster.replica import Action
+from replicated_exchange.gateway.operations.summaries import summary
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.operators.confirmations import CONFIRMING
+from replicated_exchange.oms.operators.outcomes import Outcome
+from replicated_exchange.oms.operators.records import Record
+from replicated_exchange.oms.operators.table import command_text
 
 
 def described(action: Action) -> dict[str, Any]:

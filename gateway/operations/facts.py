@@ -11,14 +11,14 @@ from typing import Annotated, Any, Final
 
 from msgspec import Meta, Struct
 
-from gateway.all_partitions.nodes import unique_number
-from gateway.http.endpoint import Access, Call, Handler, Route
-from gateway.http.errors import ApiError, Code
-from gateway.operations.audiences import may_read, proposals_for
-from gateway.web.page.status import Questions
-from oms.accounts.limits import Scope
-from oms.audience import row_for
-from oms.queries.accounts import CONFIDENTIAL_FIELDS, FOUND_PER_PAGE
+from replicated_exchange.gateway.all_partitions.nodes import unique_number
+from replicated_exchange.gateway.http.endpoint import Access, Call, Handler, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.operations.audiences import may_read, proposals_for
+from replicated_exchange.gateway.web.page.status import Questions
+from replicated_exchange.oms.accounts.limits import Scope
+from replicated_exchange.oms.audience import row_for
+from replicated_exchange.oms.queries.accounts import CONFIDENTIAL_FIELDS, FOUND_PER_PAGE
 
 _TIMEOUT_S: Final = 2.0
 _FIRST_MAX: Final = 1_000_000_000

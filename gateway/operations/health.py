@@ -10,10 +10,10 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
-from cluster.server import bugs
-from gateway.relay.problems import relay_problems
-from oms.calendar import zone_named
-from oms.state.partitions import wait_text
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.gateway.relay.problems import relay_problems
+from replicated_exchange.oms.calendar import zone_named
+from replicated_exchange.oms.state.partitions import wait_text
 
 _NAMES_SHOWN: Final = 5
 _NO_LEADER: Final = "The exchange has no leader"

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from cluster.machine.timings import percentile_us
+from replicated_exchange.cluster.machine.timings import percentile_us
 
 SAMPLE_S: Final = 2
 RANGES: Final = {"5m": (SAMPLE_S, 150), "1h": (20, 180), "24h": (480, 180)}

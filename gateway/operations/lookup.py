@@ -9,14 +9,14 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from gateway.http.amounts import parse_time
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.records.log_search import Readers
-from gateway.records.open_orders import open_orders
-from gateway.records.rows import NEVER_NS, Found, Members, TradeQuery
-from gateway.records.store_search import AskStore, new_search
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.gateway.http.amounts import parse_time
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.records.log_search import Readers
+from replicated_exchange.gateway.records.open_orders import open_orders
+from replicated_exchange.gateway.records.rows import NEVER_NS, Found, Members, TradeQuery
+from replicated_exchange.gateway.records.store_search import AskStore, new_search
 
 ROWS: Final = 100
 SEARCHES_MAX: Final = 8

@@ -9,11 +9,11 @@ from typing import Annotated, Any, Final, Literal
 from msgspec import Meta, Struct
 from msgspec.structs import asdict
 
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.operations.actions import Actions
-from gateway.operations.compliance import AT, AskAlerts
-from oms.operators.cases import destination_note
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.operations.actions import Actions
+from replicated_exchange.gateway.operations.compliance import AT, AskAlerts
+from replicated_exchange.oms.operators.cases import destination_note
 
 _ALL: Final = f"{AT}/notifications"
 _ONE: Final = f"{_ALL}/{{destination}}"

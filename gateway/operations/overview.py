@@ -16,26 +16,36 @@ from typing import Any, Final
 
 import msgspec
 
-from cluster.machine import system
-from cluster.replica import Action
-from cluster.server.http_library import aiohttp
-from cluster.settings import Address
-from cluster.spares import IS_READY, WAITS
-from cluster.tools.topology import LAG_S_MAX, topology
-from cluster.tools.topology import problems as member_problems
-from gateway.dates import Dates
-from gateway.http.errors import ApiError, Code
-from gateway.operations.audiences import audiences_of, proposals_for
-from gateway.operations.described import described, outcome_text
-from gateway.operations.health import count_instruments, leader_of, overall_state
-from gateway.operations.settings import Watched
-from gateway.web.page.status import Failovers, Questions, feed_lines, latency_by_stage, now
-from oms.accounts.limits import IN_MONEY
-from oms.audience import Audience
-from oms.events.users import UserRole
-from oms.local_time import time_text
-from oms.price import money_text
-from oms.queries.instrument_names import InstrumentNames
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.spares import IS_READY, WAITS
+from replicated_exchange.cluster.tools.topology import LAG_S_MAX, topology
+from replicated_exchange.cluster.tools.topology import problems as member_problems
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.operations.audiences import audiences_of, proposals_for
+from replicated_exchange.gateway.operations.described import described, outcome_text
+from replicated_exchange.gateway.operations.health import (
+    count_instruments,
+    leader_of,
+    overall_state,
+)
+from replicated_exchange.gateway.operations.settings import Watched
+from replicated_exchange.gateway.web.page.status import (
+    Failovers,
+    Questions,
+    feed_lines,
+    latency_by_stage,
+    now,
+)
+from replicated_exchange.oms.accounts.limits import IN_MONEY
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import money_text
+from replicated_exchange.oms.queries.instrument_names import InstrumentNames
 
 _TIMEOUT_S: Final = 1.0
 _NODE_TIMEOUT_S: Final = 0.5

@@ -11,15 +11,15 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.gaps import distance
-from cluster.machine import system
-from cluster.reader import Position
-from gateway.operations.health import leader_of
-from gateway.operations.history import SAMPLE_S, History, Measurement
-from gateway.records.log_search import Readers
-from gateway.web.page.status import Questions
-from oms.events import EventKind
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.gaps import distance
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import Position
+from replicated_exchange.gateway.operations.health import leader_of
+from replicated_exchange.gateway.operations.history import SAMPLE_S, History, Measurement
+from replicated_exchange.gateway.records.log_search import Readers
+from replicated_exchange.gateway.web.page.status import Questions
+from replicated_exchange.oms.events import EventKind
 
 EVENTS_READ_MAX: Final = 10_000
 """Of one interval. This bounds the cost for a follower; beyond it, the counts are estimates."""

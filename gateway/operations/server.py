@@ -17,23 +17,26 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
-from cluster import process_metrics
-from cluster.client import ClientRefused, ClusterClient, ConnectionState
-from cluster.codec import Refusal
-from cluster.machine import system
-from cluster.reader import EventReader
-from cluster.server.admission.password_checks import CheckThreads, PasswordChecks
-from cluster.server.admission.tls import client_listener
-from cluster.server.failures import handle_failures, report_failure
-from cluster.server.http_library import web
-from cluster.server.http_server import HttpServer
-from gateway.cut_off import CutOffMonitor
-from gateway.dates import Dates
-from gateway.http.access_log import AccessLog
-from gateway.http.authentication import Authentication, Identity
-from gateway.http.counters import Counters
-from gateway.http.decoding import BODY_BYTES_MAX
-from gateway.http.endpoint import (
+from replicated_exchange.cluster import process_metrics
+from replicated_exchange.cluster.client import ClientRefused, ClusterClient, ConnectionState
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.server.admission.password_checks import (
+    CheckThreads,
+    PasswordChecks,
+)
+from replicated_exchange.cluster.server.admission.tls import client_listener
+from replicated_exchange.cluster.server.failures import handle_failures, report_failure
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.gateway.cut_off import CutOffMonitor
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.access_log import AccessLog
+from replicated_exchange.gateway.http.authentication import Authentication, Identity
+from replicated_exchange.gateway.http.counters import Counters
+from replicated_exchange.gateway.http.decoding import BODY_BYTES_MAX
+from replicated_exchange.gateway.http.endpoint import (
     JSON,
     Access,
     Call,
@@ -43,40 +46,43 @@ from gateway.http.endpoint import (
     error_as_problem,
     problem_response,
 )
-from gateway.http.errors import ApiError, Code
-from gateway.http.rate_limit import RateLimit
-from gateway.http.site import Site
-from gateway.http.tokens import Tokens, read_or_make_key
-from gateway.http.user_directory import UserDirectory
-from gateway.login.codes import Codes
-from gateway.login.logins import Logins
-from gateway.login.routes import routes_of
-from gateway.operations.actions import Actions
-from gateway.operations.busts import Busts
-from gateway.operations.cases import Cases
-from gateway.operations.clearing import Clearing
-from gateway.operations.compliance import AskAlerts, Compliance
-from gateway.operations.facts import Facts, PartitionQuery, partition_in
-from gateway.operations.health import overall_state
-from gateway.operations.lookup import Lookup
-from gateway.operations.notifications import notification_routes
-from gateway.operations.overview import Overview
-from gateway.operations.partitions.overview import PartitionedOverview, joined_history
-from gateway.operations.partitions.routes import joint_routes
-from gateway.operations.partitions.sources import (
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.rate_limit import RateLimit
+from replicated_exchange.gateway.http.site import Site
+from replicated_exchange.gateway.http.tokens import Tokens, read_or_make_key
+from replicated_exchange.gateway.http.user_directory import UserDirectory
+from replicated_exchange.gateway.login.codes import Codes
+from replicated_exchange.gateway.login.logins import Logins
+from replicated_exchange.gateway.login.routes import routes_of
+from replicated_exchange.gateway.operations.actions import Actions
+from replicated_exchange.gateway.operations.busts import Busts
+from replicated_exchange.gateway.operations.cases import Cases
+from replicated_exchange.gateway.operations.clearing import Clearing
+from replicated_exchange.gateway.operations.compliance import AskAlerts, Compliance
+from replicated_exchange.gateway.operations.facts import Facts, PartitionQuery, partition_in
+from replicated_exchange.gateway.operations.health import overall_state
+from replicated_exchange.gateway.operations.lookup import Lookup
+from replicated_exchange.gateway.operations.notifications import notification_routes
+from replicated_exchange.gateway.operations.overview import Overview
+from replicated_exchange.gateway.operations.partitions.overview import (
+    PartitionedOverview,
+    joined_history,
+)
+from replicated_exchange.gateway.operations.partitions.routes import joint_routes
+from replicated_exchange.gateway.operations.partitions.sources import (
     FurtherPartition,
     Link,
     Partitioned,
     Records,
     Source,
 )
-from gateway.operations.sampler import OF_THE_EXCHANGE, Sampler, figures_of
-from gateway.operations.settings import OperationsSettings, Watched
-from gateway.records.store_search import AskStore
-from gateway.ticker import Ticker
-from gateway.web.page import PAGE
-from gateway.web.page.status import Questions
-from oms.events.users import TO_OPERATIONS_PAGES, UserRole
+from replicated_exchange.gateway.operations.sampler import OF_THE_EXCHANGE, Sampler, figures_of
+from replicated_exchange.gateway.operations.settings import OperationsSettings, Watched
+from replicated_exchange.gateway.records.store_search import AskStore
+from replicated_exchange.gateway.ticker import Ticker
+from replicated_exchange.gateway.web.page import PAGE
+from replicated_exchange.gateway.web.page.status import Questions
+from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES, UserRole
 
 COOKIE: Final = "exchange_operations"
 _HANDSHAKE_S: Final = 10.0

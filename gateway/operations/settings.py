@@ -7,12 +7,12 @@ from dataclasses import dataclass, field
 from datetime import UTC, tzinfo
 from pathlib import Path
 
-from cluster.server.admission.tls import ListenerTls
-from cluster.settings import Address
-from gateway.http.access_files import AccessLogSettings
-from gateway.http.proxy import Proxy
-from gateway.login.settings import LoginSettings
-from gateway.settings import CUT_OFF_AFTER_S
+from replicated_exchange.cluster.server.admission.tls import ListenerTls
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.http.access_files import AccessLogSettings
+from replicated_exchange.gateway.http.proxy import Proxy
+from replicated_exchange.gateway.login.settings import LoginSettings
+from replicated_exchange.gateway.settings import CUT_OFF_AFTER_S
 
 
 @dataclass(frozen=True, kw_only=True)

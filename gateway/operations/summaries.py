@@ -10,12 +10,12 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from oms.commands import Command, CommandKind
-from oms.operators.declaration import EFFECT, WARNING
-from oms.operators.market import STATE_VERBS
-from oms.operators.records import AND_MORE
-from oms.operators.reference_data import addition_lines
-from oms.settlement_dates import FIRST_DATE, date_text
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.operators.declaration import EFFECT, WARNING
+from replicated_exchange.oms.operators.market import STATE_VERBS
+from replicated_exchange.oms.operators.records import AND_MORE
+from replicated_exchange.oms.operators.reference_data import addition_lines
+from replicated_exchange.oms.settlement_dates import FIRST_DATE, date_text
 
 _GROUPS: Final = {
     "config": "apply",

@@ -9,19 +9,23 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-import native
-from cluster.server import bugs
-from cluster.server.admission.addresses import objection
-from cluster.server.admission.password_checks import RIGHT, PasswordChecks
-from cluster.server.limited_log import LimitedLog
-from gateway.ouch.connection import Connection, ConnectionState
-from gateway.ouch.outbound import Outbound, rejection_text
-from gateway.ouch.request_templates import request_templates
-from gateway.ouch.saved_state import REBUILT, SESSION_FORMAT, marshal_tuple
-from gateway.ouch.settings import OuchUserSettings
-from gateway.ouch.stream import MessageStream, SavedStream, is_as_saved
-from oms.events import Event
-from protocols.soupbintcp import LoginRejectReason, LoginRequest, normalized_credential
+from replicated_exchange import native
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.server.admission.addresses import objection
+from replicated_exchange.cluster.server.admission.password_checks import RIGHT, PasswordChecks
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.gateway.ouch.connection import Connection, ConnectionState
+from replicated_exchange.gateway.ouch.outbound import Outbound, rejection_text
+from replicated_exchange.gateway.ouch.request_templates import request_templates
+from replicated_exchange.gateway.ouch.saved_state import REBUILT, SESSION_FORMAT, marshal_tuple
+from replicated_exchange.gateway.ouch.settings import OuchUserSettings
+from replicated_exchange.gateway.ouch.stream import MessageStream, SavedStream, is_as_saved
+from replicated_exchange.oms.events import Event
+from replicated_exchange.protocols.soupbintcp import (
+    LoginRejectReason,
+    LoginRequest,
+    normalized_credential,
+)
 
 logger = logging.getLogger(__name__)
 

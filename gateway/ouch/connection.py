@@ -9,18 +9,18 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Annotated, Protocol
 
-import native
-from cluster.access import Names
-from cluster.client import COMMANDS_PER_FRAME
-from cluster.server import bugs
-from cluster.server.failures import reports_disk_errors
-from cluster.server.limited_log import LimitedLog
-from cluster.server.tls import names_of
-from cluster.tcp import TcpConnection
-from gateway.order_entry import INTERNAL_ERROR
-from gateway.ouch.settings import OuchGatewaySettings
-from gateway.ouch.stream import MessageStream
-from protocols.soupbintcp import (
+from replicated_exchange import native
+from replicated_exchange.cluster.access import Names
+from replicated_exchange.cluster.client import COMMANDS_PER_FRAME
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.server.failures import reports_disk_errors
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.cluster.server.tls import names_of
+from replicated_exchange.cluster.tcp import TcpConnection
+from replicated_exchange.gateway.order_entry import INTERNAL_ERROR
+from replicated_exchange.gateway.ouch.settings import OuchGatewaySettings
+from replicated_exchange.gateway.ouch.stream import MessageStream
+from replicated_exchange.protocols.soupbintcp import (
     CLIENT_HEARTBEAT,
     DEBUG,
     END_OF_SESSION_PACKET,

@@ -20,17 +20,17 @@ from collections.abc import Collection
 from operator import attrgetter
 from typing import Any
 
-import native
-from cluster.client import EventBatch
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.machine.folders import make_folder
-from cluster.server.connection_slots import eviction_candidate
-from gateway.audience import Numbered, events_by_reader
-from gateway.control import Refused
-from gateway.days import DAY_EVENTS, Today, find_day_starts, find_today
-from gateway.order_entry import INTERNAL_ERROR, BaseOrderEntry, PastEvent
-from gateway.ouch.client_session import (
+from replicated_exchange import native
+from replicated_exchange.cluster.client import EventBatch
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.server.connection_slots import eviction_candidate
+from replicated_exchange.gateway.audience import Numbered, events_by_reader
+from replicated_exchange.gateway.control import Refused
+from replicated_exchange.gateway.days import DAY_EVENTS, Today, find_day_starts, find_today
+from replicated_exchange.gateway.order_entry import INTERNAL_ERROR, BaseOrderEntry, PastEvent
+from replicated_exchange.gateway.ouch.client_session import (
     RECONNECT_GRACE_NS,
     SESSION,
     ClientSession,
@@ -38,20 +38,25 @@ from gateway.ouch.client_session import (
     authenticate,
     session_path,
 )
-from gateway.ouch.connection import EXCHANGE_UNAVAILABLE, Connection, ConnectionState, Counters
-from gateway.ouch.saved_state import SESSION_FORMAT
-from gateway.ouch.settings import OuchGatewaySettings, OuchUserSettings
-from gateway.ouch.stream import StreamLost
-from gateway.ouch.trading_days import Days, session_of_day
-from gateway.ouch.translate import translate
-from gateway.outage import expire_stale
-from native.events import NumberedEvents
-from oms.commands import Command, CommandKind, OpenSession
-from oms.events import Event, EventKind
-from oms.events.table import decode
-from protocols.ouch50_codes import NS_PER_DAY
-from protocols.ouch50_fields import Ouch50Error
-from protocols.soupbintcp import (
+from replicated_exchange.gateway.ouch.connection import (
+    EXCHANGE_UNAVAILABLE,
+    Connection,
+    ConnectionState,
+    Counters,
+)
+from replicated_exchange.gateway.ouch.saved_state import SESSION_FORMAT
+from replicated_exchange.gateway.ouch.settings import OuchGatewaySettings, OuchUserSettings
+from replicated_exchange.gateway.ouch.stream import StreamLost
+from replicated_exchange.gateway.ouch.trading_days import Days, session_of_day
+from replicated_exchange.gateway.ouch.translate import translate
+from replicated_exchange.gateway.outage import expire_stale
+from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.oms.commands import Command, CommandKind, OpenSession
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.protocols.ouch50_codes import NS_PER_DAY
+from replicated_exchange.protocols.ouch50_fields import Ouch50Error
+from replicated_exchange.protocols.soupbintcp import (
     LOGIN_REQUEST,
     UNSEQUENCED_DATA,
     LoginRejectReason,

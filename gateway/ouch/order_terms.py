@@ -9,12 +9,24 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
-from oms.events import RejectReason
-from oms.terms import KEPT, Instruction, Terms
-from protocols.ouch50_appendage import NO_APPENDAGE, Appendage
-from protocols.ouch50_codes import MARKET_PRICE, AiqStrategy, Display, PostOnly, PriceType
-from protocols.ouch50_messages import EnterOrder, ReplaceOrder
+from replicated_exchange.matching.types import (
+    OrderType,
+    PegType,
+    SelfTradeAction,
+    Side,
+    TimeInForce,
+)
+from replicated_exchange.oms.events import RejectReason
+from replicated_exchange.oms.terms import KEPT, Instruction, Terms
+from replicated_exchange.protocols.ouch50_appendage import NO_APPENDAGE, Appendage
+from replicated_exchange.protocols.ouch50_codes import (
+    MARKET_PRICE,
+    AiqStrategy,
+    Display,
+    PostOnly,
+    PriceType,
+)
+from replicated_exchange.protocols.ouch50_messages import EnterOrder, ReplaceOrder
 
 Order: TypeAlias = EnterOrder | ReplaceOrder
 

@@ -15,13 +15,13 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
-import native
-from gateway.ouch.order_terms import SIDES
-from gateway.ouch.saved_state import MARSHAL_VERSION
-from gateway.ouch.stream import MessageStream
-from matching.types import WAITING, SelfTradeAction, TimeInForce
-from native.events import NumberedEvents
-from oms.events import (
+from replicated_exchange import native
+from replicated_exchange.gateway.ouch.order_terms import SIDES
+from replicated_exchange.gateway.ouch.saved_state import MARSHAL_VERSION
+from replicated_exchange.gateway.ouch.stream import MessageStream
+from replicated_exchange.matching.types import WAITING, SelfTradeAction, TimeInForce
+from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.oms.events import (
     CancelReason,
     Event,
     EventKind,
@@ -40,14 +40,14 @@ from oms.events import (
     OrderRestated,
     RejectReason,
 )
-from oms.events.table import decode
-from oms.price import format_price
-from protocols import ouch50, ouch50_codes
-from protocols import ouch50_messages as messages
-from protocols.ouch50_appendage import Tag, user_ref_idx_appendage
-from protocols.ouch50_codes import MARKET_PRICE
-from protocols.ouch50_fields import symbol_field
-from protocols.ouch50_outbound import (
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.protocols import ouch50, ouch50_codes
+from replicated_exchange.protocols import ouch50_messages as messages
+from replicated_exchange.protocols.ouch50_appendage import Tag, user_ref_idx_appendage
+from replicated_exchange.protocols.ouch50_codes import MARKET_PRICE
+from replicated_exchange.protocols.ouch50_fields import symbol_field
+from replicated_exchange.protocols.ouch50_outbound import (
     encode_aiq_canceled,
     encode_broken_trade,
     encode_order_accepted,
@@ -57,7 +57,7 @@ from protocols.ouch50_outbound import (
     encode_order_replaced,
     encode_rejected,
 )
-from protocols.ouch50_tails import (
+from replicated_exchange.protocols.ouch50_tails import (
     NOT_INHERITED,
     cl_ord_id_of_enter,
     cl_ord_id_of_replace,

@@ -12,10 +12,10 @@ from enum import IntEnum
 from functools import partial
 from typing import Any, Final
 
-import native
-from gateway.ouch.settings import OuchUserSettings
-from gateway.ouch.translate import translate
-from gateway.templates import (
+from replicated_exchange import native
+from replicated_exchange.gateway.ouch.settings import OuchUserSettings
+from replicated_exchange.gateway.ouch.translate import translate
+from replicated_exchange.gateway.templates import (
     Lesson,
     Piece,
     number_mark,
@@ -24,9 +24,9 @@ from gateway.templates import (
     template_of,
     text_mark,
 )
-from oms.commands import CHANNEL_BITS
-from protocols import ouch50
-from protocols.ouch50_fields import Ouch50Error
+from replicated_exchange.oms.commands import CHANNEL_BITS
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_fields import Ouch50Error
 
 TEMPLATES_PER_SESSION: Final = 512
 

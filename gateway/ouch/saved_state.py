@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from crc32c import crc32c
 
-from cluster.server.small_files import PRIVATE, write_file
+from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
 
 logger = logging.getLogger(__name__)
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 
-from cluster.client import ClusterClient
-from cluster.machine import system
-from gateway.metrics import Gauge
-from gateway.ouch.connection import Connection
-from gateway.ouch.order_entry import OuchOrderEntry
-from gateway.ouch.settings import OuchGatewaySettings
-from gateway.session_process import SessionGateway
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.metrics import Gauge
+from replicated_exchange.gateway.ouch.connection import Connection
+from replicated_exchange.gateway.ouch.order_entry import OuchOrderEntry
+from replicated_exchange.gateway.ouch.settings import OuchGatewaySettings
+from replicated_exchange.gateway.session_process import SessionGateway
 
 
 class OuchGateway(SessionGateway[OuchGatewaySettings]):

@@ -8,10 +8,10 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from cluster.server.admission.addresses import Network
-from cluster.server.admission.passwords import PasswordHash
-from cluster.settings import BY_NAME, CASELESS, NO_KEY, SECRET, Text
-from gateway.settings import ACCOUNT, ProcessSettings
+from replicated_exchange.cluster.server.admission.addresses import Network
+from replicated_exchange.cluster.server.admission.passwords import PasswordHash
+from replicated_exchange.cluster.settings import BY_NAME, CASELESS, NO_KEY, SECRET, Text
+from replicated_exchange.gateway.settings import ACCOUNT, ProcessSettings
 
 
 class SelfTrades(StrEnum):

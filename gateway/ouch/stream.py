@@ -16,10 +16,10 @@ from typing import TypeAlias
 
 from crc32c import crc32c
 
-import native
-from cluster.server.disk_reserve import RESERVE
-from cluster.storage.disk import RealDiskFile
-from protocols.soupbintcp import HEADER_LENGTH, encode_sequenced_data
+from replicated_exchange import native
+from replicated_exchange.cluster.server.disk_reserve import RESERVE
+from replicated_exchange.cluster.storage.disk import RealDiskFile
+from replicated_exchange.protocols.soupbintcp import HEADER_LENGTH, encode_sequenced_data
 
 PIECE_BYTES = 256 << 10
 """Approximate size of one result of `read`."""

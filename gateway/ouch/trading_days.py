@@ -10,7 +10,7 @@ from __future__ import annotations
 from string import ascii_uppercase
 from typing import NamedTuple
 
-from gateway.days import Today
+from replicated_exchange.gateway.days import Today
 
 
 def session_of_day(first: str, day: int, restored_s: int = 0) -> str:

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from itertools import product
 from typing import Any, Final
 
-from gateway.ouch.order_terms import (
+from replicated_exchange.gateway.ouch.order_terms import (
     CROSSES,
     NO_TIME_IN_FORCE,
     NONE,
@@ -30,8 +30,8 @@ from gateway.ouch.order_terms import (
     order_type_and_price,
     refusal_of_tags,
 )
-from matching.types import OrderType
-from oms.commands import (
+from replicated_exchange.matching.types import OrderType
+from replicated_exchange.oms.commands import (
     ALL_GROUPS,
     CHANNEL_BITS,
     Command,
@@ -44,10 +44,10 @@ from oms.commands import (
     ReplaceNumberedOrder,
     SetOrderEntry,
 )
-from oms.events import RejectReason
-from protocols import ouch50, ouch50_messages
-from protocols.ouch50_appendage import NO_APPENDAGE, Appendage
-from protocols.ouch50_codes import (
+from replicated_exchange.oms.events import RejectReason
+from replicated_exchange.protocols import ouch50, ouch50_messages
+from replicated_exchange.protocols.ouch50_appendage import NO_APPENDAGE, Appendage
+from replicated_exchange.protocols.ouch50_codes import (
     MARKET_PRICE,
     AiqStrategy,
     Capacity,
@@ -55,8 +55,8 @@ from protocols.ouch50_codes import (
     Display,
     IntermarketSweep,
 )
-from protocols.ouch50_fields import decode_name
-from protocols.ouch50_plain import (
+from replicated_exchange.protocols.ouch50_fields import decode_name
+from replicated_exchange.protocols.ouch50_plain import (
     CANCEL_LENGTH,
     ENTER_LENGTH,
     REPLACE_LENGTH,

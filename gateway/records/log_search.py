@@ -10,10 +10,10 @@ from collections.abc import AsyncGenerator, Callable, Collection
 from contextlib import aclosing
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cluster.gaps import Gaps
-from cluster.machine import system
-from cluster.reader import EventReader, Position
-from gateway.records.rows import (
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.gateway.records.rows import (
     NEVER_NS,
     STEPS,
     Found,
@@ -24,8 +24,8 @@ from gateway.records.rows import (
     step_row,
     trade_row,
 )
-from oms.events import EventKind, OrderExecuted, OrdStatus, SystemEventCode
-from oms.events.table import decode
+from replicated_exchange.oms.events import EventKind, OrderExecuted, OrdStatus, SystemEventCode
+from replicated_exchange.oms.events.table import decode
 
 Readers: TypeAlias = Callable[..., EventReader]
 """Makes a reader from the keywords `owners` and `kinds`."""

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from cluster.reader import EventReader
-from gateway.records.rows import Members, Row, order_row
-from matching.types import BUY, SELL
-from oms.events.table import decode
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.gateway.records.rows import Members, Row, order_row
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.events.table import decode
 
 SIDES = {"": 0, "buy": BUY, "sell": SELL}
 """`sell` includes short sales."""

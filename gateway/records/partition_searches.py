@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 
-from gateway.records.log_search import LogSearch
-from gateway.records.rows import Found, Row, TradeQuery
+from replicated_exchange.gateway.records.log_search import LogSearch
+from replicated_exchange.gateway.records.rows import Found, Row, TradeQuery
 
 
 class TradePages:

@@ -8,8 +8,8 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from matching.types import BUY, OrderType, Side, TimeInForce
-from oms.events import (
+from replicated_exchange.matching.types import BUY, OrderType, Side, TimeInForce
+from replicated_exchange.oms.events import (
     CancelReason,
     EventKind,
     Liquidity,
@@ -17,9 +17,9 @@ from oms.events import (
     OrdStatus,
     RejectReason,
 )
-from oms.events.table import FILLS
-from oms.linked_orders import Link
-from oms.terms import Terms
+from replicated_exchange.oms.events.table import FILLS
+from replicated_exchange.oms.linked_orders import Link
+from replicated_exchange.oms.terms import Terms
 
 Row: TypeAlias = dict[str, Any]
 

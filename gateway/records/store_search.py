@@ -11,9 +11,16 @@ from collections.abc import Awaitable, Callable, Mapping
 from types import SimpleNamespace
 from typing import Any, TypeAlias
 
-from gateway.records import log_search
-from gateway.records.log_search import ORDERS_MAX, LogSearch, Readers
-from gateway.records.rows import Found, Members, Row, TradeQuery, order_row, step_row
+from replicated_exchange.gateway.records import log_search
+from replicated_exchange.gateway.records.log_search import ORDERS_MAX, LogSearch, Readers
+from replicated_exchange.gateway.records.rows import (
+    Found,
+    Members,
+    Row,
+    TradeQuery,
+    order_row,
+    step_row,
+)
 
 AskStore: TypeAlias = Callable[[str, Mapping[str, Any]], Awaitable[list[Any] | None]]
 """Asks a question of posttrade/reports/questions.py. Returns the state of the store and then the

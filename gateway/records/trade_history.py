@@ -11,8 +11,14 @@ from itertools import islice
 from sys import intern
 from typing import Final
 
-from oms.commands import BustTrades, Command, CommandKind, EarlierTrade, ExecutedSide
-from oms.events import (
+from replicated_exchange.oms.commands import (
+    BustTrades,
+    Command,
+    CommandKind,
+    EarlierTrade,
+    ExecutedSide,
+)
+from replicated_exchange.oms.events import (
     AuctionExecuted,
     BustRefusal,
     Event,
@@ -23,7 +29,7 @@ from oms.events import (
     SystemEventCode,
     TradeBusted,
 )
-from oms.events.table import decode
+from replicated_exchange.oms.events.table import decode
 
 TRADES_TOGETHER: Final = 16
 """Trades per bust command, which bounds the delay for other commands."""

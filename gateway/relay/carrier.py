@@ -8,12 +8,12 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
-from cluster.client import ClusterClient, ConnectionState, EventBatch
-from cluster.errors import ClientRefused
-from cluster.machine import system
-from cluster.waits import wait_at_most
-from oms.commands import Command, CommandKind, TakeMessages
-from oms.events import OF_THE_RELAY
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.oms.commands import Command, CommandKind, TakeMessages
+from replicated_exchange.oms.events import OF_THE_RELAY
 
 _LOOK_S: Final = 2.0
 """A restore wakes no relay, so it also looks by itself."""

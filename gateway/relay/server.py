@@ -11,20 +11,20 @@ from typing import Final
 
 from prometheus_client import generate_latest
 
-from cluster import process_metrics
-from cluster.client import ClusterClient, ConnectionState, EventBatch
-from cluster.codec import Refusal
-from cluster.errors import Superseded
-from cluster.machine import system
-from cluster.node.metrics import CONTENT_TYPE
-from cluster.server.failures import handle_failures, report_failure
-from cluster.server.http_library import web
-from cluster.server.http_server import HttpServer
-from cluster.settings import Address
-from gateway.metrics import GatewayMetrics, Gauge
-from gateway.relay.carrier import Carrier, RelayCounters
-from oms.commands import Command
-from oms.state.partitions import wait_text
+from replicated_exchange.cluster import process_metrics
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import Superseded
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.node.metrics import CONTENT_TYPE
+from replicated_exchange.cluster.server.failures import handle_failures, report_failure
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.metrics import GatewayMetrics, Gauge
+from replicated_exchange.gateway.relay.carrier import Carrier, RelayCounters
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.state.partitions import wait_text
 
 _FACTS_S: Final = 1.0
 

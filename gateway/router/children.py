@@ -20,21 +20,30 @@ from itertools import islice
 from pathlib import Path
 from typing import Annotated, Final, NamedTuple
 
-from cluster.codec import pack
-from cluster.server import bugs
-from gateway.fix.session_layer.settings import FixVersion
-from gateway.fix.session_layer.store import Numbering, SessionStore, StoredMessage
-from gateway.router.dialect import order_fields
-from gateway.router.initiator import Initiator
-from gateway.router.prices import VenuePrices
-from gateway.router.settings import VenueSettings
-from matching.types import BUY
-from oms.commands import Command, CommandKind
-from oms.events.routing import OF_THE_ROUTER, child_prefix
-from oms.price import format_price
-from protocols.fix import FixMessage, format_utc_timestamp, parse_fix_price, parse_quantity
-from protocols.fix_dictionary import FIX44
-from protocols.fix_validation import printable
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.gateway.fix.session_layer.settings import FixVersion
+from replicated_exchange.gateway.fix.session_layer.store import (
+    Numbering,
+    SessionStore,
+    StoredMessage,
+)
+from replicated_exchange.gateway.router.dialect import order_fields
+from replicated_exchange.gateway.router.initiator import Initiator
+from replicated_exchange.gateway.router.prices import VenuePrices
+from replicated_exchange.gateway.router.settings import VenueSettings
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER, child_prefix
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.protocols.fix import (
+    FixMessage,
+    format_utc_timestamp,
+    parse_fix_price,
+    parse_quantity,
+)
+from replicated_exchange.protocols.fix_dictionary import FIX44
+from replicated_exchange.protocols.fix_validation import printable
 
 ASK_EVERY_NS: Final = 10**9
 PRICE_WITHIN_NS: Final = 250 * 10**6

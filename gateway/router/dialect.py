@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final, TypeAlias
 
-from gateway.fix.session_layer.settings import FixVersion
-from gateway.router.settings import Tags, VenueSettings
-from matching.types import BUY, SELL
-from protocols.fix import FixEncoder, FixMessage, encode_body
+from replicated_exchange.gateway.fix.session_layer.settings import FixVersion
+from replicated_exchange.gateway.router.settings import Tags, VenueSettings
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.protocols.fix import FixEncoder, FixMessage, encode_body
 
 Fields: TypeAlias = Iterable[tuple[int, object]]
 

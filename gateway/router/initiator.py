@@ -6,8 +6,8 @@ import logging
 from collections.abc import Iterable, Iterator
 from typing import Final, Protocol
 
-from cluster.server import bugs
-from gateway.fix.session_layer.session import (
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.gateway.fix.session_layer.session import (
     HEARTBEAT,
     Ended,
     FixSession,
@@ -18,13 +18,18 @@ from gateway.fix.session_layer.session import (
     SessionState,
     Traffic,
 )
-from gateway.fix.session_layer.settings import FixVersion
-from gateway.fix.session_layer.store import StoredMessage
-from gateway.router.dialect import HeaderEncoder, Symbols, header_fields
-from gateway.router.settings import VenueSettings
-from protocols.fix import FixDecoder, FixMessage, encode_body, format_utc_timestamp
-from protocols.fix_dictionary import VERSIONS
-from protocols.fix_validation import printable
+from replicated_exchange.gateway.fix.session_layer.settings import FixVersion
+from replicated_exchange.gateway.fix.session_layer.store import StoredMessage
+from replicated_exchange.gateway.router.dialect import HeaderEncoder, Symbols, header_fields
+from replicated_exchange.gateway.router.settings import VenueSettings
+from replicated_exchange.protocols.fix import (
+    FixDecoder,
+    FixMessage,
+    encode_body,
+    format_utc_timestamp,
+)
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
+from replicated_exchange.protocols.fix_validation import printable
 
 HEARTBEAT_S: Final = 10
 PROBE_EVERY_NS: Final = 500 * 10**6

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import Final
 
-from gateway.router.initiator import Initiator
-from gateway.router.subscriptions import ALL, Subscriptions
-from gateway.router.venue_book import (
+from replicated_exchange.gateway.router.initiator import Initiator
+from replicated_exchange.gateway.router.subscriptions import ALL, Subscriptions
+from replicated_exchange.gateway.router.venue_book import (
     BID,
     NOT_TRADING,
     OFFER,
@@ -20,13 +20,13 @@ from gateway.router.venue_book import (
     adds_levels,
     entries_of,
 )
-from matching.types import BUY, is_within
-from oms.price import format_price
-from oms.state.reference_data import HIGHEST_STOCK_LOCATE, is_symbol
-from oms.state.routing import Levels
-from oms.submissions import QUOTES_TOGETHER, VENUE_LEVELS
-from protocols.fix import FixMessage, parse_quantity
-from protocols.fix_validation import printable
+from replicated_exchange.matching.types import BUY, is_within
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.state.reference_data import HIGHEST_STOCK_LOCATE, is_symbol
+from replicated_exchange.oms.state.routing import Levels
+from replicated_exchange.oms.submissions import QUOTES_TOGETHER, VENUE_LEVELS
+from replicated_exchange.protocols.fix import FixMessage, parse_quantity
+from replicated_exchange.protocols.fix_validation import printable
 
 DEPTH_EVERY_NS: Final = 250 * 10**6
 """Changes behind the best round lot are collected for this long, to keep the log small."""

@@ -8,18 +8,24 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
-from cluster.server import bugs
-from gateway.router.children import Child, Counters, VenueChildren
-from gateway.router.initiator import INTERNAL_ERROR, Initiator, NoStore
-from gateway.router.prices import VenuePrices
-from gateway.router.settings import RouterSettings, VenueSettings
-from gateway.router.subscriptions import ALL
-from matching.types import Side
-from oms.commands import Command, CommandKind
-from oms.events import ChildEnded, ChildRecalled, Event, OrderRouted, VenueReportRefused
-from oms.events.routing import OF_THE_ROUTER
-from oms.events.table import decode
-from protocols.fix import FixMessage
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.gateway.router.children import Child, Counters, VenueChildren
+from replicated_exchange.gateway.router.initiator import INTERNAL_ERROR, Initiator, NoStore
+from replicated_exchange.gateway.router.prices import VenuePrices
+from replicated_exchange.gateway.router.settings import RouterSettings, VenueSettings
+from replicated_exchange.gateway.router.subscriptions import ALL
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import (
+    ChildEnded,
+    ChildRecalled,
+    Event,
+    OrderRouted,
+    VenueReportRefused,
+)
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.protocols.fix import FixMessage
 
 REPORT_EVERY_NS: Final = 500 * 10**6
 """Four signs of life fit into the time after which the state machine drops a venue's prices."""

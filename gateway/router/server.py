@@ -9,21 +9,25 @@ from typing import Any, Final
 
 from prometheus_client import generate_latest
 
-from cluster import process_metrics
-from cluster.client import ClusterClient, ConnectionState, EventBatch
-from cluster.machine import system
-from cluster.machine.folders import make_folder
-from cluster.node.metrics import CONTENT_TYPE
-from cluster.server.failures import handle_failures, report_failure, reports_disk_errors
-from cluster.server.http_library import web
-from cluster.server.http_server import HttpServer
-from cluster.settings import Address
-from gateway.metrics import GatewayMetrics, Gauge
-from gateway.router.initiator import Initiator
-from gateway.router.router import Router, Venue
-from gateway.router.settings import RouterSettings
-from oms.events.routing import OF_THE_ROUTER
-from oms.version import RULES
+from replicated_exchange.cluster import process_metrics
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.node.metrics import CONTENT_TYPE
+from replicated_exchange.cluster.server.failures import (
+    handle_failures,
+    report_failure,
+    reports_disk_errors,
+)
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.metrics import GatewayMetrics, Gauge
+from replicated_exchange.gateway.router.initiator import Initiator
+from replicated_exchange.gateway.router.router import Router, Venue
+from replicated_exchange.gateway.router.settings import RouterSettings
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.version import RULES
 
 _TICK_S: Final = 0.1
 _CONNECT_S: Final = 5.0

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Annotated, NamedTuple, TypeAlias
 
-from cluster.settings import SECRET, Address, Text
-from gateway.fix.session_layer.settings import COMP_ID, FixVersion
+from replicated_exchange.cluster.settings import SECRET, Address, Text
+from replicated_exchange.gateway.fix.session_layer.settings import COMP_ID, FixVersion
 
 Tags: TypeAlias = tuple[tuple[int, str], ...]
 

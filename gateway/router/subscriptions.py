@@ -9,11 +9,11 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Final, NamedTuple
 
-from gateway.router.initiator import Initiator
-from gateway.router.venue_book import BID, OFFER
-from oms.submissions import VENUE_LEVELS
-from protocols.fix import FixMessage
-from protocols.fix_validation import printable
+from replicated_exchange.gateway.router.initiator import Initiator
+from replicated_exchange.gateway.router.venue_book import BID, OFFER
+from replicated_exchange.oms.submissions import VENUE_LEVELS
+from replicated_exchange.protocols.fix import FixMessage
+from replicated_exchange.protocols.fix_validation import printable
 
 ALL: Final = "*"
 REPEAT_NS: Final = 10**9

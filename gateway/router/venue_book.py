@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final, TypeAlias
 
-from oms.state.routing import Levels
-from protocols.fix import FixMessage, parse_fix_price, parse_quantity
+from replicated_exchange.oms.state.routing import Levels
+from replicated_exchange.protocols.fix import FixMessage, parse_fix_price, parse_quantity
 
 Fields: TypeAlias = dict[int, str]
 

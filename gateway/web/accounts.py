@@ -15,18 +15,29 @@ import contextlib
 from collections.abc import Callable
 from typing import Final
 
-from cluster.machine import system
-from cluster.reader import Position
-from cluster.server.failures import report_failure
-from gateway.http.user_directory import UserDirectory
-from gateway.web.catch_up import catch_up
-from gateway.web.order_entry import PATIENCE_S, NotKnown, NotSent, WebOrderEntry, new_name
-from oms.commands import Command, CommandKind, DescribeAccount, QueryAccountOrders
-from oms.events import AccountDescribed, Event, EventKind, OrderListed
-from oms.events.users import ALL_WEB_SESSIONS
-from oms.state.replicated_configuration import ReplicatedConfiguration
-from oms.state.users import User, web_session
-from oms.state.work import ORDERS_PER_PAGE
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import Position
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.gateway.http.user_directory import UserDirectory
+from replicated_exchange.gateway.web.catch_up import catch_up
+from replicated_exchange.gateway.web.order_entry import (
+    PATIENCE_S,
+    NotKnown,
+    NotSent,
+    WebOrderEntry,
+    new_name,
+)
+from replicated_exchange.oms.commands import (
+    Command,
+    CommandKind,
+    DescribeAccount,
+    QueryAccountOrders,
+)
+from replicated_exchange.oms.events import AccountDescribed, Event, EventKind, OrderListed
+from replicated_exchange.oms.events.users import ALL_WEB_SESSIONS
+from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
+from replicated_exchange.oms.state.users import User, web_session
+from replicated_exchange.oms.state.work import ORDERS_PER_PAGE
 
 _ASKED_TOGETHER: Final = 64
 """Accounts whose queries are under way at a time."""

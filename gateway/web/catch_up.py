@@ -10,13 +10,13 @@ import logging
 from contextlib import aclosing
 from typing import Final
 
-from cluster.client import ClusterClient
-from cluster.codec import Position, Refusal
-from cluster.errors import ClientRefused
-from cluster.machine import system
-from cluster.reader import EventReader
-from gateway.web.journal import Journal
-from oms.events.table import Category
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.codec import Position, Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.gateway.web.journal import Journal
+from replicated_exchange.oms.events.table import Category
 
 _OLD_ROWS_TOGETHER: Final = 20_000
 _PROGRESS_S: Final = 5.0

@@ -11,11 +11,11 @@ from typing import Final
 
 import msgspec
 
-from cluster.machine import system
-from cluster.server.http_library import aiohttp, web
-from gateway.http.endpoint import Call
-from gateway.http.errors import ApiError, Code
-from gateway.web.post_trade import PostTrade
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import aiohttp, web
+from replicated_exchange.gateway.http.endpoint import Call
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.post_trade import PostTrade
 
 DOWNLOADS_MAX: Final = 16
 """At one gateway. They leave most connections to the post-trade process for other requests."""

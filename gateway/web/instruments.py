@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection
 from typing import Final
 
-from cluster.machine import system
-from gateway.http.errors import ApiError, Code
-from oms.queries.instrument_names import InstrumentNames
-from oms.state.reference_data import Instrument
-from oms.state.replicated_configuration import read_accounts, read_configuration
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.oms.queries.instrument_names import InstrumentNames
+from replicated_exchange.oms.state.reference_data import Instrument
+from replicated_exchange.oms.state.replicated_configuration import read_accounts, read_configuration
 
 _FRESH_S: Final = 5.0
 _FRESH_FOR_UNKNOWN_S: Final = 0.5

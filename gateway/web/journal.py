@@ -17,11 +17,11 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from cluster.codec import Position
-from cluster.gaps import Gap, Gaps
-from cluster.machine import system
-from cluster.server import bugs
-from cluster.storage.database import (
+from replicated_exchange.cluster.codec import Position
+from replicated_exchange.cluster.gaps import Gap, Gaps
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.storage.database import (
     DamagedDatabase,
     NewerFormat,
     Readers,
@@ -31,12 +31,12 @@ from cluster.storage.database import (
     statement_remedy,
     stop_process,
 )
-from gateway.web import journal_queries as queries
-from gateway.web import journal_statements as statements
-from gateway.web import journal_tables as tables
-from gateway.web.journal_queries import LAST, OPEN, OrderFilter, Span
-from gateway.web.journal_statements import Head, Posted
-from gateway.web.journal_tables import (
+from replicated_exchange.gateway.web import journal_queries as queries
+from replicated_exchange.gateway.web import journal_statements as statements
+from replicated_exchange.gateway.web import journal_tables as tables
+from replicated_exchange.gateway.web.journal_queries import LAST, OPEN, OrderFilter, Span
+from replicated_exchange.gateway.web.journal_statements import Head, Posted
+from replicated_exchange.gateway.web.journal_tables import (
     DAY_SEQ,
     FIRST_SEQ,
     LISTED_NS,
@@ -47,10 +47,18 @@ from gateway.web.journal_tables import (
     NamedAnswer,
     Row,
 )
-from gateway.web.memos import is_of_a_named_change
-from gateway.web.orders import LISTED, ORDER_EVENTS, REJECTED, Account, Change, Order, Orders
-from oms.accounts.statement import KINDS, Statement
-from oms.events import (
+from replicated_exchange.gateway.web.memos import is_of_a_named_change
+from replicated_exchange.gateway.web.orders import (
+    LISTED,
+    ORDER_EVENTS,
+    REJECTED,
+    Account,
+    Change,
+    Order,
+    Orders,
+)
+from replicated_exchange.oms.accounts.statement import KINDS, Statement
+from replicated_exchange.oms.events import (
     AccountDescribed,
     CancelRejected,
     Event,
@@ -59,8 +67,8 @@ from oms.events import (
     OrdersCanceled,
     RejectReason,
 )
-from oms.events.table import decode
-from oms.state.users import web_session
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state.users import web_session
 
 WRITE_INTERVAL_S: Final = 0.5
 """A transaction writes each page that it touches, so fewer of them cost less. Queries do not wait

@@ -11,9 +11,9 @@ from typing import Final, Generic, NamedTuple, TypeVar
 
 from msgspec import Struct
 
-from cluster.machine import system
-from gateway.web.journal_statements import read_head
-from gateway.web.journal_tables import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.web.journal_statements import read_head
+from replicated_exchange.gateway.web.journal_tables import (
     ALL_SYMBOLS,
     DROPPED_SEQ,
     FAILED_SEQ,
@@ -26,9 +26,16 @@ from gateway.web.journal_tables import (
     read_fact,
     shelf_of,
 )
-from gateway.web.orders import ADOPTED, Order
-from oms.accounts.statement import CASH, Line, lines_ending_at, with_opening
-from oms.events import CancelPending, Event, EventKind, OrderExecuted, OrderExecutedAway, OrdStatus
+from replicated_exchange.gateway.web.orders import ADOPTED, Order
+from replicated_exchange.oms.accounts.statement import CASH, Line, lines_ending_at, with_opening
+from replicated_exchange.oms.events import (
+    CancelPending,
+    Event,
+    EventKind,
+    OrderExecuted,
+    OrderExecutedAway,
+    OrdStatus,
+)
 
 LAST: Final = 2**63 - 1
 OPEN: Final = (int(OrdStatus.NEW), int(OrdStatus.PARTIALLY_FILLED))

@@ -12,11 +12,17 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from cluster.storage.database import insert_rows
-from oms.accounts.limits import clamped
-from oms.accounts.statement import BOOKINGS, CASH, FEE, Line, Statement
-from oms.events import AccountBooked, BookingReason, Event, EventKind, ExecutionBusted
-from oms.events.table import FILLS
+from replicated_exchange.cluster.storage.database import insert_rows
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.accounts.statement import BOOKINGS, CASH, FEE, Line, Statement
+from replicated_exchange.oms.events import (
+    AccountBooked,
+    BookingReason,
+    Event,
+    EventKind,
+    ExecutionBusted,
+)
+from replicated_exchange.oms.events.table import FILLS
 
 TABLES: Final = """
 -- `cash` and `position` lack the opening balances. Rows with a `shelf` are Alpaca's activities

@@ -13,15 +13,20 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from cluster.storage.database import Migration, insert_rows, stored_position, version_of
-from gateway.web import journal_statements as statements
-from gateway.web.journal_statements import Posted
-from gateway.web.orders import BUSTED, LISTED, Change, Order
-from matching.types import BUY
-from oms.commands import as_tuples
-from oms.events import Event, OrdStatus
-from oms.events.table import decode
-from oms.state.users import web_session
+from replicated_exchange.cluster.storage.database import (
+    Migration,
+    insert_rows,
+    stored_position,
+    version_of,
+)
+from replicated_exchange.gateway.web import journal_statements as statements
+from replicated_exchange.gateway.web.journal_statements import Posted
+from replicated_exchange.gateway.web.orders import BUSTED, LISTED, Change, Order
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.commands import as_tuples
+from replicated_exchange.oms.events import Event, OrdStatus
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state.users import web_session
 
 SUPERSEDED: Final = 5
 """In a shelf, the status of a version that was replaced (FIX: Replaced)."""

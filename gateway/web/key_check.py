@@ -14,10 +14,10 @@ from typing import Final
 
 import msgspec
 
-from cluster.server.http_library import aiohttp
-from cluster.server.small_files import is_missing_or_empty
-from cluster.settings import Address
-from gateway.http.tokens import read_or_make_key
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.small_files import is_missing_or_empty
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.http.tokens import read_or_make_key
 
 PATH: Final = "/keys"
 _TIMEOUT_S: Final = 1.0

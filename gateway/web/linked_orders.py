@@ -5,11 +5,11 @@ from __future__ import annotations
 from hashlib import blake2b
 from typing import NamedTuple
 
-from gateway.web.order_entry import new_name
-from matching.types import BUY, LIMIT, SELL, OrderType
-from oms.commands import Leg
-from oms.linked_orders import OrderClass
-from oms.terms import Terms, as_terms
+from replicated_exchange.gateway.web.order_entry import new_name
+from replicated_exchange.matching.types import BUY, LIMIT, SELL, OrderType
+from replicated_exchange.oms.commands import Leg
+from replicated_exchange.oms.linked_orders import OrderClass
+from replicated_exchange.oms.terms import Terms, as_terms
 
 
 class Exits(NamedTuple):

@@ -13,17 +13,24 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from cluster.machine import system
-from gateway.http.errors import ApiError, Code
-from gateway.web import journal_queries as queries
-from gateway.web.accounts import Accounts
-from gateway.web.journal_queries import Fill, OrderFilter, Page, Reach, Span, Use
-from gateway.web.old_lists import OldLists
-from gateway.web.order_entry import Request, WebOrderEntry, new_name
-from gateway.web.orders import ADOPTED, PENDING, Order
-from matching.types import BUY, MARKET, SELL
-from oms.accounts.statement import Line
-from oms.commands import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web import journal_queries as queries
+from replicated_exchange.gateway.web.accounts import Accounts
+from replicated_exchange.gateway.web.journal_queries import (
+    Fill,
+    OrderFilter,
+    Page,
+    Reach,
+    Span,
+    Use,
+)
+from replicated_exchange.gateway.web.old_lists import OldLists
+from replicated_exchange.gateway.web.order_entry import Request, WebOrderEntry, new_name
+from replicated_exchange.gateway.web.orders import ADOPTED, PENDING, Order
+from replicated_exchange.matching.types import BUY, MARKET, SELL
+from replicated_exchange.oms.accounts.statement import Line
+from replicated_exchange.oms.commands import (
     WHOLE_POSITION,
     ClosePosition,
     CommandKind,
@@ -34,12 +41,12 @@ from oms.commands import (
     QueryAccount,
     QueryAccountOrders,
 )
-from oms.events import AccountReported, EventKind, OrderListed
-from oms.linked_orders import Link
-from oms.state.users import web_session
-from oms.state.work import ORDERS_PER_PAGE
-from oms.terms import as_terms
-from protocols.event_positions import Position
+from replicated_exchange.oms.events import AccountReported, EventKind, OrderListed
+from replicated_exchange.oms.linked_orders import Link
+from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.state.work import ORDERS_PER_PAGE
+from replicated_exchange.oms.terms import as_terms
+from replicated_exchange.protocols.event_positions import Position
 
 _ENTER_FIELDS: Final = len(EnterOrder._fields)
 

@@ -17,16 +17,16 @@ from urllib.parse import quote
 
 import msgspec
 
-from cluster.machine import system
-from cluster.server import bugs
-from cluster.server.failures import report_failure
-from cluster.server.http_library import aiohttp
-from cluster.server.limited_log import LimitedLog
-from cluster.server.websockets import INTERVAL_MS
-from cluster.settings import Address
-from cluster.waits import wait_at_most
-from gateway.http.errors import ApiError, Code
-from gateway.web.market_data_choice import NO_ANSWER, ProcessChoice
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.cluster.server.websockets import INTERVAL_MS
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.market_data_choice import NO_ANSWER, ProcessChoice
 
 _ANSWER_S: Final = 5.0
 _FIRST_PAUSE_S: Final = 0.1

@@ -14,9 +14,9 @@ from contextlib import asynccontextmanager
 from enum import IntEnum
 from typing import Final, TypeVar
 
-from cluster.server.failures import report_failure
-from cluster.server.http_library import aiohttp
-from cluster.settings import Address
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.settings import Address
 
 NO_ANSWER: Final = (aiohttp.ClientError, TimeoutError, OSError)
 CHECK_S: Final = 1.0

@@ -16,18 +16,25 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
-from cluster.machine import system
-from gateway.http.endpoint import Answer
-from gateway.http.errors import ApiError, Code
-from gateway.web import journal_queries as queries
-from gateway.web.journal import Journal
-from gateway.web.journal_queries import LAST, OPEN, Fill, OrderFilter, Page, Span
-from gateway.web.orders import ADOPTED, Order
-from gateway.web.post_trade import NotServed, PostTrade
-from oms.accounts.statement import Line
-from oms.commands import as_tuples
-from oms.events import BookingReason
-from oms.local_time import time_text
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.http.endpoint import Answer
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web import journal_queries as queries
+from replicated_exchange.gateway.web.journal import Journal
+from replicated_exchange.gateway.web.journal_queries import (
+    LAST,
+    OPEN,
+    Fill,
+    OrderFilter,
+    Page,
+    Span,
+)
+from replicated_exchange.gateway.web.orders import ADOPTED, Order
+from replicated_exchange.gateway.web.post_trade import NotServed, PostTrade
+from replicated_exchange.oms.accounts.statement import Line
+from replicated_exchange.oms.commands import as_tuples
+from replicated_exchange.oms.events import BookingReason
+from replicated_exchange.oms.local_time import time_text
 
 _PATIENCE_S: Final = 2.0
 """How long the rows of the journal wait for a store that may have nothing to add."""

@@ -7,10 +7,10 @@ from typing import Final
 
 import msgspec
 
-from gateway.http.errors import ApiError, Code
-from gateway.web.journal_queries import Page, Reach, Span
-from gateway.web.post_trade import NotServed, PostTrade
-from oms.accounts.statement import Line
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.journal_queries import Page, Reach, Span
+from replicated_exchange.gateway.web.post_trade import NotServed, PostTrade
+from replicated_exchange.oms.accounts.statement import Line
 
 _PATIENCE_S: Final = 2.0
 """How long the lines of the journal wait for older ones."""

@@ -15,18 +15,18 @@ from collections.abc import Callable, Iterator
 from typing import Final
 from weakref import WeakKeyDictionary
 
-from cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
-from cluster.machine import system
-from gateway.http.counters import Counters
-from gateway.http.errors import ApiError, Code
-from gateway.outage import OutageMonitor, expire_stale
-from gateway.web.journal import Journal
-from gateway.web.memos import name_in
-from gateway.web.orders import DELAYED, LISTED, REPLACED, Change
-from oms.commands import Command, CommandKind, QueryOrder
-from oms.events import Event, EventKind
-from oms.events.table import decode
-from oms.state.users import web_session
+from replicated_exchange.cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.http.counters import Counters
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.outage import OutageMonitor, expire_stale
+from replicated_exchange.gateway.web.journal import Journal
+from replicated_exchange.gateway.web.memos import name_in
+from replicated_exchange.gateway.web.orders import DELAYED, LISTED, REPLACED, Change
+from replicated_exchange.oms.commands import Command, CommandKind, QueryOrder
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state.users import web_session
 
 PATIENCE_S: Final = 10.0
 """How long a request waits for the exchange."""

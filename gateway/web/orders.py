@@ -14,8 +14,8 @@ from typing import Any, Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from matching.types import BUY, PEGGED
-from oms.events import (
+from replicated_exchange.matching.types import BUY, PEGGED
+from replicated_exchange.oms.events import (
     AccountDescribed,
     CancelPending,
     Event,
@@ -27,10 +27,10 @@ from oms.events import (
     OrdStatus,
     RejectReason,
 )
-from oms.events.table import EVENT_TYPES, FILLS, ORDER_CHANGES
-from oms.linked_orders import Link
-from oms.sources import notional_in
-from oms.state.users import web_session
+from replicated_exchange.oms.events.table import EVENT_TYPES, FILLS, ORDER_CHANGES
+from replicated_exchange.oms.linked_orders import Link
+from replicated_exchange.oms.sources import notional_in
+from replicated_exchange.oms.state.users import web_session
 
 ACCEPTED: Final = int(EventKind.ORDER_ACCEPTED)
 EXECUTED: Final = int(EventKind.ORDER_EXECUTED)

@@ -10,12 +10,12 @@ from typing import Any, Final
 
 import msgspec
 
-from cluster.machine import system
-from cluster.server.http_library import aiohttp
-from cluster.server.limited_log import LimitedLog
-from cluster.settings import Address
-from gateway.http.errors import ApiError, Code
-from gateway.web.settings import PostTradeSettings
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.settings import PostTradeSettings
 
 _CONNECTIONS: Final = 50
 _CONNECT_S: Final = 5.0

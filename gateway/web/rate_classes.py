@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from gateway.http.rate_limit import RateLimit
-from gateway.web.settings import WebGatewaySettings
-from oms.state.users import User
+from replicated_exchange.gateway.http.rate_limit import RateLimit
+from replicated_exchange.gateway.web.settings import WebGatewaySettings
+from replicated_exchange.oms.state.users import User
 
 
 class RateClasses:

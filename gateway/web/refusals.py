@@ -8,12 +8,18 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from gateway.http.errors import ApiError, Code
-from matching.types import OrderType, TimeInForce
-from oms.accounts.limits import Status
-from oms.events import CancelRejected, OrderRejected, OrdersCanceled, RejectReason, TradingState
-from oms.price import HIGHEST_PRICE, money_text
-from oms.terms import Instruction
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.matching.types import OrderType, TimeInForce
+from replicated_exchange.oms.accounts.limits import Status
+from replicated_exchange.oms.events import (
+    CancelRejected,
+    OrderRejected,
+    OrdersCanceled,
+    RejectReason,
+    TradingState,
+)
+from replicated_exchange.oms.price import HIGHEST_PRICE, money_text
+from replicated_exchange.oms.terms import Instruction
 
 _NOT_TRADING: Final = "{symbol} is {found_state}: wait until it trades"
 _TEXTS: Final[dict[int, str]] = {

@@ -9,83 +9,92 @@ from datetime import UTC
 from functools import partial
 from typing import Any, Final
 
-from cluster.client import ClusterClient
-from cluster.machine import system
-from cluster.machine.folders import make_folder
-from cluster.server.admission.password_checks import CheckThreads, PasswordChecks
-from cluster.server.failures import report_failure
-from cluster.server.http_library import aiohttp, web
-from cluster.server.http_server import HttpServer
-from cluster.server.websockets import Pacer
-from gateway.currency import Currency
-from gateway.dates import Dates
-from gateway.http.access_log import AccessLog
-from gateway.http.authentication import Authentication
-from gateway.http.decoding import BODY_BYTES_MAX
-from gateway.http.endpoint import Access, Call, Endpoints, Route, error_as_problem
-from gateway.http.errors import ApiError
-from gateway.http.openapi import definition
-from gateway.http.proxy import Proxy
-from gateway.http.readers import StreamLimit
-from gateway.http.site import Site
-from gateway.http.tokens import Tokens, read_or_make_key
-from gateway.http.user_directory import UserDirectory
-from gateway.login.codes import Codes
-from gateway.login.logins import Logins
-from gateway.metrics import Gauge
-from gateway.process import ClusterFactory, GatewayProcess, OrderEntry
-from gateway.web import key_check
-from gateway.web.accounts import Accounts
-from gateway.web.alpaca import account as alpaca_account
-from gateway.web.alpaca import market as alpaca_market
-from gateway.web.alpaca import orders as alpaca_orders
-from gateway.web.alpaca.activities import ActivityHandlers
-from gateway.web.alpaca.assets import AssetHandlers
-from gateway.web.alpaca.facts import Facts
-from gateway.web.alpaca.hours import HoursHandlers
-from gateway.web.alpaca.portfolio_history import PortfolioHistoryHandlers
-from gateway.web.alpaca.positions import PositionHandlers
-from gateway.web.alpaca.streams import DataStream, TradeUpdates
-from gateway.web.alpaca.ticks import TickHandlers
-from gateway.web.alpaca.watchlists import WatchlistHandlers
-from gateway.web.instruments import Instruments
-from gateway.web.journal import Journal
-from gateway.web.lookup import Lookup
-from gateway.web.market_data import MarketData
-from gateway.web.old_lists import OldLists
-from gateway.web.order_entry import WebOrderEntry
-from gateway.web.page import FOLDERS
-from gateway.web.page.app import app_files
-from gateway.web.page.status import ExchangeStatus
-from gateway.web.page.trading_status import TradingStatusHandlers
-from gateway.web.post_trade import PostTrade
-from gateway.web.rate_classes import RateClasses
-from gateway.web.settings import WebGatewaySettings
-from gateway.web.signup.links import Links
-from gateway.web.signup.registry import Registry
-from gateway.web.signup.reset_routes import ResetHandlers
-from gateway.web.signup.signup_routes import SignupHandlers
-from gateway.web.sources import OrderSources
-from gateway.web.trading import Trading
-from gateway.web.v1.account import AccountHandlers
-from gateway.web.v1.allocations import AllocationHandlers
-from gateway.web.v1.confirmations import ConfirmationHandlers
-from gateway.web.v1.days import DayHandlers
-from gateway.web.v1.fees import FeeHandlers
-from gateway.web.v1.firm import FirmHandlers
-from gateway.web.v1.indices import index_routes
-from gateway.web.v1.kyc import KycWebhook
-from gateway.web.v1.logins import login_routes, user_of
-from gateway.web.v1.market import MarketHandlers
-from gateway.web.v1.notifications import NotificationHandlers
-from gateway.web.v1.orders import OrderHandlers
-from gateway.web.v1.ranking import RankingHandlers
-from gateway.web.v1.statement import StatementHandlers
-from gateway.web.v1.stream import Stream
-from gateway.web.v1.stream_orders import StreamOrders
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.queries.instrument_names import InstrumentNames
-from oms.state.users import web_session
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.server.admission.password_checks import (
+    CheckThreads,
+    PasswordChecks,
+)
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.http_library import aiohttp, web
+from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.cluster.server.websockets import Pacer
+from replicated_exchange.gateway.currency import Currency
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.access_log import AccessLog
+from replicated_exchange.gateway.http.authentication import Authentication
+from replicated_exchange.gateway.http.decoding import BODY_BYTES_MAX
+from replicated_exchange.gateway.http.endpoint import (
+    Access,
+    Call,
+    Endpoints,
+    Route,
+    error_as_problem,
+)
+from replicated_exchange.gateway.http.errors import ApiError
+from replicated_exchange.gateway.http.openapi import definition
+from replicated_exchange.gateway.http.proxy import Proxy
+from replicated_exchange.gateway.http.readers import StreamLimit
+from replicated_exchange.gateway.http.site import Site
+from replicated_exchange.gateway.http.tokens import Tokens, read_or_make_key
+from replicated_exchange.gateway.http.user_directory import UserDirectory
+from replicated_exchange.gateway.login.codes import Codes
+from replicated_exchange.gateway.login.logins import Logins
+from replicated_exchange.gateway.metrics import Gauge
+from replicated_exchange.gateway.process import ClusterFactory, GatewayProcess, OrderEntry
+from replicated_exchange.gateway.web import key_check
+from replicated_exchange.gateway.web.accounts import Accounts
+from replicated_exchange.gateway.web.alpaca import account as alpaca_account
+from replicated_exchange.gateway.web.alpaca import market as alpaca_market
+from replicated_exchange.gateway.web.alpaca import orders as alpaca_orders
+from replicated_exchange.gateway.web.alpaca.activities import ActivityHandlers
+from replicated_exchange.gateway.web.alpaca.assets import AssetHandlers
+from replicated_exchange.gateway.web.alpaca.facts import Facts
+from replicated_exchange.gateway.web.alpaca.hours import HoursHandlers
+from replicated_exchange.gateway.web.alpaca.portfolio_history import PortfolioHistoryHandlers
+from replicated_exchange.gateway.web.alpaca.positions import PositionHandlers
+from replicated_exchange.gateway.web.alpaca.streams import DataStream, TradeUpdates
+from replicated_exchange.gateway.web.alpaca.ticks import TickHandlers
+from replicated_exchange.gateway.web.alpaca.watchlists import WatchlistHandlers
+from replicated_exchange.gateway.web.instruments import Instruments
+from replicated_exchange.gateway.web.journal import Journal
+from replicated_exchange.gateway.web.lookup import Lookup
+from replicated_exchange.gateway.web.market_data import MarketData
+from replicated_exchange.gateway.web.old_lists import OldLists
+from replicated_exchange.gateway.web.order_entry import WebOrderEntry
+from replicated_exchange.gateway.web.page import FOLDERS
+from replicated_exchange.gateway.web.page.app import app_files
+from replicated_exchange.gateway.web.page.status import ExchangeStatus
+from replicated_exchange.gateway.web.page.trading_status import TradingStatusHandlers
+from replicated_exchange.gateway.web.post_trade import PostTrade
+from replicated_exchange.gateway.web.rate_classes import RateClasses
+from replicated_exchange.gateway.web.settings import WebGatewaySettings
+from replicated_exchange.gateway.web.signup.links import Links
+from replicated_exchange.gateway.web.signup.registry import Registry
+from replicated_exchange.gateway.web.signup.reset_routes import ResetHandlers
+from replicated_exchange.gateway.web.signup.signup_routes import SignupHandlers
+from replicated_exchange.gateway.web.sources import OrderSources
+from replicated_exchange.gateway.web.trading import Trading
+from replicated_exchange.gateway.web.v1.account import AccountHandlers
+from replicated_exchange.gateway.web.v1.allocations import AllocationHandlers
+from replicated_exchange.gateway.web.v1.confirmations import ConfirmationHandlers
+from replicated_exchange.gateway.web.v1.days import DayHandlers
+from replicated_exchange.gateway.web.v1.fees import FeeHandlers
+from replicated_exchange.gateway.web.v1.firm import FirmHandlers
+from replicated_exchange.gateway.web.v1.indices import index_routes
+from replicated_exchange.gateway.web.v1.kyc import KycWebhook
+from replicated_exchange.gateway.web.v1.logins import login_routes, user_of
+from replicated_exchange.gateway.web.v1.market import MarketHandlers
+from replicated_exchange.gateway.web.v1.notifications import NotificationHandlers
+from replicated_exchange.gateway.web.v1.orders import OrderHandlers
+from replicated_exchange.gateway.web.v1.ranking import RankingHandlers
+from replicated_exchange.gateway.web.v1.statement import StatementHandlers
+from replicated_exchange.gateway.web.v1.stream import Stream
+from replicated_exchange.gateway.web.v1.stream_orders import StreamOrders
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.queries.instrument_names import InstrumentNames
+from replicated_exchange.oms.state.users import web_session
 
 _IDLE_S: Final = 75.0
 """Longer than clients keep connections that they use again: one that is closed while an order is on

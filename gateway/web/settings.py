@@ -11,13 +11,13 @@ from typing import Annotated, NamedTuple
 
 from msgspec import Meta
 
-from cluster.server.admission.addresses import Network
-from cluster.settings import Address
-from gateway.http.access_files import AccessLogSettings
-from gateway.login.settings import LoginSettings
-from gateway.settings import ProcessSettings
-from gateway.web.signup_settings import SignupSettings
-from oms.events.users import UserRole
+from replicated_exchange.cluster.server.admission.addresses import Network
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.http.access_files import AccessLogSettings
+from replicated_exchange.gateway.login.settings import LoginSettings
+from replicated_exchange.gateway.settings import ProcessSettings
+from replicated_exchange.gateway.web.signup_settings import SignupSettings
+from replicated_exchange.oms.events.users import UserRole
 
 
 @dataclass(frozen=True)

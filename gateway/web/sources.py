@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster.server.http_library import web
-from gateway.http.endpoint import Call
-from gateway.http.proxy import Proxy
-from oms.sources import Source
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.gateway.http.endpoint import Call
+from replicated_exchange.gateway.http.proxy import Proxy
+from replicated_exchange.oms.sources import Source
 
 _MEMO: Final = web.RequestKey[bytes]("source_memo")
 

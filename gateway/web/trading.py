@@ -11,17 +11,32 @@ import contextlib
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
-from cluster.machine import system
-from gateway.http.errors import ApiError, Code
-from gateway.web import order_entry
-from gateway.web.linked_orders import Exits
-from gateway.web.lookup import Lookup
-from gateway.web.memos import memo_of
-from gateway.web.order_entry import NotKnown, NotSent, Request, Unanswered, WebOrderEntry, new_name
-from gateway.web.orders import ACCEPTED, LISTED, REJECTED, Change, Order, adopted, order_id_of
-from gateway.web.refusals import rejected
-from matching.types import BUY, DAY, MARKET, OrderType
-from oms.commands import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web import order_entry
+from replicated_exchange.gateway.web.linked_orders import Exits
+from replicated_exchange.gateway.web.lookup import Lookup
+from replicated_exchange.gateway.web.memos import memo_of
+from replicated_exchange.gateway.web.order_entry import (
+    NotKnown,
+    NotSent,
+    Request,
+    Unanswered,
+    WebOrderEntry,
+    new_name,
+)
+from replicated_exchange.gateway.web.orders import (
+    ACCEPTED,
+    LISTED,
+    REJECTED,
+    Change,
+    Order,
+    adopted,
+    order_id_of,
+)
+from replicated_exchange.gateway.web.refusals import rejected
+from replicated_exchange.matching.types import BUY, DAY, MARKET, OrderType
+from replicated_exchange.oms.commands import (
     WHOLE_POSITION,
     CancelOrderById,
     CancelOrders,
@@ -33,7 +48,7 @@ from oms.commands import (
     EnterNotionalOrder,
     Leg,
 )
-from oms.events import (
+from replicated_exchange.oms.events import (
     ORDER_FIELDS,
     CancelReason,
     CancelRejected,
@@ -43,11 +58,11 @@ from oms.events import (
     OrdersCanceled,
     RejectReason,
 )
-from oms.events.table import decode
-from oms.linked_orders import Link
-from oms.sources import notional_in, with_auto_routing, with_notional
-from oms.state.users import web_session
-from oms.terms import KEPT, NO_TERMS, Instruction, Terms, as_terms
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.linked_orders import Link
+from replicated_exchange.oms.sources import notional_in, with_auto_routing, with_notional
+from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.terms import KEPT, NO_TERMS, Instruction, Terms, as_terms
 
 _ENTER_ORDER: Final = int(CommandKind.ENTER_ORDER)
 _NOT_OPEN: Final = (RejectReason.UNKNOWN_ORDER, RejectReason.TOO_LATE)

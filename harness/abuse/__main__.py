@@ -1,4 +1,5 @@
-"""`python -m harness.abuse`: how well surveillance tells abuse from honest trading."""
+"""`python -m replicated_exchange.harness.abuse`: how well surveillance tells abuse from honest
+trading."""
 
 from __future__ import annotations
 
@@ -9,17 +10,17 @@ from typing import Final
 
 import click
 
-from harness.abuse.abusers import SIZES, SPEEDS
-from harness.abuse.days import Entry, Simulation
-from harness.abuse.dealt import dealt, recorded_day
-from harness.abuse.score import Score, scores
-from oms.state.snapshots.snapshot import without_collector
-from posttrade.surveillance.alerts import Alert
-from posttrade.surveillance.memory import Memory
-from posttrade.surveillance.monitor import Monitor
-from posttrade.surveillance.notes import Settings
-from posttrade.surveillance.parameters import RULES, Parameters
+from replicated_exchange.harness.abuse.abusers import SIZES, SPEEDS
+from replicated_exchange.harness.abuse.days import Entry, Simulation
+from replicated_exchange.harness.abuse.dealt import dealt, recorded_day
+from replicated_exchange.harness.abuse.score import Score, scores
+from replicated_exchange.oms.state.snapshots.snapshot import without_collector
 from replicated_exchange.play.rows import FlowError
+from replicated_exchange.posttrade.surveillance.alerts import Alert
+from replicated_exchange.posttrade.surveillance.memory import Memory
+from replicated_exchange.posttrade.surveillance.monitor import Monitor
+from replicated_exchange.posttrade.surveillance.notes import Settings
+from replicated_exchange.posttrade.surveillance.parameters import RULES, Parameters
 
 DEALT_TO: Final = (5, 20, 100, 1_000)
 

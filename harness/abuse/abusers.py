@@ -10,7 +10,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Final, TypeVar
 
-from harness.abuse.players import (
+from replicated_exchange.harness.abuse.players import (
     FOR_A_CLIENT,
     FOR_THE_FIRM,
     OPEN_S,
@@ -22,10 +22,10 @@ from harness.abuse.players import (
     other,
     sign_of,
 )
-from matching.types import BUY, SELL, TimeInForce
-from posttrade.surveillance import notes
-from posttrade.surveillance.parameters import UNIT
 from replicated_exchange.market.trader import IOC
+from replicated_exchange.matching.types import BUY, SELL, TimeInForce
+from replicated_exchange.posttrade.surveillance import notes
+from replicated_exchange.posttrade.surveillance.parameters import UNIT
 
 SIZES: Final = ("small", "medium", "large")
 SPEEDS: Final = ("fast", "steady", "slow")

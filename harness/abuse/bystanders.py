@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
-from harness.abuse.players import (
+from replicated_exchange.harness.abuse.players import (
     FOR_A_CLIENT,
     FOR_THE_FIRM,
     OPEN_S,
@@ -15,11 +15,11 @@ from harness.abuse.players import (
     Stage,
     other,
 )
-from matching.types import BUY, SELL, TimeInForce
-from posttrade.surveillance.parameters import UNIT
 from replicated_exchange.market.makers import FleetingQuoter
 from replicated_exchange.market.population import populate
 from replicated_exchange.market.trader import Setting
+from replicated_exchange.matching.types import BUY, SELL, TimeInForce
+from replicated_exchange.posttrade.surveillance.parameters import UNIT
 
 CUSTOMERS: Final = 200
 _DEPOSITS_A_DAY: Final = 0.15

@@ -6,16 +6,16 @@ from collections.abc import Iterator, Sequence
 from random import Random
 from typing import Final, NamedTuple, TypeAlias
 
-from harness.abuse.abusers import PATTERNS, SIZES, SPEEDS, Episode
-from harness.abuse.bystanders import add_honest_traders
-from harness.abuse.players import OPEN_S, Stage
-from oms.commands import CommandKind, ResumeTrading, SetTradingState
-from oms.events import Event, TradingState
-from posttrade.surveillance.monitor import KINDS
-from posttrade.surveillance.parameters import DAY_NS
+from replicated_exchange.harness.abuse.abusers import PATTERNS, SIZES, SPEEDS, Episode
+from replicated_exchange.harness.abuse.bystanders import add_honest_traders
+from replicated_exchange.harness.abuse.players import OPEN_S, Stage
 from replicated_exchange.market.messages import SECOND_NS
 from replicated_exchange.market.offline import START_NS, OfflineMarket
 from replicated_exchange.market.population import REALISTIC_PACE
+from replicated_exchange.oms.commands import CommandKind, ResumeTrading, SetTradingState
+from replicated_exchange.oms.events import Event, TradingState
+from replicated_exchange.posttrade.surveillance.monitor import KINDS
+from replicated_exchange.posttrade.surveillance.parameters import DAY_NS
 
 Entry: TypeAlias = tuple[int, list[tuple[int, Event]]]
 """The arguments of Monitor.take."""

@@ -8,12 +8,12 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from harness.abuse.days import Entry, Recorder, close
-from oms.events import EventKind
-from oms.state.reference_data import HIGHEST_QUANTITY, Instrument
 from replicated_exchange.backtest.recorded import RecordedFlow
 from replicated_exchange.backtest.views import MIDNIGHT_NS
+from replicated_exchange.harness.abuse.days import Entry, Recorder, close
 from replicated_exchange.market.offline import OfflineMarket
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY, Instrument
 from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.run import survey_of
 from replicated_exchange.play.survey import Profile

@@ -6,15 +6,15 @@ from collections.abc import Iterator
 from random import Random
 from typing import Final, TypeAlias
 
-from matching.types import BUY, DAY, SELL
-from oms.commands import AdjustCash, AdjustPositions, Command, CommandKind
-from oms.events import EventKind
-from oms.state.reference_data import Instrument
-from posttrade.surveillance.parameters import UNIT
 from replicated_exchange.market.floor import Agent, Order
 from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS, Quote
 from replicated_exchange.market.offline import Observer, OfflineMarket
 from replicated_exchange.market.trader import IOC, TRADING, usual_clips
+from replicated_exchange.matching.types import BUY, DAY, SELL
+from replicated_exchange.oms.commands import AdjustCash, AdjustPositions, Command, CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.state.reference_data import Instrument
+from replicated_exchange.posttrade.surveillance.parameters import UNIT
 
 Script: TypeAlias = Iterator[float]
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from harness.abuse.days import Injected
-from posttrade.surveillance.alerts import Alert
-from posttrade.surveillance.parameters import RULES
+from replicated_exchange.harness.abuse.days import Injected
+from replicated_exchange.posttrade.surveillance.alerts import Alert
+from replicated_exchange.posttrade.surveillance.parameters import RULES
 
 
 @dataclass(slots=True)

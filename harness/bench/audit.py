@@ -8,8 +8,8 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
-from harness.bench.flow import CYCLE, Answer, Kind, Step, Sweeps
-from harness.bench.session import LoadSession
+from replicated_exchange.harness.bench.flow import CYCLE, Answer, Kind, Step, Sweeps
+from replicated_exchange.harness.bench.session import LoadSession
 
 _ANSWER_TO: Final = {
     Kind.NEW: "accepted",

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from enum import IntEnum
 from typing import Final, NamedTuple
 
-from matching.types import Side, TimeInForce
+from replicated_exchange.matching.types import Side, TimeInForce
 
 TICK: Final = 100
 MIDDLE_TICKS: Final = 10_000

@@ -11,8 +11,8 @@ from pathlib import Path
 from statistics import median
 from typing import Final
 
-from harness.bench.child import child
-from harness.bench.floor import MESSAGE, round_trips_ns
+from replicated_exchange.harness.bench.child import child
+from replicated_exchange.harness.bench.floor import MESSAGE, round_trips_ns
 
 ROUNDS: Final = 400
 _LOOP: Final = 100_000

@@ -6,10 +6,16 @@ import random
 from collections.abc import Iterator
 from typing import Final
 
-from harness.bench.book_flow import MIDDLE_TICKS, TICK, BookFlow, Message, MessageKind
-from matching.types import OrderType
-from oms.commands import Command, CommandKind
-from oms.events import TradingState
+from replicated_exchange.harness.bench.book_flow import (
+    MIDDLE_TICKS,
+    TICK,
+    BookFlow,
+    Message,
+    MessageKind,
+)
+from replicated_exchange.matching.types import OrderType
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import TradingState
 
 SEED: Final = 7
 SESSIONS: Final = 8

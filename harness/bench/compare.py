@@ -12,10 +12,10 @@ from pathlib import Path
 from statistics import median
 from typing import Final
 
-from cluster.machine.build import run_module
-from exchange.output import say
-from harness.bench.figures import Facts, host_facts
-from harness.bench.suite import problems_of
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.exchange.output import say
+from replicated_exchange.harness.bench.figures import Facts, host_facts
+from replicated_exchange.harness.bench.suite import problems_of
 
 SIDES: Final = ("other", "this")
 _FIGURES: Final = ("orders_per_s", "python_share", "ack_us.p50", "ack_us.p99")
@@ -53,7 +53,7 @@ def run_comparison(program: Path, runs: int, arguments: Sequence[str]) -> Facts:
 
 
 def _run(arguments: Sequence[str]) -> Facts:
-    line = [*run_module("exchange"), "bench", *arguments, "--json"]
+    line = [*run_module("replicated_exchange"), "bench", *arguments, "--json"]
     done = subprocess.run(line, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, check=False)
     try:
         result: Facts = json.loads(done.stdout)

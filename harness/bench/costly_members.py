@@ -11,17 +11,26 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, count, islice
 from typing import Any, Final, NamedTuple
 
-from harness.bench.figures import Facts
-from harness.bench.flow import CYCLE, MIDDLE_PRICE, TICK
-from harness.bench.load import Market
-from harness.bench.standing_orders import KEEPER
-from harness.bench.state_machine_load import CLIENTS, SYMBOLS, Node
-from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
-from oms.commands import Command, CommandKind
-from oms.events import EventKind
-from oms.terms import Instruction, Terms
-from oms.trading.terms_checks import MINIMUM_QUANTITY_ORDERS_PER_ACCOUNT, PEGS_PER_ACCOUNT
-from oms.version import RULES_VERSION
+from replicated_exchange.harness.bench.figures import Facts
+from replicated_exchange.harness.bench.flow import CYCLE, MIDDLE_PRICE, TICK
+from replicated_exchange.harness.bench.load import Market
+from replicated_exchange.harness.bench.standing_orders import KEEPER
+from replicated_exchange.harness.bench.state_machine_load import CLIENTS, SYMBOLS, Node
+from replicated_exchange.matching.types import (
+    OrderType,
+    PegType,
+    SelfTradeAction,
+    Side,
+    TimeInForce,
+)
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.oms.trading.terms_checks import (
+    MINIMUM_QUANTITY_ORDERS_PER_ACCOUNT,
+    PEGS_PER_ACCOUNT,
+)
+from replicated_exchange.oms.version import RULES_VERSION
 
 _PER_ENTRY: Final = 1_000
 _OWN_PER_ENTRY: Final = 10

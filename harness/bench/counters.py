@@ -49,7 +49,7 @@ class _Counters:
 
     def watch_waiting(self) -> None:
         """Look at the waiting commands after each log entry."""
-        from oms.state_machine import ExchangeStateMachine  # noqa: PLC0415  only in a node
+        from replicated_exchange.oms.state_machine import ExchangeStateMachine  # noqa: PLC0415  only in a node
 
         apply_packed = ExchangeStateMachine.apply_packed
 

@@ -17,32 +17,41 @@ from pathlib import Path
 from statistics import median
 from typing import Any, Final
 
-from cluster.codec import pack_commands
-from cluster.replica import Replica
-from cluster.snapshots.store import SnapshotStore
-from cluster.storage.disk import RealDisk
-from cluster.tools.admin import take_snapshot
-from exchange.config.process_table import Process
-from exchange.config.settings import has_https
-from exchange.http_client import get_json, is_ready
-from exchange.output import say
-from exchange.processes import cpu_seconds, has_started, resident_bytes
-from exchange.service.replicated import ExchangeService
-from harness.bench.child import in_new_process
-from harness.bench.figures import Facts, host_facts
-from harness.bench.many_customers import account_of, sign_up, write_customers
-from harness.bench.rig import per_process, temporary_folder
-from harness.bench.stalls.market import BUY, IOC, MIDDLE, PROBED, SELL, TICK, Market, check
-from harness.bench.stalls.probes import Probes
-from harness.bench.usage import children_of, cpu_of_children
-from harness.local import LocalExchange, new_local_exchange, wait_for
-from matching.types import OrderType, TimeInForce
-from native.events import PackedEvents
-from oms.accounts.limits import Scope, Status
-from oms.commands import Command, CommandKind
-from oms.events import TradingState
-from oms.state import big_dict
-from oms.state.users import web_session
+from replicated_exchange.cluster.codec import pack_commands
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.snapshots.store import SnapshotStore
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.tools.admin import take_snapshot
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.config.settings import has_https
+from replicated_exchange.exchange.http_client import get_json, is_ready
+from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.processes import cpu_seconds, has_started, resident_bytes
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.bench.child import in_new_process
+from replicated_exchange.harness.bench.figures import Facts, host_facts
+from replicated_exchange.harness.bench.many_customers import account_of, sign_up, write_customers
+from replicated_exchange.harness.bench.rig import per_process, temporary_folder
+from replicated_exchange.harness.bench.stalls.market import (
+    BUY,
+    IOC,
+    MIDDLE,
+    PROBED,
+    SELL,
+    TICK,
+    Market,
+    check,
+)
+from replicated_exchange.harness.bench.stalls.probes import Probes
+from replicated_exchange.harness.bench.usage import children_of, cpu_of_children
+from replicated_exchange.harness.local import LocalExchange, new_local_exchange, wait_for
+from replicated_exchange.matching.types import OrderType, TimeInForce
+from replicated_exchange.native.events import PackedEvents
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.state import big_dict
+from replicated_exchange.oms.state.users import web_session
 
 FEW: Final = 1_000
 NODE_BYTES_MAX: Final = 3 * 10**9

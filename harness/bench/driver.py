@@ -12,10 +12,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from harness.bench.figures import NS_PER_S
-from harness.bench.flow import SWEEP_EVERY_NS, Sweeps
-from harness.bench.session import Connection, LoadError, LoadSession
-from harness.deadlines import scaled
+from replicated_exchange.harness.bench.figures import NS_PER_S
+from replicated_exchange.harness.bench.flow import SWEEP_EVERY_NS, Sweeps
+from replicated_exchange.harness.bench.session import Connection, LoadError, LoadSession
+from replicated_exchange.harness.deadlines import scaled
 
 TICK_NS: Final = 500_000
 """At a rate, requests are due in groups, one group per tick."""

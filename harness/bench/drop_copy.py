@@ -6,11 +6,11 @@ from collections import Counter
 from pathlib import Path
 from typing import Final
 
-from harness.bench.audit import Audit
-from harness.bench.figures import NS_PER_S, Facts
-from harness.bench.fix_load import FixScanner, fix_messages, kind_of
-from harness.bench.session import Connection
-from harness.bench.standing_orders import KEEPER
+from replicated_exchange.harness.bench.audit import Audit
+from replicated_exchange.harness.bench.figures import NS_PER_S, Facts
+from replicated_exchange.harness.bench.fix_load import FixScanner, fix_messages, kind_of
+from replicated_exchange.harness.bench.session import Connection
+from replicated_exchange.harness.bench.standing_orders import KEEPER
 
 READER: Final = "COPIES"
 LAST_REPORT: Final = "END-OF-LOAD"

@@ -17,29 +17,35 @@ from random import Random
 from statistics import median
 from typing import Any, Final, TypeVar
 
-from cluster.codec import pack, pack_commands, unpack, unpack_commands
-from exchange.output import say
-from exchange.processes import resident_bytes
-from harness.bench.book_flow import MIDDLE_TICKS, TICK, BookFlow, Message, MessageKind
-from harness.bench.child import in_new_process
-from harness.bench.command_flow import SEED, CommandFlow
-from harness.bench.figures import Facts, host_facts
-from harness.bench.flow import STYLES
-from harness.bench.state_machine_load import (
+from replicated_exchange.cluster.codec import pack, pack_commands, unpack, unpack_commands
+from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.processes import resident_bytes
+from replicated_exchange.harness.bench.book_flow import (
+    MIDDLE_TICKS,
+    TICK,
+    BookFlow,
+    Message,
+    MessageKind,
+)
+from replicated_exchange.harness.bench.child import in_new_process
+from replicated_exchange.harness.bench.command_flow import SEED, CommandFlow
+from replicated_exchange.harness.bench.figures import Facts, host_facts
+from replicated_exchange.harness.bench.flow import STYLES
+from replicated_exchange.harness.bench.state_machine_load import (
     CLIENTS,
     measure_flow,
     prepare,
     python_commands,
     timed,
 )
-from harness.bench.worst_commands import measure_worst_commands
-from matching.order_book import MatchNumbers, OrderBook
-from matching.types import BookOrder, OrderType, Side, TimeInForce
-from oms.accounts.limits import AccountType
-from oms.commands import Command, CommandKind
-from oms.events import EventKind
-from oms.state_machine import ExchangeStateMachine
-from oms.version import RULES_VERSION
+from replicated_exchange.harness.bench.worst_commands import measure_worst_commands
+from replicated_exchange.matching.order_book import MatchNumbers, OrderBook
+from replicated_exchange.matching.types import BookOrder, OrderType, Side, TimeInForce
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES_VERSION
 
 T = TypeVar("T")
 

@@ -12,21 +12,31 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Protocol
 
-from cluster.machine import system
-from cluster.settings import Address
-from exchange.config import file as configuration
-from exchange.config.process_table import FIX
-from exchange.output import say
-from exchange.processes import find_process
-from harness.bench.figures import NS_PER_MS, Facts, host_facts, percentiles
-from harness.bench.rig import temporary_folder, with_durability
-from harness.bench.usage import python_share
-from harness.drill import CLIENTS, GAP_POLL_S, Drill, run_drill
-from harness.local import WITH_FIX_SPARES, LocalExchange, new_local_exchange, wait_for
-from harness.machines import Machines, SpreadExchange, machines, write_spread_folder
-from harness.trading.ledger import first_answer_after
-from harness.trading.reconcile import lost_and_duplicated, shortened
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.config.process_table import FIX
+from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.processes import find_process
+from replicated_exchange.harness.bench.figures import NS_PER_MS, Facts, host_facts, percentiles
+from replicated_exchange.harness.bench.rig import temporary_folder, with_durability
+from replicated_exchange.harness.bench.usage import python_share
+from replicated_exchange.harness.drill import CLIENTS, GAP_POLL_S, Drill, run_drill
+from replicated_exchange.harness.local import (
+    WITH_FIX_SPARES,
+    LocalExchange,
+    new_local_exchange,
+    wait_for,
+)
+from replicated_exchange.harness.machines import (
+    Machines,
+    SpreadExchange,
+    machines,
+    write_spread_folder,
+)
+from replicated_exchange.harness.trading.ledger import first_answer_after
+from replicated_exchange.harness.trading.reconcile import lost_and_duplicated, shortened
 
 REPORTS_BETWEEN_FAULTS = 100
 GAP_TIMEOUT_S = 10.0

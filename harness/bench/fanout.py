@@ -14,18 +14,18 @@ from functools import partial
 from multiprocessing.connection import Connection
 from typing import Any, Final, NamedTuple
 
-from exchange.config.settings import line_settings
-from exchange.output import say
-from harness.bench.child import child
-from harness.bench.figures import NS_PER_S, NS_PER_US, Facts, percentiles
-from harness.bench.load import Market, Setup, set_up
-from harness.bench.readers import Pages, read_slowly
-from harness.bench.rig import ask_node, feed_facts
-from harness.bench.usage import count_commands, python_share
-from harness.local import LocalExchange
-from marketdata.receiver import open_line
-from marketdata.settings import LineSettings
-from protocols import itch50, moldudp64
+from replicated_exchange.exchange.config.settings import line_settings
+from replicated_exchange.exchange.output import say
+from replicated_exchange.harness.bench.child import child
+from replicated_exchange.harness.bench.figures import NS_PER_S, NS_PER_US, Facts, percentiles
+from replicated_exchange.harness.bench.load import Market, Setup, set_up
+from replicated_exchange.harness.bench.readers import Pages, read_slowly
+from replicated_exchange.harness.bench.rig import ask_node, feed_facts
+from replicated_exchange.harness.bench.usage import count_commands, python_share
+from replicated_exchange.harness.local import LocalExchange
+from replicated_exchange.marketdata.receiver import open_line
+from replicated_exchange.marketdata.settings import LineSettings
+from replicated_exchange.protocols import itch50, moldudp64
 
 LINES: Final = ("A", "B")
 _POLL_S: Final = 0.5

@@ -1,6 +1,6 @@
 """The CPU time that the market-data process spends on the readers of the feed over TCP.
 
-python -m harness.bench.feed_readers [MESSAGES_PER_S]
+python -m replicated_exchange.harness.bench.feed_readers [MESSAGES_PER_S]
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from itertools import count
 from pathlib import Path
 from typing import Final, cast
 
-from exchange.http_client import get_json
-from harness.deadlines import scaled
-from harness.local import WITH_ITCH, LocalExchange, local_exchange, wait_for
-from protocols import soupbintcp
 from replicated_exchange.clients.fix_client import FixClient, new_order_single, order_cancel_request
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import WITH_ITCH, LocalExchange, local_exchange, wait_for
+from replicated_exchange.protocols import soupbintcp
 
 READERS: Final = (0, 1, 50)
 SECONDS: Final = 5.0

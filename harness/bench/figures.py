@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-import native
+from replicated_exchange import native
 
 Facts = dict[str, Any]
 """The result of a measurement: the JSON of docs/internals/performance.md."""

@@ -12,9 +12,10 @@ from itertools import count as counting
 from operator import add
 from typing import Any, Final, NamedTuple
 
-from harness.bench.flow import CYCLE, Answer, Flow, Kind, Step
-from oms.price import format_price, parse_price
-from protocols.fix import (
+from replicated_exchange.clients.fix_client import TARGET_COMP_ID, Fields
+from replicated_exchange.harness.bench.flow import CYCLE, Answer, Flow, Kind, Step
+from replicated_exchange.oms.price import format_price, parse_price
+from replicated_exchange.protocols.fix import (
     FixDecoder,
     FixEncoder,
     FixMessage,
@@ -22,7 +23,6 @@ from protocols.fix import (
     encode_body,
     format_utc_timestamp,
 )
-from replicated_exchange.clients.fix_client import TARGET_COMP_ID, Fields
 
 DEFAULT_VERSION: Final = "FIX.4.4"
 BEGIN_STRINGS: Final = {"FIX.4.2": "FIX.4.2", "FIX.4.4": "FIX.4.4", "FIX.5.0SP2": "FIXT.1.1"}

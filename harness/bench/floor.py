@@ -21,7 +21,7 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Final, cast
 
-from harness.bench.child import child
+from replicated_exchange.harness.bench.child import child
 
 MESSAGE: Final = b"x" * 180  # about the size of an order or its report
 ROUNDS: Final = 500

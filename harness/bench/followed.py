@@ -6,14 +6,18 @@ import asyncio
 import time
 from typing import Final, NamedTuple
 
-from exchange.config.process_table import FIX_MARKET_DATA, MARKET_DATA, POST_TRADE
-from exchange.http_client import CONNECT_ERRORS, get_json, get_text
-from harness.bench.figures import NS_PER_S, Facts
-from harness.bench.rig import ask_node
-from harness.bench.stages import metric_total
-from harness.bench.usage import node_status
-from harness.deadlines import scaled
-from harness.local import LocalExchange, LocalExchangeError
+from replicated_exchange.exchange.config.process_table import (
+    FIX_MARKET_DATA,
+    MARKET_DATA,
+    POST_TRADE,
+)
+from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json, get_text
+from replicated_exchange.harness.bench.figures import NS_PER_S, Facts
+from replicated_exchange.harness.bench.rig import ask_node
+from replicated_exchange.harness.bench.stages import metric_total
+from replicated_exchange.harness.bench.usage import node_status
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import LocalExchange, LocalExchangeError
 
 BEHIND_S_MAX: Final = 2.0
 """Readers collect events for up to a second before they write them."""

@@ -16,23 +16,23 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
 
-from cluster.tools import admin
-from exchange.config.process_table import NODE, Process
-from exchange.config.settings import node_addresses
-from exchange.http_client import get_json, get_text, is_ready
-from exchange.output import say
-from exchange.processes import cpu_seconds, has_started, resident_bytes
-from harness.bench.figures import Facts, host_facts
-from harness.bench.rig import feed_facts, hashes_equal, temporary_exchange
-from harness.deadlines import scaled
-from harness.local import WITH_WEB, LocalExchange, wait_for
-from harness.users import add_user
-from oms.commands import CommandKind, EndDay, SetTradingState
-from oms.events import TradingState
-from protocols.fix import FixMessage, format_utc_timestamp
-from protocols.ouch50_messages import EnterOrder
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.process_table import NODE, Process
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.http_client import get_json, get_text, is_ready
+from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.processes import cpu_seconds, has_started, resident_bytes
+from replicated_exchange.harness.bench.figures import Facts, host_facts
+from replicated_exchange.harness.bench.rig import feed_facts, hashes_equal, temporary_exchange
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import WITH_WEB, LocalExchange, wait_for
+from replicated_exchange.harness.users import add_user
+from replicated_exchange.oms.commands import CommandKind, EndDay, SetTradingState
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.protocols.fix import FixMessage, format_utc_timestamp
+from replicated_exchange.protocols.ouch50_messages import EnterOrder
 
 _FACTORS: Final = (1, 10)
 _CHANGES: Final = WITH_WEB | {"addresses.operations": '["127.0.0.1:8090"]'}

@@ -11,14 +11,14 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
-from exchange.output import say
-from harness.bench import counters
-from harness.bench.figures import Facts
-from harness.bench.flow import CYCLE, NS_PER_REQUEST
-from harness.bench.load import BOTH, Market, Setup, set_up
-from harness.bench.rig import feed_facts, temporary_folder
-from harness.bench.usage import count_commands, python_share
-from harness.local import LocalExchange, wait_for
+from replicated_exchange.exchange.output import say
+from replicated_exchange.harness.bench import counters
+from replicated_exchange.harness.bench.figures import Facts
+from replicated_exchange.harness.bench.flow import CYCLE, NS_PER_REQUEST
+from replicated_exchange.harness.bench.load import BOTH, Market, Setup, set_up
+from replicated_exchange.harness.bench.rig import feed_facts, temporary_folder
+from replicated_exchange.harness.bench.usage import count_commands, python_share
+from replicated_exchange.harness.local import LocalExchange, wait_for
 
 BOUNDS: Final = {"python_share": 0.002, "most_waiting": 200, "calls_per_request": 0.3}
 CLIENTS, SYMBOLS, WINDOW = 8, 100, 400

@@ -16,22 +16,33 @@ from itertools import count
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster.codec import ClientFrame, encode_batch, opening_frame, pack_commands
-from cluster.settings import NodeSettings
-from cluster.snapshots.maker import snapshot_bytes, write_draft
-from cluster.snapshots.node_storage import NodeFolders, NodeStorage
-from cluster.storage.disk import RealDisk
-from cluster.storage.marker import write_marker
-from exchange.config import file as configuration
-from exchange.config.file import Config
-from exchange.config.settings import feed_settings, node_settings
-from exchange.service.replicated import ExchangeService
-from harness.bench.flow import MIDDLE_PRICE, QUANTITY, priced
-from marketdata.publisher import SINK_NAME, ItchPublisher
-from matching.types import OrderType, TimeInForce
-from oms.commands import CancelOrder, Command, CommandKind, EnterOrder, ReplaceOrder
-from oms.terms import Instruction, Terms
-from oms.version import RULES_VERSION
+from replicated_exchange.cluster.codec import (
+    ClientFrame,
+    encode_batch,
+    opening_frame,
+    pack_commands,
+)
+from replicated_exchange.cluster.settings import NodeSettings
+from replicated_exchange.cluster.snapshots.maker import snapshot_bytes, write_draft
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.marker import write_marker
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.settings import feed_settings, node_settings
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.bench.flow import MIDDLE_PRICE, QUANTITY, priced
+from replicated_exchange.marketdata.publisher import SINK_NAME, ItchPublisher
+from replicated_exchange.matching.types import OrderType, TimeInForce
+from replicated_exchange.oms.commands import (
+    CancelOrder,
+    Command,
+    CommandKind,
+    EnterOrder,
+    ReplaceOrder,
+)
+from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.oms.version import RULES_VERSION
 
 SEED: Final = 11
 CLIENT: Final = "history"

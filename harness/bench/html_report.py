@@ -10,10 +10,10 @@ import io
 from importlib import import_module
 from typing import Any, Final
 
-from cluster.machine.extras import missing_extra
-from harness.bench.figures import Facts
-from harness.bench.stages import STAGES
-from harness.bench.suite import PARTS_OF_PEAK, WINDOWS, figure, summary
+from replicated_exchange.cluster.machine.extras import missing_extra
+from replicated_exchange.harness.bench.figures import Facts
+from replicated_exchange.harness.bench.stages import STAGES
+from replicated_exchange.harness.bench.suite import PARTS_OF_PEAK, WINDOWS, figure, summary
 
 _QUANTILES: Final = ("p50", "p99", "p999")
 _WIDTH_INCHES, _HEIGHT_INCHES = 8.0, 3.6

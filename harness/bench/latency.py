@@ -6,12 +6,12 @@ import asyncio
 import time
 from typing import Any
 
-from exchange.output import say
-from harness.bench.figures import NS_PER_US, Facts, percentiles
-from harness.bench.floor import measure_floor_ns, measure_group_ns
-from harness.bench.load import Market, Setup, set_up
-from harness.bench.stages import STAGES, read_clocks, stages_us
-from harness.bench.usage import count_commands, python_share
+from replicated_exchange.exchange.output import say
+from replicated_exchange.harness.bench.figures import NS_PER_US, Facts, percentiles
+from replicated_exchange.harness.bench.floor import measure_floor_ns, measure_group_ns
+from replicated_exchange.harness.bench.load import Market, Setup, set_up
+from replicated_exchange.harness.bench.stages import STAGES, read_clocks, stages_us
+from replicated_exchange.harness.bench.usage import count_commands, python_share
 
 SEED = 2
 WARM_UP_ORDERS = 300

@@ -12,22 +12,22 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-from exchange.config.file import Config
-from exchange.config.keys import toml_text
-from exchange.config.members import DEFAULT_SYMBOLS
-from exchange.new_folder import WITH_ARCHIVE
-from harness.bench.audit import Audit
-from harness.bench.driver import Driver
-from harness.bench.drop_copy import LAST_REPORT, READER, DropCopy
-from harness.bench.figures import NS_PER_US, Facts, host_facts, percentiles
-from harness.bench.fix_load import DEFAULT_VERSION, FIX_REQUESTS_MAX
-from harness.bench.flow import STYLES, Flow, Style, Sweeps
-from harness.bench.rig import hashes_equal, temporary_exchange, with_durability
-from harness.bench.session import SERVER_NAME, LoadError, LoadSession
-from harness.bench.standing_orders import KEEPER, Keeper, standing_orders
-from harness.deadlines import scaled
-from harness.local import WITH_FIX_SPARES, LocalExchange, LocalExchangeError
 from replicated_exchange.clients.fix_client import FixClientError
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.exchange.config.members import DEFAULT_SYMBOLS
+from replicated_exchange.exchange.new_folder import WITH_ARCHIVE
+from replicated_exchange.harness.bench.audit import Audit
+from replicated_exchange.harness.bench.driver import Driver
+from replicated_exchange.harness.bench.drop_copy import LAST_REPORT, READER, DropCopy
+from replicated_exchange.harness.bench.figures import NS_PER_US, Facts, host_facts, percentiles
+from replicated_exchange.harness.bench.fix_load import DEFAULT_VERSION, FIX_REQUESTS_MAX
+from replicated_exchange.harness.bench.flow import STYLES, Flow, Style, Sweeps
+from replicated_exchange.harness.bench.rig import hashes_equal, temporary_exchange, with_durability
+from replicated_exchange.harness.bench.session import SERVER_NAME, LoadError, LoadSession
+from replicated_exchange.harness.bench.standing_orders import KEEPER, Keeper, standing_orders
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import WITH_FIX_SPARES, LocalExchange, LocalExchangeError
 
 SYMBOLS_MAX: Final = 100
 CLIENTS_MAX: Final = 64

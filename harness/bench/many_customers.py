@@ -6,17 +6,17 @@ from hashlib import blake2b
 from pathlib import Path
 from typing import Final
 
-from cluster.codec import ClientFrame, pack_commands
-from cluster.server.admission.passwords import hash_password
-from exchange.config import file as configuration
-from exchange.service.replicated import ExchangeService
-from harness.bench.history import History, Log, write_folders
-from oms.accounts.limits import AccountType, Limits
-from oms.commands import Command, CommandKind, SignUp
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.state.exchange_state import ExchangeState
-from oms.state.signups import DIGEST_BYTES, SignupMode, SignupRules
-from oms.version import USERS_MAX
+from replicated_exchange.cluster.codec import ClientFrame, pack_commands
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.bench.history import History, Log, write_folders
+from replicated_exchange.oms.accounts.limits import AccountType, Limits
+from replicated_exchange.oms.commands import Command, CommandKind, SignUp
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.signups import DIGEST_BYTES, SignupMode, SignupRules
+from replicated_exchange.oms.version import USERS_MAX
 
 PASSWORD: Final = "a customer's password"
 _LIMITS: Final = Limits(max_gross_value=10**15, max_orders=1_000_000, max_long=1_000_000)

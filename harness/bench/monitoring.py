@@ -11,13 +11,13 @@ import asyncio
 import time
 from typing import Final, NamedTuple
 
-from cluster.node.http import CONDITION_S
-from cluster.settings import Address
-from exchange.http_client import get_json, get_text
-from exchange.output import say
-from harness.bench.figures import Facts, host_facts
-from harness.bench.rig import temporary_exchange
-from harness.deadlines import scaled
+from replicated_exchange.cluster.node.http import CONDITION_S
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.http_client import get_json, get_text
+from replicated_exchange.exchange.output import say
+from replicated_exchange.harness.bench.figures import Facts, host_facts
+from replicated_exchange.harness.bench.rig import temporary_exchange
+from replicated_exchange.harness.deadlines import scaled
 
 READERS: Final = 20
 """Readers that poll without a pause."""

@@ -6,8 +6,8 @@ import time
 from collections import Counter
 from hashlib import sha256
 
-from cluster.codec import pack
-from harness.bench.figures import Facts
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.harness.bench.figures import Facts
 from replicated_exchange.market.messages import SECOND_NS
 from replicated_exchange.market.offline import START_NS, OfflineMarket, usual_instruments
 from replicated_exchange.market.population import populate

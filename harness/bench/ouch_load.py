@@ -7,12 +7,26 @@ from collections.abc import Iterable, Iterator
 from itertools import accumulate
 from typing import Final
 
-from harness.bench.flow import BUY, CYCLE, SELL, SELL_SHORT, Answer, Flow, Kind, Step
-from protocols import ouch50, soupbintcp
-from protocols import ouch50_messages as ouch
-from protocols.ouch50_appendage import Appendage
-from protocols.ouch50_codes import MARKET_PRICE
-from protocols.soupbintcp import LOGIN_ACCEPTED, SEQUENCED_DATA, Direction, PacketReader
+from replicated_exchange.harness.bench.flow import (
+    BUY,
+    CYCLE,
+    SELL,
+    SELL_SHORT,
+    Answer,
+    Flow,
+    Kind,
+    Step,
+)
+from replicated_exchange.protocols import ouch50, soupbintcp
+from replicated_exchange.protocols import ouch50_messages as ouch
+from replicated_exchange.protocols.ouch50_appendage import Appendage
+from replicated_exchange.protocols.ouch50_codes import MARKET_PRICE
+from replicated_exchange.protocols.soupbintcp import (
+    LOGIN_ACCEPTED,
+    SEQUENCED_DATA,
+    Direction,
+    PacketReader,
+)
 
 OUCH_REQUESTS_MAX: Final = (1 << 32) // CYCLE * CYCLE - 1
 """UserRefNums have four bytes."""

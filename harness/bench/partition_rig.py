@@ -9,15 +9,15 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.tools import admin
-from exchange.config import file as configuration
-from exchange.config.file import Config
-from exchange.config.partitions import table_text, usual_ports
-from exchange.config.settings import node_addresses
-from harness.bench.rig import temporary_folder
-from harness.bench.usage import children_of
-from harness.local import LocalExchange, new_local_exchange, wait_for
-from oms.commands import CommandKind, KeepCash
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.partitions import table_text, usual_ports
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.harness.bench.rig import temporary_folder
+from replicated_exchange.harness.bench.usage import children_of
+from replicated_exchange.harness.local import LocalExchange, new_local_exchange, wait_for
+from replicated_exchange.oms.commands import CommandKind, KeepCash
 
 UNIT: Final = 10_000
 """Of the currency, in the units of prices."""

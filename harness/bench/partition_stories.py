@@ -10,17 +10,23 @@ from functools import partial
 from itertools import count
 from typing import Any, Final
 
-from cluster.machine import system
-from cluster.settings import Address
-from exchange.output import say
-from harness.bench.figures import NS_PER_US, Facts, percentiles
-from harness.bench.flow import BUY, SELL
-from harness.bench.load import toml_table
-from harness.bench.partition_rig import UNIT, ask, divided_exchange, keep_cash, prefix_of
-from harness.local import LocalExchange, LocalExchangeError, wait_for
-from harness.trading.ledger import Ledger, Report, answered_request
-from harness.trading.reconcile import check_sessions, check_trades, shortened
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.output import say
+from replicated_exchange.harness.bench.figures import NS_PER_US, Facts, percentiles
+from replicated_exchange.harness.bench.flow import BUY, SELL
+from replicated_exchange.harness.bench.load import toml_table
+from replicated_exchange.harness.bench.partition_rig import (
+    UNIT,
+    ask,
+    divided_exchange,
+    keep_cash,
+    prefix_of,
+)
+from replicated_exchange.harness.local import LocalExchange, LocalExchangeError, wait_for
+from replicated_exchange.harness.trading.ledger import Ledger, Report, answered_request
+from replicated_exchange.harness.trading.reconcile import check_sessions, check_trades, shortened
 
 SYMBOLS: Final = [f"{prefix_of(number)}S" for number in (0, 1)]
 POOR: Final = [f"POOR{number}" for number in range(1, 9)]

@@ -17,15 +17,15 @@ from pathlib import Path
 from statistics import median
 from typing import Final
 
-from exchange.config import file as configuration
-from exchange.config.file import Config
-from exchange.output import say
-from exchange.processes import cpu_seconds
-from harness.bench.child import child
-from harness.bench.figures import NS_PER_S, Facts, host_facts
-from harness.bench.fix_load import FIX_REQUESTS_MAX
-from harness.bench.load import MARGIN_CASH, Market, Setup
-from harness.bench.partition_rig import (
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.processes import cpu_seconds
+from replicated_exchange.harness.bench.child import child
+from replicated_exchange.harness.bench.figures import NS_PER_S, Facts, host_facts
+from replicated_exchange.harness.bench.fix_load import FIX_REQUESTS_MAX
+from replicated_exchange.harness.bench.load import MARGIN_CASH, Market, Setup
+from replicated_exchange.harness.bench.partition_rig import (
     UNIT,
     divided_exchange,
     keep_cash,
@@ -34,9 +34,9 @@ from harness.bench.partition_rig import (
     posted_messages,
     prefix_of,
 )
-from harness.bench.partition_stories import lose_each_partition, measure_waits
-from harness.bench.usage import node_status
-from harness.local import LocalExchange, LocalExchangeError
+from replicated_exchange.harness.bench.partition_stories import lose_each_partition, measure_waits
+from replicated_exchange.harness.bench.usage import node_status
+from replicated_exchange.harness.local import LocalExchange, LocalExchangeError
 
 WINDOW: Final = 400
 BURST: Final = 400

@@ -13,20 +13,20 @@ from typing import Final
 
 import uvloop
 
-from cluster.client import ClusterClient
-from cluster.machine.build import run_module
-from cluster.reader import EventReader
-from exchange.config import file as configuration
-from exchange.config.file import Config
-from exchange.config.settings import node_addresses
-from exchange.output import say
-from exchange.processes import cpu_seconds
-from harness.bench.figures import NS_PER_US, Facts, host_facts, percentiles
-from harness.bench.history import OrderFlow
-from harness.bench.recovery import OneByOne
-from harness.bench.rig import per_process, temporary_folder, with_durability
-from harness.deadlines import scaled
-from harness.local import LocalExchange, LocalExchangeError, new_local_exchange
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.processes import cpu_seconds
+from replicated_exchange.harness.bench.figures import NS_PER_US, Facts, host_facts, percentiles
+from replicated_exchange.harness.bench.history import OrderFlow
+from replicated_exchange.harness.bench.recovery import OneByOne
+from replicated_exchange.harness.bench.rig import per_process, temporary_folder, with_durability
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import LocalExchange, LocalExchangeError, new_local_exchange
 
 NAME: Final = "bench-reader"
 _ROUNDS: Final = 3

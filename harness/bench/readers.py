@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from multiprocessing.connection import Connection
 from typing import Final
 
-from cluster.settings import Address
+from replicated_exchange.cluster.settings import Address
 
 _PIECE_BYTES: Final = 256
 _PAUSE_S: Final = 0.06

@@ -8,9 +8,9 @@ from pathlib import Path
 from statistics import median
 from typing import Any, Final
 
-from harness.bench.figures import Facts
-from oms.price import HIGHEST_PRICE
+from replicated_exchange.harness.bench.figures import Facts
 from replicated_exchange.market.realism import measure, simulated_rows
+from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.rows import FlowError, Row, RowKind
 

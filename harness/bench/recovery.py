@@ -13,28 +13,34 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster.client import ClusterClient, EventBatch
-from cluster.node.http import CONDITION_S
-from cluster.replica import Replica
-from cluster.snapshots.store import SnapshotStore
-from cluster.storage.disk import RealDisk
-from cluster.tools.admin import take_snapshot
-from exchange.config.members import DEFAULT_SYMBOLS
-from exchange.config.settings import client_tls, node_addresses
-from exchange.output import say
-from exchange.processes import has_started, resident_bytes
-from exchange.service.replicated import ExchangeService
-from harness.bench.child import in_new_process
-from harness.bench.figures import NS_PER_MS, NS_PER_US, Facts, host_facts, percentiles
-from harness.bench.flow import QUANTITY, priced
-from harness.bench.history import DAY_LIMIT, write_history
-from harness.bench.rig import temporary_folder, with_durability
-from harness.bench.usage import cpu_of_children, python_share
-from harness.deadlines import scaled
-from harness.local import LocalExchange, new_local_exchange, wait_for
-from oms.commands import CancelOrder, Command, CommandKind, EnterOrder
-from oms.events import EventKind
-from oms.events.table import decode
+from replicated_exchange.cluster.client import ClusterClient, EventBatch
+from replicated_exchange.cluster.node.http import CONDITION_S
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.snapshots.store import SnapshotStore
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.tools.admin import take_snapshot
+from replicated_exchange.exchange.config.members import DEFAULT_SYMBOLS
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.processes import has_started, resident_bytes
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.bench.child import in_new_process
+from replicated_exchange.harness.bench.figures import (
+    NS_PER_MS,
+    NS_PER_US,
+    Facts,
+    host_facts,
+    percentiles,
+)
+from replicated_exchange.harness.bench.flow import QUANTITY, priced
+from replicated_exchange.harness.bench.history import DAY_LIMIT, write_history
+from replicated_exchange.harness.bench.rig import temporary_folder, with_durability
+from replicated_exchange.harness.bench.usage import cpu_of_children, python_share
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import LocalExchange, new_local_exchange, wait_for
+from replicated_exchange.oms.commands import CancelOrder, Command, CommandKind, EnterOrder
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import decode
 
 CLIENT: Final = "bench"
 START_TIMEOUT_S: Final = 300.0

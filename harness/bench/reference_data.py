@@ -15,16 +15,16 @@ from collections.abc import Awaitable
 from pathlib import Path
 from typing import Final
 
-from cluster.machine.build import run_module
-from exchange.config.file import Config
-from exchange.output import say
-from harness.bench.figures import Facts, host_facts
-from harness.bench.rig import temporary_exchange, with_durability
-from harness.bench.usage import python_share
-from harness.deadlines import scaled
-from harness.local import LocalExchangeError
-from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import say
+from replicated_exchange.harness.bench.figures import Facts, host_facts
+from replicated_exchange.harness.bench.rig import temporary_exchange, with_durability
+from replicated_exchange.harness.bench.usage import python_share
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import LocalExchangeError
+from replicated_exchange.protocols.fix import FixMessage
 
 _QUIET_S: Final = 3.0
 _BETWEEN_ORDERS_S: Final = 0.001
@@ -78,7 +78,7 @@ def write_larger_files(config: Config, accounts: int, instruments: int) -> Path:
 async def _apply(source: Path) -> tuple[float, dict[str, list[str]]]:
     """(seconds from the start of the verb to its end, the names that it added)."""
     begun_s = time.perf_counter()
-    line = [*run_module("exchange"), "apply", "--json", "--config", str(source)]
+    line = [*run_module("replicated_exchange"), "apply", "--json", "--config", str(source)]
     child = await asyncio.create_subprocess_exec(*line, stdout=asyncio.subprocess.PIPE)
     printed, _ = await child.communicate()
     if child.returncode:

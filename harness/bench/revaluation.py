@@ -11,15 +11,15 @@ from collections.abc import Sequence
 from statistics import median
 from typing import Any, Final
 
-from cluster.codec import pack_commands
-from harness.bench.figures import NS_PER_S
-from harness.bench.state_machine_load import prepare, timed
-from matching.types import BUY, DAY, LIMIT, SELL
-from oms.accounts.limits import AccountType
-from oms.accounts.margin import US_RULES
-from oms.commands import Command, CommandKind
-from oms.events import TradingState
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.cluster.codec import pack_commands
+from replicated_exchange.harness.bench.figures import NS_PER_S
+from replicated_exchange.harness.bench.state_machine_load import prepare, timed
+from replicated_exchange.matching.types import BUY, DAY, LIMIT, SELL
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.accounts.margin import US_RULES
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 _PRICE: Final = 100_0000
 _SHARES: Final = 100

@@ -8,13 +8,18 @@ from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Any
 
-from cluster.tools.admin import query
-from exchange.config.keys import toml_text
-from exchange.config.settings import client_tls, node_addresses
-from exchange.http_client import get_json
-from harness.bench.figures import Facts
-from harness.deadlines import scaled
-from harness.local import LocalExchange, LocalExchangeError, local_exchange, wait_for
+from replicated_exchange.cluster.tools.admin import query
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.harness.bench.figures import Facts
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import (
+    LocalExchange,
+    LocalExchangeError,
+    local_exchange,
+    wait_for,
+)
 
 FEED_TIMEOUT_S = 10.0
 

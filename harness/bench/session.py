@@ -11,13 +11,19 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from cluster.server.tls import node_name
-from cluster.settings import Address
-from cluster.storage.disk import RealDiskFile
-from harness.bench.fix_load import DEFAULT_VERSION, FixFrames, FixScanner, FlowScanner, fix_answers
-from harness.bench.flow import Answer, Flow
-from harness.bench.ouch_load import OuchFrames, OuchScanner, ouch_answers
-from harness.deadlines import scaled
+from replicated_exchange.cluster.server.tls import node_name
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.storage.disk import RealDiskFile
+from replicated_exchange.harness.bench.fix_load import (
+    DEFAULT_VERSION,
+    FixFrames,
+    FixScanner,
+    FlowScanner,
+    fix_answers,
+)
+from replicated_exchange.harness.bench.flow import Answer, Flow
+from replicated_exchange.harness.bench.ouch_load import OuchFrames, OuchScanner, ouch_answers
+from replicated_exchange.harness.deadlines import scaled
 
 LOGIN_TIMEOUT_S: Final = scaled(10.0)
 SERVER_NAME: Final = node_name(1)

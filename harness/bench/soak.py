@@ -17,26 +17,36 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import cast
 
-from exchange.http_client import leader_of
-from exchange.output import say
-from exchange.processes import resident_bytes
-from harness.bench.figures import NS_PER_US, Facts, host_facts, percentiles
-from harness.bench.fix_load import FixScanner
-from harness.bench.flow import QUANTITY, priced
-from harness.bench.rig import hashes_equal, per_process, temporary_exchange, with_durability
-from harness.bench.session import LOGIN_TIMEOUT_S
-from harness.bench.usage import python_share
-from harness.deadlines import scaled
-from harness.local import LocalExchange
-from harness.trading.ledger import answered_request, read_report
-from oms.price import format_price
-from protocols.fix import FixDecoder, FixEncoder, encode_body, format_utc_timestamp
 from replicated_exchange.clients.fix_client import (
     BEGIN_STRING,
     TARGET_COMP_ID,
     new_order_single,
     order_cancel_replace_request,
     order_cancel_request,
+)
+from replicated_exchange.exchange.http_client import leader_of
+from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.processes import resident_bytes
+from replicated_exchange.harness.bench.figures import NS_PER_US, Facts, host_facts, percentiles
+from replicated_exchange.harness.bench.fix_load import FixScanner
+from replicated_exchange.harness.bench.flow import QUANTITY, priced
+from replicated_exchange.harness.bench.rig import (
+    hashes_equal,
+    per_process,
+    temporary_exchange,
+    with_durability,
+)
+from replicated_exchange.harness.bench.session import LOGIN_TIMEOUT_S
+from replicated_exchange.harness.bench.usage import python_share
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import LocalExchange
+from replicated_exchange.harness.trading.ledger import answered_request, read_report
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.protocols.fix import (
+    FixDecoder,
+    FixEncoder,
+    encode_body,
+    format_utc_timestamp,
 )
 
 SEED = 7

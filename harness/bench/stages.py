@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 from typing import Final, NamedTuple
 
-from cluster.node.http import CONDITION_S
-from exchange.http_client import get_text
-from harness.bench.figures import Facts
-from harness.deadlines import scaled
-from harness.local import LocalExchange
+from replicated_exchange.cluster.node.http import CONDITION_S
+from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.harness.bench.figures import Facts
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import LocalExchange
 
 LEADER_STAGES: Final = ("batch_wait", "replicate", "apply", "egress")
 """Waiting for the batch before; journal, followers, fdatasync and commit; state machine, event

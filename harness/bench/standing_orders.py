@@ -9,14 +9,22 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from cluster.settings import Address
-from harness.bench.flow import BUY, QUANTITY, SELL, TICK, Style, opposite, priced
-from harness.bench.session import SERVER_NAME
-from harness.deadlines import scaled
-from harness.local import wait_for
-from oms.price import format_price
-from protocols.fix import FixMessage, format_utc_timestamp
 from replicated_exchange.clients.fix_client import Fields, FixClient, order_cancel_request
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.bench.flow import (
+    BUY,
+    QUANTITY,
+    SELL,
+    TICK,
+    Style,
+    opposite,
+    priced,
+)
+from replicated_exchange.harness.bench.session import SERVER_NAME
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.protocols.fix import FixMessage, format_utc_timestamp
 
 KEEPER: Final = "KEEPER"
 """The session, and its account."""

@@ -17,31 +17,44 @@ from random import Random
 from statistics import median
 from typing import Final
 
-import native
-from cluster.codec import pack_commands, unpack_commands
-from exchange.config import file as configuration
-from exchange.config.settings import node_settings
-from exchange.new_folder import write_exchange_folder
-from exchange.service.replicated import ExchangeService
-from gateway.fix.application import requests as fix_requests
-from gateway.fix.application.dialects import DIALECTS
-from gateway.fix.application.open_requests import Notes
-from gateway.ouch.translate import translate as translate_ouch
-from harness.bench.figures import NS_PER_S, Facts
-from harness.bench.fix_load import DEFAULT_VERSION, FixFrames
-from harness.bench.flow import CYCLE, NS_PER_REQUEST, SWEEP_EVERY_NS, Flow, Kind, Step, Sweeps
-from harness.bench.load import Market
-from harness.bench.ouch_load import ouch_request
-from harness.bench.rig import temporary_folder
-from harness.bench.standing_orders import KEEPER, standing_orders
-from native.events import PackedEvents
-from oms.commands import Command
-from oms.events import Event, EventKind
-from oms.state_machine import ExchangeStateMachine
-from oms.version import RULES, RULES_VERSION
-from protocols import ouch50
-from protocols.fix import FixDecoder, FixEncoder, encode_body, format_utc_timestamp
+from replicated_exchange import native
 from replicated_exchange.clients.fix_client import BEGIN_STRING, TARGET_COMP_ID
+from replicated_exchange.cluster.codec import pack_commands, unpack_commands
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.config.settings import node_settings
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.gateway.fix.application import requests as fix_requests
+from replicated_exchange.gateway.fix.application.dialects import DIALECTS
+from replicated_exchange.gateway.fix.application.open_requests import Notes
+from replicated_exchange.gateway.ouch.translate import translate as translate_ouch
+from replicated_exchange.harness.bench.figures import NS_PER_S, Facts
+from replicated_exchange.harness.bench.fix_load import DEFAULT_VERSION, FixFrames
+from replicated_exchange.harness.bench.flow import (
+    CYCLE,
+    NS_PER_REQUEST,
+    SWEEP_EVERY_NS,
+    Flow,
+    Kind,
+    Step,
+    Sweeps,
+)
+from replicated_exchange.harness.bench.load import Market
+from replicated_exchange.harness.bench.ouch_load import ouch_request
+from replicated_exchange.harness.bench.rig import temporary_folder
+from replicated_exchange.harness.bench.standing_orders import KEEPER, standing_orders
+from replicated_exchange.native.events import PackedEvents
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES, RULES_VERSION
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.fix import (
+    FixDecoder,
+    FixEncoder,
+    encode_body,
+    format_utc_timestamp,
+)
 
 CLIENTS, SYMBOLS = 8, 100
 _PIECE: Final = 1_000

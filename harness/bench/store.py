@@ -8,21 +8,26 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.reader import EventReader
-from exchange.config.keys import toml_text
-from exchange.config.process_table import POST_TRADE
-from exchange.config.settings import node_addresses
-from exchange.output import say
-from exchange.processes import cpu_seconds, resident_bytes
-from exchange.records.posttrade_status import post_trade_status
-from exchange.records.store_location import store_location
-from harness.bench.figures import Facts, host_facts
-from harness.bench.reader import fill
-from harness.bench.rig import temporary_folder, with_durability
-from harness.local import WITH_POST_TRADE, LocalExchange, LocalExchangeError, new_local_exchange
-from posttrade.store import schema
-from posttrade.store.connect import read_store
-from posttrade.store.database import Location
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.processes import cpu_seconds, resident_bytes
+from replicated_exchange.exchange.records.posttrade_status import post_trade_status
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.harness.bench.figures import Facts, host_facts
+from replicated_exchange.harness.bench.reader import fill
+from replicated_exchange.harness.bench.rig import temporary_folder, with_durability
+from replicated_exchange.harness.local import (
+    WITH_POST_TRADE,
+    LocalExchange,
+    LocalExchangeError,
+    new_local_exchange,
+)
+from replicated_exchange.posttrade.store import schema
+from replicated_exchange.posttrade.store.connect import read_store
+from replicated_exchange.posttrade.store.database import Location
 
 _PER_ENTRY: Final = 100
 _POLL_S: Final = 0.1

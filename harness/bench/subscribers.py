@@ -11,18 +11,18 @@ from typing import Final
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from cluster.settings import Address
-from exchange.config.process_table import FIX_MARKET_DATA
-from exchange.http_client import get_json, get_text
-from exchange.output import say
-from harness.bench.child import child
-from harness.bench.figures import NS_PER_S, Facts
-from harness.bench.load import Market, Setup, set_up
-from harness.bench.rig import feed_facts
-from harness.bench.usage import by_role, cpu_by_process
-from harness.deadlines import scaled
-from harness.fix_subscriber import FixSubscriber, Level, subscription
-from harness.local import WITH_FIX_MARKET_DATA, wait_for
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.process_table import FIX_MARKET_DATA
+from replicated_exchange.exchange.http_client import get_json, get_text
+from replicated_exchange.exchange.output import say
+from replicated_exchange.harness.bench.child import child
+from replicated_exchange.harness.bench.figures import NS_PER_S, Facts
+from replicated_exchange.harness.bench.load import Market, Setup, set_up
+from replicated_exchange.harness.bench.rig import feed_facts
+from replicated_exchange.harness.bench.usage import by_role, cpu_by_process
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.fix_subscriber import FixSubscriber, Level, subscription
+from replicated_exchange.harness.local import WITH_FIX_MARKET_DATA, wait_for
 
 _PREFIX: Final = "exchange_fix_market_data_"
 _REQUEST: Final = "bench"

@@ -11,17 +11,17 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
-from exchange import VERSION
-from exchange.output import say
-from harness.bench.calibration import calibrate
-from harness.bench.engine import run_engine
-from harness.bench.failover import run_failover
-from harness.bench.fanout import Fanout, run_fanout
-from harness.bench.figures import Facts, host_facts
-from harness.bench.latency import run_latency
-from harness.bench.rig import temporary_folder
-from harness.bench.throughput import Load, run_throughput
-from harness.local import LocalExchangeError
+from replicated_exchange.exchange import VERSION
+from replicated_exchange.exchange.output import say
+from replicated_exchange.harness.bench.calibration import calibrate
+from replicated_exchange.harness.bench.engine import run_engine
+from replicated_exchange.harness.bench.failover import run_failover
+from replicated_exchange.harness.bench.fanout import Fanout, run_fanout
+from replicated_exchange.harness.bench.figures import Facts, host_facts
+from replicated_exchange.harness.bench.latency import run_latency
+from replicated_exchange.harness.bench.rig import temporary_folder
+from replicated_exchange.harness.bench.throughput import Load, run_throughput
+from replicated_exchange.harness.local import LocalExchangeError
 
 SCHEMA: Final = 1
 """Of a line of the history: rises when a key changes its meaning."""

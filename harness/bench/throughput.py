@@ -11,15 +11,26 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
-from exchange.output import say
-from exchange.processes import cpu_seconds
-from harness.bench.figures import NS_PER_S, NS_PER_US, Facts, over_time, percentiles
-from harness.bench.flow import MIX
-from harness.bench.followed import count_checkpoints, fallen_behind, followed, places
-from harness.bench.load import Market, Setup, set_up
-from harness.bench.rig import feed_facts
-from harness.bench.stages import read_clocks, stages_us
-from harness.bench.usage import (
+from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.processes import cpu_seconds
+from replicated_exchange.harness.bench.figures import (
+    NS_PER_S,
+    NS_PER_US,
+    Facts,
+    over_time,
+    percentiles,
+)
+from replicated_exchange.harness.bench.flow import MIX
+from replicated_exchange.harness.bench.followed import (
+    count_checkpoints,
+    fallen_behind,
+    followed,
+    places,
+)
+from replicated_exchange.harness.bench.load import Market, Setup, set_up
+from replicated_exchange.harness.bench.rig import feed_facts
+from replicated_exchange.harness.bench.stages import read_clocks, stages_us
+from replicated_exchange.harness.bench.usage import (
     NODE_CHILDREN,
     by_role,
     count_commands,
@@ -27,7 +38,7 @@ from harness.bench.usage import (
     python_share,
     snapshot_figures,
 )
-from harness.local import LocalExchange
+from replicated_exchange.harness.local import LocalExchange
 
 
 @dataclass(frozen=True, kw_only=True)

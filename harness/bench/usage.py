@@ -8,12 +8,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from cluster.tools import admin
-from exchange.config.settings import client_tls, node_addresses
-from exchange.processes import cpu_seconds
-from harness.bench.rig import per_process
-from harness.deadlines import scaled
-from harness.local import LocalExchange, LocalExchangeError
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.processes import cpu_seconds
+from replicated_exchange.harness.bench.rig import per_process
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import LocalExchange, LocalExchangeError
 
 NODE_CHILDREN: Final = "node-children"
 """The processes that nodes start: for snapshots, hashes and checks, and for their HTTP pages."""

@@ -16,18 +16,31 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any, Final, NamedTuple, cast
 
-from cluster.settings import Address
-from exchange.output import say
-from exchange.processes import resident_bytes
-from gateway.http.amounts import parse_time
-from gateway.http.api_keys import NewKey
-from harness.bench.child import Child, child
-from harness.bench.figures import NS_PER_MS, NS_PER_US, Facts, host_facts, percentiles
-from harness.bench.rig import hashes_equal, temporary_exchange, with_durability
-from harness.bench.usage import count_commands, cpu_by_process, python_share
-from harness.bench.web_readers import SHARES, SYMBOLS, Heard, StreamClient, read_ticks, stay_idle
-from harness.local import WITH_WEB, LocalExchange, LocalExchangeError
-from harness.users import add_user
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.processes import resident_bytes
+from replicated_exchange.gateway.http.amounts import parse_time
+from replicated_exchange.gateway.http.api_keys import NewKey
+from replicated_exchange.harness.bench.child import Child, child
+from replicated_exchange.harness.bench.figures import (
+    NS_PER_MS,
+    NS_PER_US,
+    Facts,
+    host_facts,
+    percentiles,
+)
+from replicated_exchange.harness.bench.rig import hashes_equal, temporary_exchange, with_durability
+from replicated_exchange.harness.bench.usage import count_commands, cpu_by_process, python_share
+from replicated_exchange.harness.bench.web_readers import (
+    SHARES,
+    SYMBOLS,
+    Heard,
+    StreamClient,
+    read_ticks,
+    stay_idle,
+)
+from replicated_exchange.harness.local import WITH_WEB, LocalExchange, LocalExchangeError
+from replicated_exchange.harness.users import add_user
 
 ACCOUNTS: Final = ("ACC1", "ACC2")
 _IDLE_ACCOUNT: Final = "ACC3"

@@ -15,9 +15,9 @@ from itertools import pairwise
 from multiprocessing.connection import Connection
 from typing import Any, Final, NamedTuple, cast
 
-from cluster.settings import Address
-from gateway.http.api_keys import NewKey
-from harness.deadlines import scaled
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.http.api_keys import NewKey
+from replicated_exchange.harness.deadlines import scaled
 
 SYMBOLS: Final = ("AAPL", "MSFT", "GOOG", "AMZN")
 SHARES: Final = 100

@@ -15,16 +15,16 @@ from random import Random
 from statistics import median
 from typing import Final
 
-from cluster.codec import pack_commands
-from harness.bench.book_flow import MIDDLE_TICKS, TICK
-from harness.bench.command_flow import SEED, CommandFlow
-from harness.bench.figures import NS_PER_S
-from harness.bench.state_machine_load import prepare, timed
-from matching.types import OrderType, PegType, Side, TimeInForce
-from oms.commands import Command, CommandKind
-from oms.events import Event, EventKind, TradingState
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Instruction, Terms
+from replicated_exchange.cluster.codec import pack_commands
+from replicated_exchange.harness.bench.book_flow import MIDDLE_TICKS, TICK
+from replicated_exchange.harness.bench.command_flow import SEED, CommandFlow
+from replicated_exchange.harness.bench.figures import NS_PER_S
+from replicated_exchange.harness.bench.state_machine_load import prepare, timed
+from replicated_exchange.matching.types import OrderType, PegType, Side, TimeInForce
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event, EventKind, TradingState
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Instruction, Terms
 
 _MIDDLE: Final = MIDDLE_TICKS * TICK
 _BUY: Final = int(Side.BUY)

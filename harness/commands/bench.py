@@ -14,8 +14,8 @@ from typing import Any
 import click
 import uvloop
 
-from cluster.settings import Durability
-from exchange.commands.options import (
+from replicated_exchange.cluster.settings import Durability
+from replicated_exchange.exchange.commands.options import (
     EXIT_OK,
     EXIT_PROBLEM,
     EXIT_USAGE,
@@ -24,10 +24,10 @@ from exchange.commands.options import (
     json_option,
     verb,
 )
-from exchange.commands.parameters import Command
-from exchange.output import print_json, print_table, say
-from harness.deadlines import scaled
-from oms.version import RULES_VERSION, SHARED_RULES_VERSION
+from replicated_exchange.exchange.commands.parameters import Command
+from replicated_exchange.exchange.output import print_json, print_table, say
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.oms.version import RULES_VERSION, SHARED_RULES_VERSION
 
 Facts = dict[str, Any]
 Run = Coroutine[Any, Any, Facts]
@@ -162,8 +162,8 @@ def _measurement(name: str, example: str) -> Callable[[Callable[..., Any]], clic
 
 def _run(run: Run, title: str) -> Facts:
     """Run a measurement to its end."""
-    from harness.local import LocalExchangeError
-    from harness.machines import NoMachines
+    from replicated_exchange.harness.local import LocalExchangeError
+    from replicated_exchange.harness.machines import NoMachines
 
     try:
         return uvloop.run(run)
@@ -199,7 +199,7 @@ def engine(
     end. It then measures the flows of `exchange dev bench throughput`, with the commands that the
     gateway of --entry makes, and the most expensive commands.
     """
-    from harness.bench.engine import run_engine, run_flows
+    from replicated_exchange.harness.bench.engine import run_engine, run_flows
 
     if flow is not None and spread:
         raise click.UsageError("--spread measures the whole engine: leave out --flow")
@@ -225,7 +225,7 @@ def members(requests: int, only: tuple[str, ...], rules: int) -> Facts:
     Compare each member's `us_per_request` with that of `none`. `answered` counts the member's own
     requests.
     """
-    from harness.bench.costly_members import MEMBERS, measure_members
+    from replicated_exchange.harness.bench.costly_members import MEMBERS, measure_members
 
     if unknown := [name for name in only if name not in MEMBERS]:
         raise click.UsageError(f"no member is named {unknown[0]}: choose from {', '.join(MEMBERS)}")
@@ -241,7 +241,7 @@ def embedded(runs: int) -> Facts:
     orders, and of a week. The week includes the start, a schedule, four trades a day and their
     settlement.
     """
-    from harness.bench.embedded import measure_embedded
+    from replicated_exchange.harness.bench.embedded import measure_embedded
 
     return measure_embedded(runs)
 
@@ -256,7 +256,7 @@ def customers(users: int, limit_ms: float) -> Run:
     reports their memory and start, and how long a snapshot and the change of the day delay orders.
     A million customers need 12 GiB of memory.
     """
-    from harness.bench.customers import run_customers
+    from replicated_exchange.harness.bench.customers import run_customers
 
     return run_customers(users, limit_ms)
 
@@ -269,7 +269,7 @@ def revaluation(accounts: int) -> Facts:
     Reports the CPU time of the state machine for each log entry: with margin accounts in 100
     instruments and in one, when all of them get a margin call, and at the end of the day.
     """
-    from harness.bench.revaluation import measure_revaluation
+    from replicated_exchange.harness.bench.revaluation import measure_revaluation
 
     return measure_revaluation(accounts)
 
@@ -294,7 +294,7 @@ def realism(
     Prints the same statistics for both: cancels, lifetimes, bursts, spread and returns. FILE is a
     file of `exchange sim play`; the simulation takes its price. No exchange is started.
     """
-    from harness.bench.realism import compare, table_of
+    from replicated_exchange.harness.bench.realism import compare, table_of
     from replicated_exchange.play.rows import FlowError
 
     try:
@@ -319,7 +319,7 @@ def market(hours: float, instruments: int, pace: float, seed: int) -> Facts:
     Reports the CPU time, a checksum of all events, and the positions and cash of the traders'
     accounts. No exchange is started.
     """
-    from harness.bench.offline_market import measure_market
+    from replicated_exchange.harness.bench.offline_market import measure_market
 
     return measure_market(hours, instruments, pace, seed)
 
@@ -332,7 +332,7 @@ def growth(orders: int) -> Run:
     Runs twice, the second time with ten times as many instruments, accounts, sessions, closed days
     and open orders. The start time is the CPU time until the process is ready.
     """
-    from harness.bench.growth import run_growth
+    from replicated_exchange.harness.bench.growth import run_growth
 
     return run_growth(orders)
 
@@ -370,7 +370,7 @@ def throughput(warm_up: float, seconds: float | None, **options: Any) -> Run:
     go out when they are due, and times count from there. The requests are 50 % new orders, 35 %
     cancels, 10 % replaces and 5 % orders that cross the market.
     """
-    from harness.bench.throughput import Load, run_throughput
+    from replicated_exchange.harness.bench.throughput import Load, run_throughput
 
     seconds = seconds or (70.0 if options["whole"] else 8.0)  # the first checkpoint is due at 60 s
     return run_throughput(Load(warm_up_s=warm_up, seconds=seconds, **options))
@@ -393,7 +393,7 @@ def partitions(parts: tuple[str, ...], rounds: int, seconds: float) -> Run:
     CPU time of a leader per request, with one, two and four partitions. waits: accounts with little
     cash alternate between two partitions. isolation: each partition loses all its nodes in turn.
     """
-    from harness.bench.partitions import run_partitions
+    from replicated_exchange.harness.bench.partitions import run_partitions
 
     return run_partitions(parts, rounds, seconds)
 
@@ -410,7 +410,7 @@ def guard(flows: tuple[str, ...], program: Path | None, spares: bool, as_json: b
     if the share of commands in Python, the waiting commands or the Python calls per request exceed
     their bounds, or if anything was lost, duplicated or unequal.
     """
-    from harness.bench.guard import BOUNDS, run_guard
+    from replicated_exchange.harness.bench.guard import BOUNDS, run_guard
 
     facts = _run(run_guard(flows or _FLOWS.choices, program, spares=spares), "guard")
     if as_json:
@@ -437,7 +437,7 @@ def latency(**options: Any) -> Run:
     The latency is the time to the acknowledgement. The same run measures the lowest latency that
     the machine allows.
     """
-    from harness.bench.latency import run_latency
+    from replicated_exchange.harness.bench.latency import run_latency
 
     return run_latency(**options)
 
@@ -457,7 +457,7 @@ def fanout(warm_up: float, **options: Any) -> Run:
     Measures both multicast lines of the feed, while OUCH clients send --rate requests a second, and
     --readers ask the market-data process for whole books and read them slowly.
     """
-    from harness.bench.fanout import Fanout, run_fanout
+    from replicated_exchange.harness.bench.fanout import Fanout, run_fanout
 
     return run_fanout(Fanout(warm_up_s=warm_up, **options))
 
@@ -476,7 +476,7 @@ def subscribers(**options: Any) -> Run:
     OUCH clients send --rate requests a second, while --subscribers receive bids, offers and trades
     as incremental refreshes.
     """
-    from harness.bench.subscribers import Subscribers, run_subscribers
+    from replicated_exchange.harness.bench.subscribers import Subscribers, run_subscribers
 
     return run_subscribers(Subscribers(**options))
 
@@ -497,7 +497,7 @@ def failover(**options: Any) -> Run:
     spare is open, until all clients are logged on there, and until each has its next
     acknowledgement.
     """
-    from harness.bench.failover import run_failover
+    from replicated_exchange.harness.bench.failover import run_failover
 
     return run_failover(**options)
 
@@ -523,7 +523,7 @@ def recovery(**options: Any) -> Run:
     Loads a snapshot of --orders open orders, replays --commands of the journal after
     it, and watches whether matching pauses while the next snapshot is taken.
     """
-    from harness.bench.recovery import run_recovery
+    from replicated_exchange.harness.bench.recovery import run_recovery
 
     return run_recovery(**options)
 
@@ -551,7 +551,7 @@ def reader(**options: Any) -> Run:
     A reader of all events catches up on an idle exchange. Then a client trades without a reader,
     with one that follows, and with one that catches up again and again.
     """
-    from harness.bench.reader import run_reader
+    from replicated_exchange.harness.bench.reader import run_reader
 
     return run_reader(**options)
 
@@ -570,7 +570,7 @@ def store(**options: Any) -> Run:
 
     The post-trade process catches up on the events of an idle exchange, which are all of one day.
     """
-    from harness.bench.store import run_store
+    from replicated_exchange.harness.bench.store import run_store
 
     return run_store(**options)
 
@@ -584,7 +584,7 @@ def monitoring(**options: Any) -> Run:
     Reports the CPU time for one request of /metrics or /status, and per second with no reader and
     with 20 readers that never pause.
     """
-    from harness.bench.monitoring import run_monitoring
+    from replicated_exchange.harness.bench.monitoring import run_monitoring
 
     return run_monitoring(**options)
 
@@ -599,7 +599,7 @@ def reference_data(**options: Any) -> Run:
     Reports the time of `exchange config apply` with CSV files of accounts and instruments, and how
     long orders wait for their answer before, during and after it.
     """
-    from harness.bench.reference_data import run_reference_data
+    from replicated_exchange.harness.bench.reference_data import run_reference_data
 
     return run_reference_data(**options)
 
@@ -628,8 +628,8 @@ def stalls(only: tuple[str, ...], as_json: bool, **options: Any) -> int:
     while another client enters one order after the other in another instrument. Exit 1 if an order
     waits for longer than the limit, or if a command has not done its work. Needs Linux.
     """
-    from harness.bench.stalls.run import run_stalls
-    from harness.bench.stalls.scenarios import SCENARIOS
+    from replicated_exchange.harness.bench.stalls.run import run_stalls
+    from replicated_exchange.harness.bench.stalls.scenarios import SCENARIOS
 
     names = [name.strip() for each in only for name in each.split(",")]
     if unknown := [name for name in names if name not in SCENARIOS]:
@@ -677,7 +677,7 @@ def web(warm_up: float, **options: Any) -> Run:
     complete response, including the fills. `tick_us` runs from an order's entry into the log until
     a reader has the first tick that includes the order.
     """
-    from harness.bench.web import WebLoad, run_web
+    from replicated_exchange.harness.bench.web import WebLoad, run_web
 
     return run_web(WebLoad(warm_up_s=warm_up, **options))
 
@@ -700,7 +700,7 @@ def soak(**options: Any) -> Run:
     canceled, so the books do not grow. Exit 1 after an election, or if anything was lost,
     duplicated or unequal.
     """
-    from harness.bench.soak import run_soak
+    from replicated_exchange.harness.bench.soak import run_soak
 
     return run_soak(**options)
 
@@ -723,7 +723,7 @@ def everything(
     fanout, failover, and the machine's own speed. Exit 1 if anything was lost, duplicated or
     unequal.
     """
-    from harness.bench import suite
+    from replicated_exchange.harness.bench import suite
 
     facts = _run(suite.run_smoke() if smoke else suite.run_all(warm_up_s=warm_up, **options), "all")
     if history is not None:
@@ -763,7 +763,7 @@ def compare(
     installation. Prints the medians, and their ratios: this program divided by the other. Exit 1 if
     any run lost or duplicated anything.
     """
-    from harness.bench.compare import SIDES, RunFailed, run_comparison
+    from replicated_exchange.harness.bench.compare import SIDES, RunFailed, run_comparison
 
     try:
         facts = run_comparison(program, runs, [measurement, *options])
@@ -792,8 +792,8 @@ compare.ignore_unknown_options = True  # they belong to the measurement
 @click.option("--html", "page", type=_FILE, required=True, help="The page to write.")
 def report(history: Path, page: Path) -> int:
     """Write the last recorded run as a page with plots."""
-    from harness.bench.html_report import ReportError, make_page
-    from harness.bench.suite import read_history
+    from replicated_exchange.harness.bench.html_report import ReportError, make_page
+    from replicated_exchange.harness.bench.suite import read_history
 
     try:
         lines = read_history(history)

@@ -7,8 +7,14 @@ from pathlib import Path
 
 import click
 
-from exchange.commands.options import EXIT_OK, EXIT_PROBLEM, ExitWith, json_option, verb
-from exchange.output import print_json
+from replicated_exchange.exchange.commands.options import (
+    EXIT_OK,
+    EXIT_PROBLEM,
+    ExitWith,
+    json_option,
+    verb,
+)
+from replicated_exchange.exchange.output import print_json
 
 
 def register(cli: click.Group) -> None:
@@ -40,9 +46,9 @@ def register(cli: click.Group) -> None:
         It uses free ports and its own folder, and takes about 20 s. Exit 0 if no acknowledged order
         was lost or duplicated and all nodes agree, else 1.
         """
-        from harness.demo import SEED, print_summary, run_demo
-        from harness.local import LocalExchangeError
-        from harness.venues_demo import print_fills, run_venues_demo
+        from replicated_exchange.harness.demo import SEED, print_summary, run_demo
+        from replicated_exchange.harness.local import LocalExchangeError
+        from replicated_exchange.harness.venues_demo import print_fills, run_venues_demo
 
         run, show = (run_venues_demo, print_fills) if venues else (run_demo, print_summary)
         try:

@@ -7,8 +7,8 @@ from typing import Any
 
 import click
 
-from exchange.commands.options import EXIT_OK, EXIT_PROBLEM, json_option, verb
-from exchange.output import print_json, print_table, say
+from replicated_exchange.exchange.commands.options import EXIT_OK, EXIT_PROBLEM, json_option, verb
+from replicated_exchange.exchange.output import print_json, print_table, say
 
 
 def register(cli: click.Group) -> None:
@@ -99,7 +99,7 @@ def register(cli: click.Group) -> None:
             return _simulate_whole(
                 range(seed, seed + seeds), rounds, jobs, mutations, kind, as_json
             )
-        from harness.simulation.campaign import run_campaign, run_mutations
+        from replicated_exchange.harness.simulation.campaign import run_campaign, run_mutations
 
         if mutations:
             rows = run_mutations(range(seed, seed + seeds), jobs, seconds, say)
@@ -120,8 +120,8 @@ def _simulate_whole(
     kind: dict[str, bool],
     as_json: bool,
 ) -> int:
-    from harness.whole.campaign import run_campaign, run_mutations
-    from harness.whole.run import ROUNDS
+    from replicated_exchange.harness.whole.campaign import run_campaign, run_mutations
+    from replicated_exchange.harness.whole.run import ROUNDS
 
     if mutations:
         found = run_mutations(seeds, jobs, say, slips=kind["slips"], partitions=kind["partitions"])

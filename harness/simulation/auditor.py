@@ -6,10 +6,10 @@ from __future__ import annotations
 import contextlib
 from random import Random
 
-from cluster.codec import MARK_STATE, ClientFrame, pack_commands
-from cluster.replica import StateMark
-from harness.simulation.member import Member
-from harness.simulation.world import Violation, World
+from replicated_exchange.cluster.codec import MARK_STATE, ClientFrame, pack_commands
+from replicated_exchange.cluster.replica import StateMark
+from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.world import Violation, World
 
 _EVERY_S = 0.06
 _MARKS_WATCHED = 8

@@ -11,16 +11,21 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from cluster.gaps import Gap
-from cluster.interface import AppliedBatch
-from cluster.membership import Safety
-from cluster.settings import WaitForDisk
-from cluster.sites.automatic import RETRY_S
-from cluster.sites.pledges import is_armed
-from harness.simulation.member import Member
-from harness.simulation.site_world import LEASE_S, SiteChecks, SiteGateway, SiteNode
-from harness.simulation.sites import EVERY, Plot, Script, SiteRun
-from harness.simulation.world import Violation, World
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.membership import Safety
+from replicated_exchange.cluster.settings import WaitForDisk
+from replicated_exchange.cluster.sites.automatic import RETRY_S
+from replicated_exchange.cluster.sites.pledges import is_armed
+from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.site_world import (
+    LEASE_S,
+    SiteChecks,
+    SiteGateway,
+    SiteNode,
+)
+from replicated_exchange.harness.simulation.sites import EVERY, Plot, Script, SiteRun
+from replicated_exchange.harness.simulation.world import Violation, World
 
 _FIRST_SEED: Final = 3_019
 _ENOUGH_S: Final = 3.0 * LEASE_S

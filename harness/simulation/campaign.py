@@ -8,9 +8,9 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from harness.simulation.mutants import why_not
-from harness.simulation.mutations import MUTATIONS, notice
-from harness.simulation.run import Outcome, run_seed
+from replicated_exchange.harness.simulation.mutants import why_not
+from replicated_exchange.harness.simulation.mutations import MUTATIONS, notice
+from replicated_exchange.harness.simulation.run import Outcome, run_seed
 
 _VIOLATIONS_SHOWN = 20
 _SEEDS_AT_A_TIME = 8

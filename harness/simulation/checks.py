@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from cluster.consensus import disk_gate, raft
-from cluster.consensus.raft import RaftCore
-from cluster.core import NodeCore
-from cluster.interface import AppliedBatch
-from cluster.snapshots.node_storage import NodeStorage
-from cluster.storage.journal import FlushJob
-from harness.simulation.clocks import WrongClock
-from harness.simulation.disk_log import DiskLog
-from harness.simulation.gateway import Gateway
-from harness.simulation.member import Member, Watch
-from harness.simulation.reference_book import check_trades
-from harness.simulation.world import Violation, World
-from oms.events import EventKind
-from oms.events.table import decode
-from oms.state.snapshots.invariants import check_invariants
+from replicated_exchange.cluster.consensus import disk_gate, raft
+from replicated_exchange.cluster.consensus.raft import RaftCore
+from replicated_exchange.cluster.core import NodeCore
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
+from replicated_exchange.cluster.storage.journal import FlushJob
+from replicated_exchange.harness.simulation.clocks import WrongClock
+from replicated_exchange.harness.simulation.disk_log import DiskLog
+from replicated_exchange.harness.simulation.gateway import Gateway
+from replicated_exchange.harness.simulation.member import Member, Watch
+from replicated_exchange.harness.simulation.reference_book import check_trades
+from replicated_exchange.harness.simulation.world import Violation, World
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state.snapshots.invariants import check_invariants
 
 _RECORDS_BYTES = 1_000
 """Journal bytes of one message besides its entries, plus some votes."""

@@ -11,10 +11,10 @@ from dataclasses import replace
 from random import Random
 from typing import Final
 
-from cluster.consensus.election import OTHERS_GO_FIRST_S
-from harness.simulation.member import Member
-from harness.simulation.options import Options
-from harness.simulation.world import EPOCH_NS, Violation, World
+from replicated_exchange.cluster.consensus.election import OTHERS_GO_FIRST_S
+from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.options import Options
+from replicated_exchange.harness.simulation.world import EPOCH_NS, Violation, World
 
 MAX_DIFFERENCE_MS: Final = 1_000
 _JUMPS_S: Final = (0.0, 2.5, 7_200.0, 30 * 86_400.0)

@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from cluster.storage.journal import Journal
-from cluster.storage.segment import RecordKind, _records  # as it is without mutations
+from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.cluster.storage.segment import (  # as it is without mutations
+    RecordKind,
+    _records,
+)
 
 
 class DiskLog(NamedTuple):

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from cluster.codec import STOP, batch_payload, unpack
-from cluster.core import NodeCore
-from cluster.membership import membership_of
-from cluster.snapshots.node_storage import NodeStorage
-from cluster.storage.journal import FlushJob
-from cluster.storage.segment import RecordKind, _records
-from harness.simulation.checks import Checks
-from harness.simulation.member import Member
-from harness.simulation.world import Violation, World
+from replicated_exchange.cluster.codec import STOP, batch_payload, unpack
+from replicated_exchange.cluster.core import NodeCore
+from replicated_exchange.cluster.membership import membership_of
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
+from replicated_exchange.cluster.storage.journal import FlushJob
+from replicated_exchange.cluster.storage.segment import RecordKind, _records
+from replicated_exchange.harness.simulation.checks import Checks
+from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.world import Violation, World
 
 _EPOCH = 1_000_000
 """The checks count a term of epoch e as e * _EPOCH + term."""

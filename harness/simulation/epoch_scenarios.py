@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable, Generator
 from dataclasses import replace
 
-from cluster.storage.epoch_entries import open_stop, proven_commit_index
-from harness.simulation.fault_scenarios import Step, Steps
-from harness.simulation.faults import Nemesis
-from harness.simulation.gateway import Gateway
-from harness.simulation.member import Member
-from harness.simulation.network import Faults
-from harness.simulation.node_changes import NodeChanger
-from harness.simulation.options import Options
+from replicated_exchange.cluster.storage.epoch_entries import open_stop, proven_commit_index
+from replicated_exchange.harness.simulation.fault_scenarios import Step, Steps
+from replicated_exchange.harness.simulation.faults import Nemesis
+from replicated_exchange.harness.simulation.gateway import Gateway
+from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.network import Faults
+from replicated_exchange.harness.simulation.node_changes import NodeChanger
+from replicated_exchange.harness.simulation.options import Options
 
 FIRST_SEED = 2_034
 EVERY = 40

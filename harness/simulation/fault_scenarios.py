@@ -12,10 +12,10 @@ import errno
 import functools
 from collections.abc import Callable, Generator
 
-from harness.simulation.faults import Nemesis
-from harness.simulation.gateway import Gateway
-from harness.simulation.member import Member
-from harness.simulation.options import SCENARIO_NAMES
+from replicated_exchange.harness.simulation.faults import Nemesis
+from replicated_exchange.harness.simulation.gateway import Gateway
+from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.options import SCENARIO_NAMES
 
 Step = float | Callable[[], bool]
 Steps = Generator[Step, None, bool]

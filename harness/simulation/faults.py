@@ -7,13 +7,13 @@ import errno
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from harness.simulation.checks import Checks
-from harness.simulation.clocks import has_wrong_clocks
-from harness.simulation.disk import PowerLoss
-from harness.simulation.gateway import Gateway
-from harness.simulation.member import Member
-from harness.simulation.network import Fabric
-from harness.simulation.world import World
+from replicated_exchange.harness.simulation.checks import Checks
+from replicated_exchange.harness.simulation.clocks import has_wrong_clocks
+from replicated_exchange.harness.simulation.disk import PowerLoss
+from replicated_exchange.harness.simulation.gateway import Gateway
+from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.network import Fabric
+from replicated_exchange.harness.simulation.world import World
 
 
 @dataclass

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import asyncio
 
-from cluster.client import ClusterClient, ConnectionState, EventBatch, NodeLink
-from harness.simulation.member import Member
-from harness.simulation.options import NOWHERE
-from harness.simulation.world import Life, Violation, World
-from oms.commands import CancelOrder, CommandKind, EnterOrder, OpenSession
-from oms.events import EventKind, OrderFields
-from oms.events.table import decode
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch, NodeLink
+from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.options import NOWHERE
+from replicated_exchange.harness.simulation.world import Life, Violation, World
+from replicated_exchange.oms.commands import CancelOrder, CommandKind, EnterOrder, OpenSession
+from replicated_exchange.oms.events import EventKind, OrderFields
+from replicated_exchange.oms.events.table import decode
 
 _SYMBOLS = ("AAPL", "MSFT")
 _PENDING_MAX = 20

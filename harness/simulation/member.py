@@ -8,32 +8,36 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, ClassVar
 
-import native
-from cluster.client_port.port import ClientPort
-from cluster.codec import ClientFrame, CodecError, pack
-from cluster.consensus.guard import SafetyViolation
-from cluster.consensus.member import Consensus
-from cluster.consensus.raft import RaftCore
-from cluster.core import NodeCore, SitePart
-from cluster.identity import Introductions
-from cluster.interface import AppliedBatch
-from cluster.machine.forks import ChildFailed, Done
-from cluster.node.fast_path_parts import add_fast_path
-from cluster.settings import NodeSettings
-from cluster.snapshots.node_storage import NodeStorage
-from cluster.snapshots.replay_process import Replayed, replay
-from cluster.snapshots.store import SnapshotStore, decode_snapshot, encode_snapshot
-from cluster.storage.day_files import UnsyncedDayFiles
-from cluster.storage.event_store import EventStore, EventStoreError
-from cluster.storage.journal import FlushDone, FlushJob, Journal
-from cluster.storage.marker import counts_as_voter, find_marker
-from cluster.storage.segment import MARK_BYTES, SUFFIX, JournalError
-from exchange.service.replicated import ExchangeService
-from harness.simulation.disk import PowerLoss, SimulatedDisk
-from harness.simulation.disk_log import DiskLog
-from harness.simulation.network import Fabric, SimulatedNetwork
-from harness.simulation.options import FOLDERS, NOWHERE, Options, with_members
-from harness.simulation.world import EPOCH_NS, Life, Violation, World
+from replicated_exchange import native
+from replicated_exchange.cluster.client_port.port import ClientPort
+from replicated_exchange.cluster.codec import ClientFrame, CodecError, pack
+from replicated_exchange.cluster.consensus.guard import SafetyViolation
+from replicated_exchange.cluster.consensus.member import Consensus
+from replicated_exchange.cluster.consensus.raft import RaftCore
+from replicated_exchange.cluster.core import NodeCore, SitePart
+from replicated_exchange.cluster.identity import Introductions
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.machine.forks import ChildFailed, Done
+from replicated_exchange.cluster.node.fast_path_parts import add_fast_path
+from replicated_exchange.cluster.settings import NodeSettings
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
+from replicated_exchange.cluster.snapshots.replay_process import Replayed, replay
+from replicated_exchange.cluster.snapshots.store import (
+    SnapshotStore,
+    decode_snapshot,
+    encode_snapshot,
+)
+from replicated_exchange.cluster.storage.day_files import UnsyncedDayFiles
+from replicated_exchange.cluster.storage.event_store import EventStore, EventStoreError
+from replicated_exchange.cluster.storage.journal import FlushDone, FlushJob, Journal
+from replicated_exchange.cluster.storage.marker import counts_as_voter, find_marker
+from replicated_exchange.cluster.storage.segment import MARK_BYTES, SUFFIX, JournalError
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.simulation.disk import PowerLoss, SimulatedDisk
+from replicated_exchange.harness.simulation.disk_log import DiskLog
+from replicated_exchange.harness.simulation.network import Fabric, SimulatedNetwork
+from replicated_exchange.harness.simulation.options import FOLDERS, NOWHERE, Options, with_members
+from replicated_exchange.harness.simulation.world import EPOCH_NS, Life, Violation, World
 
 
 class Watch:

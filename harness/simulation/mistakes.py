@@ -9,17 +9,17 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
-from cluster.codec import IDENTIFY, ClientFrame, encode_batch, pack_commands
-from cluster.identity import Identity
-from cluster.storage.journal import Journal
-from cluster.storage.marker import write_marker
-from harness.simulation.disk import SimulatedDisk
-from harness.simulation.faults import Nemesis
-from harness.simulation.member import Member
-from harness.simulation.options import FOLDERS, REFERENCE_DATA, with_members
-from harness.simulation.world import EPOCH_NS, Violation
-from oms.commands import ClockTick, Command, CommandKind, LoadReferenceData
-from oms.version import RULES_VERSION
+from replicated_exchange.cluster.codec import IDENTIFY, ClientFrame, encode_batch, pack_commands
+from replicated_exchange.cluster.identity import Identity
+from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.cluster.storage.marker import write_marker
+from replicated_exchange.harness.simulation.disk import SimulatedDisk
+from replicated_exchange.harness.simulation.faults import Nemesis
+from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.options import FOLDERS, REFERENCE_DATA, with_members
+from replicated_exchange.harness.simulation.world import EPOCH_NS, Violation
+from replicated_exchange.oms.commands import ClockTick, Command, CommandKind, LoadReferenceData
+from replicated_exchange.oms.version import RULES_VERSION
 
 FEWER_MEMBERS: Final = (1, 2, 3)
 

@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import Any, Final
 
-import native
+from replicated_exchange import native
 
 SOURCES: Final = Path(native.__file__).parent / "src"
 _MODULE: Final = """#include "fast_path.h"

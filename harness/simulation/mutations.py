@@ -14,46 +14,46 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, NamedTuple
 
-import native
-from cluster import core
-from cluster.clock import ClockComparison, NodeClock
-from cluster.codec import ClientFrame
-from cluster.consensus import guard, observer
-from cluster.consensus import member as consensus
-from cluster.consensus.disk_gate import DiskGate
-from cluster.consensus.election import Elections
-from cluster.consensus.epochs import Epochs
-from cluster.consensus.founding import Founding
-from cluster.consensus.guard import Delivery, VoteCount
-from cluster.consensus.log_feed import LogFeed
-from cluster.consensus.observer import Observer
-from cluster.consensus.raft import RaftCore
-from cluster.identity import Introductions
-from cluster.leader.leadership import Leadership
-from cluster.replica import Replica
-from cluster.sites import automatic, promotion, safety, second_disks, witness
-from cluster.sites import member as site_member
-from cluster.sites.activity import ActiveSite
-from cluster.sites.fence import Grantor, Lease
-from cluster.sites.member import SiteMember
-from cluster.sites.pledges import Pledges
-from cluster.sites.safety_keeper import SafetyKeeper
-from cluster.sites.second_disks import SecondDisks
-from cluster.sites.witness import Witness
-from cluster.snapshots import node_storage
-from cluster.snapshots import receiver as snapshot_receiver
-from cluster.snapshots.keeper import SnapshotKeeper
-from cluster.snapshots.store import SnapshotStore
-from cluster.storage import journal, segment
-from cluster.storage.journal import Journal
-from cluster.storage.segment import SegmentWriter
-from cluster.upgrades import Upgrades
-from harness.simulation.automatic import is_automatic
-from harness.simulation.checks import Checks
-from harness.simulation.member import Member
-from harness.simulation.mutants import fast_path_without
-from harness.simulation.run import fast_path_class, run_seed
-from harness.simulation.sites import has_sites
+from replicated_exchange import native
+from replicated_exchange.cluster import core
+from replicated_exchange.cluster.clock import ClockComparison, NodeClock
+from replicated_exchange.cluster.codec import ClientFrame
+from replicated_exchange.cluster.consensus import guard, observer
+from replicated_exchange.cluster.consensus import member as consensus
+from replicated_exchange.cluster.consensus.disk_gate import DiskGate
+from replicated_exchange.cluster.consensus.election import Elections
+from replicated_exchange.cluster.consensus.epochs import Epochs
+from replicated_exchange.cluster.consensus.founding import Founding
+from replicated_exchange.cluster.consensus.guard import Delivery, VoteCount
+from replicated_exchange.cluster.consensus.log_feed import LogFeed
+from replicated_exchange.cluster.consensus.observer import Observer
+from replicated_exchange.cluster.consensus.raft import RaftCore
+from replicated_exchange.cluster.identity import Introductions
+from replicated_exchange.cluster.leader.leadership import Leadership
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.sites import automatic, promotion, safety, second_disks, witness
+from replicated_exchange.cluster.sites import member as site_member
+from replicated_exchange.cluster.sites.activity import ActiveSite
+from replicated_exchange.cluster.sites.fence import Grantor, Lease
+from replicated_exchange.cluster.sites.member import SiteMember
+from replicated_exchange.cluster.sites.pledges import Pledges
+from replicated_exchange.cluster.sites.safety_keeper import SafetyKeeper
+from replicated_exchange.cluster.sites.second_disks import SecondDisks
+from replicated_exchange.cluster.sites.witness import Witness
+from replicated_exchange.cluster.snapshots import node_storage
+from replicated_exchange.cluster.snapshots import receiver as snapshot_receiver
+from replicated_exchange.cluster.snapshots.keeper import SnapshotKeeper
+from replicated_exchange.cluster.snapshots.store import SnapshotStore
+from replicated_exchange.cluster.storage import journal, segment
+from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.cluster.storage.segment import SegmentWriter
+from replicated_exchange.cluster.upgrades import Upgrades
+from replicated_exchange.harness.simulation.automatic import is_automatic
+from replicated_exchange.harness.simulation.checks import Checks
+from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.mutants import fast_path_without
+from replicated_exchange.harness.simulation.run import fast_path_class, run_seed
+from replicated_exchange.harness.simulation.sites import has_sites
 
 Without = Callable[[Any], Any]
 

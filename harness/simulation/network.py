@@ -14,13 +14,13 @@ from dataclasses import dataclass, field
 from itertools import combinations, permutations
 from typing import Any
 
-from cluster.clock import MESSAGES as CLOCK_MESSAGES
-from cluster.codec import decode_raft_message, frame, pack
-from cluster.fast_path import NO_FAST_PATH
-from cluster.identity import Introductions, PeerMismatch, PeerRemoved
-from cluster.settings import Address
-from cluster.transport import PeerLink
-from harness.simulation.world import Life, Violation, World
+from replicated_exchange.cluster.clock import MESSAGES as CLOCK_MESSAGES
+from replicated_exchange.cluster.codec import decode_raft_message, frame, pack
+from replicated_exchange.cluster.fast_path import NO_FAST_PATH
+from replicated_exchange.cluster.identity import Introductions, PeerMismatch, PeerRemoved
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.transport import PeerLink
+from replicated_exchange.harness.simulation.world import Life, Violation, World
 
 SILENCE_S = 1.0
 """A connection that is silent for this long is closed (cluster/transport.py)."""

@@ -6,18 +6,18 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from random import Random
 
-from cluster.codec import OPERATE
-from cluster.core import NodeCore
-from cluster.membership import Member as Node
-from cluster.membership import Membership
-from cluster.node_plans import added_row
-from cluster.settings import Address
-from harness.simulation.epoch_checks import EpochChecks
-from harness.simulation.fault_scenarios import ScenarioRunner
-from harness.simulation.faults import Nemesis
-from harness.simulation.member import Member
-from harness.simulation.options import Options
-from oms.commands import CommandKind
+from replicated_exchange.cluster.codec import OPERATE
+from replicated_exchange.cluster.core import NodeCore
+from replicated_exchange.cluster.membership import Member as Node
+from replicated_exchange.cluster.membership import Membership
+from replicated_exchange.cluster.node_plans import added_row
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.simulation.epoch_checks import EpochChecks
+from replicated_exchange.harness.simulation.fault_scenarios import ScenarioRunner
+from replicated_exchange.harness.simulation.faults import Nemesis
+from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.options import Options
+from replicated_exchange.oms.commands import CommandKind
 
 SAFETY_S = 1.6
 """A change takes about half a second."""

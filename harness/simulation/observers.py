@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from random import Random
 
-from harness.simulation.faults import FAULT_KINDS, Nemesis
-from harness.simulation.member import Member
+from replicated_exchange.harness.simulation.faults import FAULT_KINDS, Nemesis
+from replicated_exchange.harness.simulation.member import Member
 
 _EVERY_S = 0.15
 _OF_ANY_NODE = (

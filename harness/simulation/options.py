@@ -6,12 +6,12 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from random import Random
 
-from cluster.settings import Address, NodeSettings
-from cluster.snapshots.node_storage import NodeFolders
-from harness.simulation.network import Faults
-from oms.commands import CommandKind, LoadReferenceData, SetTradingState
-from oms.events import TradingState
-from oms.state.reference_data import Account, Instrument, SessionDefinition
+from replicated_exchange.cluster.settings import Address, NodeSettings
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders
+from replicated_exchange.harness.simulation.network import Faults
+from replicated_exchange.oms.commands import CommandKind, LoadReferenceData, SetTradingState
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.state.reference_data import Account, Instrument, SessionDefinition
 
 SESSIONS = ("CLIENT1", "CLIENT2", "CLIENT3")
 REFERENCE_DATA = (

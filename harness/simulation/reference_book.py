@@ -5,8 +5,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from oms.events import Event, EventKind, OrderAccepted, OrderCanceled, OrderExecuted
-from oms.events.table import decode
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    OrderAccepted,
+    OrderCanceled,
+    OrderExecuted,
+)
+from replicated_exchange.oms.events.table import decode
 
 _ACCEPTED, _EXECUTED = EventKind.ORDER_ACCEPTED, EventKind.ORDER_EXECUTED
 _BUY = 1

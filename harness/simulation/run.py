@@ -10,27 +10,31 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Any
 
-from cluster.consensus import disk_gate, guard, log_feed, raft
-from cluster.consensus.raft import RaftCore, use_clock
-from cluster.machine import system
-from cluster.snapshots import keeper
-from harness.simulation import epoch_scenarios, fault_scenarios, node_changes
-from harness.simulation.auditor import Auditor
-from harness.simulation.automatic import AutomaticRun, is_automatic
-from harness.simulation.checks import Checks
-from harness.simulation.clocks import WrongClock, has_wrong_clocks, with_limit
-from harness.simulation.epoch_checks import EpochChecks
-from harness.simulation.faults import FAULT_KINDS, Nemesis
-from harness.simulation.gateway import Gateway
-from harness.simulation.member import Member
-from harness.simulation.mistakes import Operator
-from harness.simulation.network import Fabric
-from harness.simulation.node_changes import ChangingNemesis, NodeChanger, spares_of
-from harness.simulation.observers import ObserverFaults, observers_of
-from harness.simulation.options import SAME_LEADER_AGAIN, Options, draw_options
-from harness.simulation.sites import SiteRun, has_sites
-from harness.simulation.upgrades import Upgrader, has_upgrade
-from harness.simulation.world import Violation, World
+from replicated_exchange.cluster.consensus import disk_gate, guard, log_feed, raft
+from replicated_exchange.cluster.consensus.raft import RaftCore, use_clock
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.snapshots import keeper
+from replicated_exchange.harness.simulation import epoch_scenarios, fault_scenarios, node_changes
+from replicated_exchange.harness.simulation.auditor import Auditor
+from replicated_exchange.harness.simulation.automatic import AutomaticRun, is_automatic
+from replicated_exchange.harness.simulation.checks import Checks
+from replicated_exchange.harness.simulation.clocks import WrongClock, has_wrong_clocks, with_limit
+from replicated_exchange.harness.simulation.epoch_checks import EpochChecks
+from replicated_exchange.harness.simulation.faults import FAULT_KINDS, Nemesis
+from replicated_exchange.harness.simulation.gateway import Gateway
+from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.mistakes import Operator
+from replicated_exchange.harness.simulation.network import Fabric
+from replicated_exchange.harness.simulation.node_changes import (
+    ChangingNemesis,
+    NodeChanger,
+    spares_of,
+)
+from replicated_exchange.harness.simulation.observers import ObserverFaults, observers_of
+from replicated_exchange.harness.simulation.options import SAME_LEADER_AGAIN, Options, draw_options
+from replicated_exchange.harness.simulation.sites import SiteRun, has_sites
+from replicated_exchange.harness.simulation.upgrades import Upgrader, has_upgrade
+from replicated_exchange.harness.simulation.world import Violation, World
 
 LIVENESS_S = 20.0
 """Within this time after everything was healed a new order of every gateway must be answered."""

@@ -8,27 +8,27 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from cluster.client import ConnectionState
-from cluster.codec import Refusal, pack, unpack
-from cluster.core import NodeCore
-from cluster.errors import Superseded, Unreachable
-from cluster.interface import AppliedBatch
-from cluster.settings import Address, WaitForDisk
-from cluster.sites.fence import WITNESS, Fence, write_fence
-from cluster.sites.link import Answer, name_of
-from cluster.sites.losses import Loss, LostEvent, read_loss
-from cluster.sites.member import SiteMember
-from cluster.sites.messages import Question, facts_of, question_of
-from cluster.sites.witness import Witness
-from cluster.snapshots.node_storage import NodeStorage
-from harness.simulation.disk import PowerLoss, SimulatedDisk
-from harness.simulation.gateway import Gateway
-from harness.simulation.member import Member, Watch
-from harness.simulation.network import Fabric
-from harness.simulation.options import FOLDERS
-from harness.simulation.world import EPOCH_NS, Life, Violation, World
-from oms.events import Event, EventKind, TradingState
-from oms.events.table import decode
+from replicated_exchange.cluster.client import ConnectionState
+from replicated_exchange.cluster.codec import Refusal, pack, unpack
+from replicated_exchange.cluster.core import NodeCore
+from replicated_exchange.cluster.errors import Superseded, Unreachable
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.settings import Address, WaitForDisk
+from replicated_exchange.cluster.sites.fence import WITNESS, Fence, write_fence
+from replicated_exchange.cluster.sites.link import Answer, name_of
+from replicated_exchange.cluster.sites.losses import Loss, LostEvent, read_loss
+from replicated_exchange.cluster.sites.member import SiteMember
+from replicated_exchange.cluster.sites.messages import Question, facts_of, question_of
+from replicated_exchange.cluster.sites.witness import Witness
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
+from replicated_exchange.harness.simulation.disk import PowerLoss, SimulatedDisk
+from replicated_exchange.harness.simulation.gateway import Gateway
+from replicated_exchange.harness.simulation.member import Member, Watch
+from replicated_exchange.harness.simulation.network import Fabric
+from replicated_exchange.harness.simulation.options import FOLDERS
+from replicated_exchange.harness.simulation.world import EPOCH_NS, Life, Violation, World
+from replicated_exchange.oms.events import Event, EventKind, TradingState
+from replicated_exchange.oms.events.table import decode
 
 CLUSTER_ID: Final = "simulated"
 LEASE_S: Final = 1

@@ -13,19 +13,19 @@ from functools import partial
 from itertools import permutations, product
 from typing import Final, NamedTuple, TypeAlias
 
-from cluster.consensus.raft import use_clock
-from cluster.membership import Safety
-from cluster.settings import SiteRules, WaitForDisk
-from cluster.sites import promotion
-from cluster.sites.fence import WITNESS
-from cluster.sites.link import Answer
-from cluster.sites.losses import is_complete, most_complete
-from cluster.sites.messages import SetSafety
-from harness.simulation.disk import SimulatedDisk
-from harness.simulation.gateway import Gateway
-from harness.simulation.network import Fabric, Faults
-from harness.simulation.options import SESSIONS, Options
-from harness.simulation.site_world import (
+from replicated_exchange.cluster.consensus.raft import use_clock
+from replicated_exchange.cluster.membership import Safety
+from replicated_exchange.cluster.settings import SiteRules, WaitForDisk
+from replicated_exchange.cluster.sites import promotion
+from replicated_exchange.cluster.sites.fence import WITNESS
+from replicated_exchange.cluster.sites.link import Answer
+from replicated_exchange.cluster.sites.losses import is_complete, most_complete
+from replicated_exchange.cluster.sites.messages import SetSafety
+from replicated_exchange.harness.simulation.disk import SimulatedDisk
+from replicated_exchange.harness.simulation.gateway import Gateway
+from replicated_exchange.harness.simulation.network import Fabric, Faults
+from replicated_exchange.harness.simulation.options import SESSIONS, Options
+from replicated_exchange.harness.simulation.site_world import (
     CLUSTER_ID,
     FIRST_WITNESS,
     LEASE_S,
@@ -38,8 +38,8 @@ from harness.simulation.site_world import (
     SiteGateway,
     SiteNode,
 )
-from harness.simulation.world import Life, Violation, World
-from oms.state.snapshots.invariants import check_invariants
+from replicated_exchange.harness.simulation.world import Life, Violation, World
+from replicated_exchange.oms.state.snapshots.invariants import check_invariants
 
 SITES: Final = {1: "east", 2: "east", 3: "east", 4: "west", 5: "west", 6: "west"}
 _FIRST_SEED: Final = 2_009

@@ -9,15 +9,15 @@ from typing import Any, Final
 
 import msgspec
 
-from cluster.service import Command, Event, NewCommand, Part
-from exchange.service.replicated import ExchangeService
-from harness.simulation.checks import Checks
-from harness.simulation.faults import Nemesis
-from harness.simulation.member import Member
-from harness.simulation.world import Violation, World
-from oms.commands import CommandKind, EnterOrder
-from oms.state_machine import ExchangeStateMachine
-from oms.version import RULES_VERSION
+from replicated_exchange.cluster.service import Command, Event, NewCommand, Part
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.simulation.checks import Checks
+from replicated_exchange.harness.simulation.faults import Nemesis
+from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.world import Violation, World
+from replicated_exchange.oms.commands import CommandKind, EnterOrder
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES_VERSION
 
 NEXT_RULES: Final = RULES_VERSION + 1
 _COUNT: Final = 250

@@ -7,9 +7,6 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Final, NamedTuple
 
-from cluster.machine import system
-from oms.price import parse_price
-from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import (
     Fields,
     FixClient,
@@ -17,6 +14,9 @@ from replicated_exchange.clients.fix_client import (
     order_cancel_replace_request,
     order_cancel_request,
 )
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.oms.price import parse_price
+from replicated_exchange.protocols.fix import FixMessage
 
 NEWS: Final = "B"
 NOT_AVAILABLE: Final = "4"

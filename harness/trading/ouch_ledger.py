@@ -12,13 +12,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from cluster.machine import system
-from harness.trading.ledger import Ledger, Report, Request
-from oms.price import parse_price
-from protocols import ouch50
-from protocols import ouch50_messages as ouch
-from protocols.ouch50_codes import MARKET_PRICE
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.trading.ledger import Ledger, Report, Request
+from replicated_exchange.oms.price import parse_price
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols import ouch50_messages as ouch
+from replicated_exchange.protocols.ouch50_codes import MARKET_PRICE
 
 _FIX_SIDES: Final = {"B": "1", "S": "2", "T": "5", "E": "6"}
 _OUCH_SIDES: Final = {fix: code for code, fix in _FIX_SIDES.items()}

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 
-from harness.trading.ledger import Ledger, Report, answered_request
+from replicated_exchange.harness.trading.ledger import Ledger, Report, answered_request
 
 WORKING = frozenset("01")  # OrdStatus(39): new, partially filled
 LONGEST_LIST = 20

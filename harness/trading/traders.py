@@ -6,14 +6,14 @@ import asyncio
 import random
 from collections.abc import Mapping, Sequence
 
-from cluster.settings import Address
-from harness.trading.ledger import Ledger, Report
-from harness.trading.ouch_ledger import OuchLedger
-from harness.trading.reconcile import WORKING
-from oms.price import format_price
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
 from replicated_exchange.clients.tasks import cancel
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.trading.ledger import Ledger, Report
+from replicated_exchange.harness.trading.ouch_ledger import OuchLedger
+from replicated_exchange.harness.trading.reconcile import WORKING
+from replicated_exchange.oms.price import format_price
 
 TURN_S = 0.01
 MIDDLE_PRICE = 1_000_000

@@ -12,14 +12,21 @@ from functools import reduce
 from types import SimpleNamespace
 from typing import Any, NamedTuple
 
-from harness.whole.holdings import MONEY, Holding, after_action, difference, without_zeros, worth
-from matching.types import BUY
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.accounts.limits import AccountType
-from oms.accounts.statement import UNEXPLAINED, Statement
-from oms.events import BookingReason, Occasion, TradeBusted
-from oms.events.table import decode
-from oms.linked_orders import Link, LinkRole
+from replicated_exchange.harness.whole.holdings import (
+    MONEY,
+    Holding,
+    after_action,
+    difference,
+    without_zeros,
+    worth,
+)
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.accounts.statement import UNEXPLAINED, Statement
+from replicated_exchange.oms.events import BookingReason, Occasion, TradeBusted
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.linked_orders import Link, LinkRole
 
 UNIT = 10_000
 """1.00 in the amounts of the exchange."""

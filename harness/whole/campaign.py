@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, TypeVar
 
-from harness.whole.partitions import run as with_partitions
-from harness.whole.run import ROUNDS, Outcome, run_seed
-from harness.whole.slips import run as with_slips
+from replicated_exchange.harness.whole.partitions import run as with_partitions
+from replicated_exchange.harness.whole.run import ROUNDS, Outcome, run_seed
+from replicated_exchange.harness.whole.slips import run as with_slips
 
 Say = Callable[[str], None]
 T = TypeVar("T")
@@ -65,9 +65,9 @@ def run_mutations(
     seeds: range, jobs: int, say: Say, *, slips: bool, partitions: bool = False
 ) -> list[dict[str, Any]]:
     """Return one row for each mistake, with the keys of harness.simulation.campaign."""
-    from harness.whole import mutations  # noqa: PLC0415  it loads both simulations
-    from harness.whole.partitions import mutations as of_partitions  # noqa: PLC0415
-    from harness.whole.slips import mutations as of_slips  # noqa: PLC0415
+    from replicated_exchange.harness.whole import mutations  # noqa: PLC0415  it loads both simulations
+    from replicated_exchange.harness.whole.partitions import mutations as of_partitions  # noqa: PLC0415
+    from replicated_exchange.harness.whole.slips import mutations as of_slips  # noqa: PLC0415
 
     rows = []
     chosen = of_partitions if partitions else of_slips if slips else mutations

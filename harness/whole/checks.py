@@ -9,11 +9,11 @@ from itertools import zip_longest
 from math import inf
 from typing import Any, Final, TypeAlias
 
-from cluster.machine import system
-from harness.whole.client import Rows
-from harness.whole.registry import market_view, web_view
-from harness.whole.views import Gateway, MarketData
-from harness.whole.world import NO_ANSWER, USERS, World
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.whole.client import Rows
+from replicated_exchange.harness.whole.registry import market_view, web_view
+from replicated_exchange.harness.whole.views import Gateway, MarketData
+from replicated_exchange.harness.whole.world import NO_ANSWER, USERS, World
 
 AGREEMENT_S: Final = 10.0
 """How long a view may lag behind. Candles and the list of instruments take a few seconds."""

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, TypeAlias
 
-from harness.whole.world import World
+from replicated_exchange.harness.whole.world import World
 
 Rows: TypeAlias = tuple[Sequence[Any], Sequence[Any]]
 """The rows that a view has, and those that it should have."""

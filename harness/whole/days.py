@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Final
 
-from cluster.machine import system
-from harness.local import wait_for
-from harness.whole.world import BETWEEN_S, PATIENCE_S, World
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.whole.world import BETWEEN_S, PATIENCE_S, World
 
 _DAY_NS: Final = 86_400 * 10**9
 

@@ -10,10 +10,10 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final, TypeAlias
 
-from harness.whole.truth import BUY, OF_AN_ORDER
-from oms import events as e
-from oms.events.routing import ChildEnded, OrderRouted
-from oms.linked_orders import Link, LinkRole
+from replicated_exchange.harness.whole.truth import BUY, OF_AN_ORDER
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.events.routing import ChildEnded, OrderRouted
+from replicated_exchange.oms.linked_orders import Link, LinkRole
 
 Side: TypeAlias = tuple[str, str, bool]
 """An account, a symbol, and whether the exits buy."""

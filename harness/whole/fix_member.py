@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from cluster.settings import Address
-from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import Fields, FixClient, FixClientError
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.protocols.fix import FixMessage
 
 _IDENTITY = (35, 115, 17, 11, 41, 39, 60)
 """A CancelReject has no ExecID."""

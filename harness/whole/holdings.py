@@ -6,7 +6,7 @@ from collections import Counter
 from fractions import Fraction
 from typing import Any, TypeAlias
 
-from oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
 
 MONEY = ""
 """The key of the cash among the symbols."""

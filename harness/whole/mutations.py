@@ -5,24 +5,24 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from cluster.storage.database import Writer
-from gateway.fix import drop_copy
-from gateway.fix.server import FixGateway
-from gateway.fix.session_layer.store import ProgressFile, SessionStore
-from gateway.ouch import outbound
-from gateway.web import journal_tables
-from gateway.web.v1.stream import Stream
-from harness.simulation.mutations import Mutation, always, edited, without
-from harness.whole.run import Outcome, run_seed
-from marketdata.gap_filler import GapFiller
-from oms.accounts.ledger import Position
-from oms.events import EventKind
-from oms.handlers import routing_children
-from oms.state.routing import Routing
-from oms.trading import fair_access_delays, routing_protection, stop_losses
-from oms.trading.special import lists
-from posttrade.clearing import trades
-from posttrade.store import mapping
+from replicated_exchange.cluster.storage.database import Writer
+from replicated_exchange.gateway.fix import drop_copy
+from replicated_exchange.gateway.fix.server import FixGateway
+from replicated_exchange.gateway.fix.session_layer.store import ProgressFile, SessionStore
+from replicated_exchange.gateway.ouch import outbound
+from replicated_exchange.gateway.web import journal_tables
+from replicated_exchange.gateway.web.v1.stream import Stream
+from replicated_exchange.harness.simulation.mutations import Mutation, always, edited, without
+from replicated_exchange.harness.whole.run import Outcome, run_seed
+from replicated_exchange.marketdata.gap_filler import GapFiller
+from replicated_exchange.oms.accounts.ledger import Position
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.handlers import routing_children
+from replicated_exchange.oms.state.routing import Routing
+from replicated_exchange.oms.trading import fair_access_delays, routing_protection, stop_losses
+from replicated_exchange.oms.trading.special import lists
+from replicated_exchange.posttrade.clearing import trades
+from replicated_exchange.posttrade.store import mapping
 
 MISTAKES: Final = (
     Mutation(

@@ -10,10 +10,10 @@ from collections.abc import Callable
 from math import log
 from typing import Any, NamedTuple
 
-from harness.whole.truth import BUY, IN_AUCTIONS, SECOND_NS
-from oms import events as e
-from oms.events.routing import ChildEnded, OrderRouted, RoutingSet
-from oms.terms import Instruction, Terms
+from replicated_exchange.harness.whole.truth import BUY, IN_AUCTIONS, SECOND_NS
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.events.routing import ChildEnded, OrderRouted, RoutingSet
+from replicated_exchange.oms.terms import Instruction, Terms
 
 _LIVE_NS = 2 * SECOND_NS
 _DISTINCT = log(1.04)

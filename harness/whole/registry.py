@@ -10,10 +10,10 @@ from pathlib import Path
 from random import Random
 from typing import Any, Generic, TypeAlias, TypeVar
 
-from harness.whole.client import Client, Rows
-from harness.whole.draw import Draw
-from harness.whole.views import Gateway, MarketData
-from harness.whole.world import World
+from replicated_exchange.harness.whole.client import Client, Rows
+from replicated_exchange.harness.whole.draw import Draw
+from replicated_exchange.harness.whole.views import Gateway, MarketData
+from replicated_exchange.harness.whole.world import World
 
 F = TypeVar("F", bound=Callable[..., Any])
 Action: TypeAlias = Callable[[World, Random], Awaitable[None]]

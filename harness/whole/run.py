@@ -18,12 +18,14 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final, NamedTuple
 
-from exchange.config.file import Config
-from exchange.records.store_location import store_location
-from harness.whole.checks import WrongViews, check, views_of
-from harness.whole.client import Client, running
-from harness.whole.draw import Draw
-from harness.whole.registry import (
+from replicated_exchange.embedded.configuration import write_configuration
+from replicated_exchange.embedded.loop import EmbeddedLoop
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.harness.whole.checks import WrongViews, check, views_of
+from replicated_exchange.harness.whole.client import Client, running
+from replicated_exchange.harness.whole.draw import Draw
+from replicated_exchange.harness.whole.registry import (
     Action,
     after_rounds,
     before_round,
@@ -37,12 +39,10 @@ from harness.whole.registry import (
     tally,
     view,
 )
-from harness.whole.sites import SETTINGS as OF_SITES
-from harness.whole.store_rows import contents
-from harness.whole.views import Gateway, MarketData
-from harness.whole.world import ACCOUNTS, SYMBOLS, World
-from replicated_exchange.embedded.configuration import write_configuration
-from replicated_exchange.embedded.loop import EmbeddedLoop
+from replicated_exchange.harness.whole.sites import SETTINGS as OF_SITES
+from replicated_exchange.harness.whole.store_rows import contents
+from replicated_exchange.harness.whole.views import Gateway, MarketData
+from replicated_exchange.harness.whole.world import ACCOUNTS, SYMBOLS, World
 
 ROUNDS: Final = 2
 _TRADING_S: Final = 0.5

@@ -11,13 +11,13 @@ from dataclasses import replace
 from typing import Any, Final
 from unittest.mock import patch
 
-from cluster.machine import system
-from cluster.settings import Address, WaitForDisk
-from cluster.sites.member import SiteMember
-from exchange.config.file import Config
-from exchange.config.sites import Sites
-from harness.whole.draw import Draw
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address, WaitForDisk
+from replicated_exchange.cluster.sites.member import SiteMember
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.sites import Sites
+from replicated_exchange.harness.whole.draw import Draw
 
 LEASE_S: Final = 2
 CALL_S: Final = 1

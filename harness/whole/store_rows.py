@@ -11,11 +11,11 @@ from datetime import datetime
 from typing import Any
 from zoneinfo import ZoneInfo
 
-from harness.whole.truth import OF_AN_ORDER
-from oms import events as e
-from oms.events.table import decode
-from posttrade.store.connect import read_store
-from posttrade.store.schema import EPOCHS, OF_EVENTS
+from replicated_exchange.harness.whole.truth import OF_AN_ORDER
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.posttrade.store.connect import read_store
+from replicated_exchange.posttrade.store.schema import EPOCHS, OF_EVENTS
 
 STATE = (
     "side, order_type, time_in_force, quantity, price, cum_qty, leaves_qty, cum_value, ord_status"

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from itertools import count
 from typing import Any
 
-from harness.whole.client import Client
-from harness.whole.truth import money
-from harness.whole.world import World
+from replicated_exchange.harness.whole.client import Client
+from replicated_exchange.harness.whole.truth import money
+from replicated_exchange.harness.whole.world import World
 
 TICK = 100
 REMEMBERED = 12

@@ -10,12 +10,12 @@ from decimal import ROUND_HALF_UP, Decimal
 from itertools import groupby
 from typing import Any, NamedTuple
 
-from oms import events as e
-from oms.events.routing import ChildEnded, OrderRouted
-from oms.events.table import decode
-from oms.linked_orders import Link
-from oms.settlement_dates import FIRST_DATE, as_date
-from oms.terms import Instruction, Terms
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.events.routing import ChildEnded, OrderRouted
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.linked_orders import Link
+from replicated_exchange.oms.settlement_dates import FIRST_DATE, as_date
+from replicated_exchange.oms.terms import Instruction, Terms
 
 SECOND_NS = 1_000_000_000
 _DAY_S = 86_400

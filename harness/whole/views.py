@@ -7,9 +7,9 @@ from datetime import datetime
 from decimal import Decimal
 from typing import Any
 
-from harness.whole.client import Rows
-from harness.whole.truth import Order, money
-from harness.whole.world import World
+from replicated_exchange.harness.whole.client import Rows
+from replicated_exchange.harness.whole.truth import Order, money
+from replicated_exchange.harness.whole.world import World
 
 PAGE = 47
 """Small, so that every list has several pages."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from harness.whole.truth import IN_AUCTIONS
-from matching.types import OrderType
-from oms import events as e
+from replicated_exchange.harness.whole.truth import IN_AUCTIONS
+from replicated_exchange.matching.types import OrderType
+from replicated_exchange.oms import events as e
 
 _MS: Final = 1_000_000
 _TAKING: Final = (e.Liquidity.REMOVED, e.Liquidity.REMOVED_AT_MIDPOINT)

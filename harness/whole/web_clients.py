@@ -6,11 +6,11 @@ import asyncio
 import json
 from typing import Any
 
-from cluster.server.http_library import aiohttp
-from harness.whole.client import Client, Rows
-from harness.whole.trader import Ticket, Trader
-from harness.whole.truth import Order
-from harness.whole.world import NO_ANSWER, PATIENCE_S, Reply, World
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.harness.whole.client import Client, Rows
+from replicated_exchange.harness.whole.trader import Ticket, Trader
+from replicated_exchange.harness.whole.truth import Order
+from replicated_exchange.harness.whole.world import NO_ANSWER, PATIENCE_S, Reply, World
 
 TEXTS = (aiohttp.WSMsgType.TEXT, aiohttp.WSMsgType.BINARY)
 

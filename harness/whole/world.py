@@ -15,32 +15,32 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final, NamedTuple
 
-from cluster.client import ClusterClient, EventBatch
-from cluster.codec import TOOL_PREFIX
-from cluster.errors import Superseded
-from cluster.machine import system
-from cluster.server.http_library import aiohttp
-from cluster.tools import admin
-from exchange.commands.options import EXIT_NO_QUORUM, EXIT_UNREACHABLE
-from exchange.commands.users.users import ROLES
-from exchange.config.file import Config, load
-from exchange.config.process_table import MARKET_DATA, NODE, WITNESS
-from exchange.config.settings import node_addresses
-from exchange.new_folder import write_exchange_folder
-from exchange.processes import check_data_dir
-from gateway.http.api_keys import new_key
-from harness.local import WatchedExchange, wait_for
-from harness.whole.disks import Disks
-from harness.whole.draw import Draw
-from harness.whole.network import Network
-from harness.whole.sites import lasting_leases, sleeps, with_sites
-from harness.whole.truth import Truth
-from oms.commands import AddUser, CommandKind
-from oms.events import EventKind
+from replicated_exchange.cluster.client import ClusterClient, EventBatch
+from replicated_exchange.cluster.codec import TOOL_PREFIX
+from replicated_exchange.cluster.errors import Superseded
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.tools import admin
 from replicated_exchange.embedded.host import Host
 from replicated_exchange.embedded.ports import free_port
 from replicated_exchange.embedded.service import RunningService
 from replicated_exchange.embedded.services import Services
+from replicated_exchange.exchange.commands.options import EXIT_NO_QUORUM, EXIT_UNREACHABLE
+from replicated_exchange.exchange.commands.users.users import ROLES
+from replicated_exchange.exchange.config.file import Config, load
+from replicated_exchange.exchange.config.process_table import MARKET_DATA, NODE, WITNESS
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.processes import check_data_dir
+from replicated_exchange.gateway.http.api_keys import new_key
+from replicated_exchange.harness.local import WatchedExchange, wait_for
+from replicated_exchange.harness.whole.disks import Disks
+from replicated_exchange.harness.whole.draw import Draw
+from replicated_exchange.harness.whole.network import Network
+from replicated_exchange.harness.whole.sites import lasting_leases, sleeps, with_sites
+from replicated_exchange.harness.whole.truth import Truth
+from replicated_exchange.oms.commands import AddUser, CommandKind
+from replicated_exchange.oms.events import EventKind
 
 SYMBOLS: Final = ("AAPL", "MSFT", "NVDA")
 ACCOUNTS: Final = {

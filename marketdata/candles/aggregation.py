@@ -12,9 +12,17 @@ from functools import reduce
 from operator import mul
 from typing import Final, NamedTuple
 
-from marketdata.trades import IS_PART, NUMBER, PRICE, SHARES, PackedTrades, packed, unpacked
-from oms.calendar import Calendar
-from oms.settlement_dates import as_date, as_number
+from replicated_exchange.marketdata.trades import (
+    IS_PART,
+    NUMBER,
+    PRICE,
+    SHARES,
+    PackedTrades,
+    packed,
+    unpacked,
+)
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.settlement_dates import as_date, as_number
 
 MINUTE_S: Final = 60
 DAY_S: Final = 86_400

@@ -14,7 +14,7 @@ from fractions import Fraction
 from itertools import groupby
 from typing import Final, NamedTuple
 
-from marketdata.candles.aggregation import (
+from replicated_exchange.marketdata.candles.aggregation import (
     DAY_S,
     INTERVALS,
     MINUTE_S,
@@ -23,9 +23,9 @@ from marketdata.candles.aggregation import (
     candle_of,
     join_all,
 )
-from marketdata.candles.store import CandleStore
-from marketdata.trades import Trade, packed
-from oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
+from replicated_exchange.marketdata.candles.store import CandleStore
+from replicated_exchange.marketdata.trades import Trade, packed
+from replicated_exchange.oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
 
 SIZES: Final = "1m to 1440m, 1h to 24h, 1d, 1w, or 1mo, 2mo, 3mo, 4mo, 6mo, 12mo"
 CANDLES_PER_PAGE = 30_000

@@ -18,15 +18,15 @@ from itertools import chain
 from pathlib import Path
 from typing import Final, TypeVar
 
-from cluster.machine import system
-from cluster.storage.database import DamagedDatabase, noting_damage
-from marketdata.candles.aggregation import Candle
-from marketdata.candles.store import Breaks, CandleStore, Trades
-from marketdata.depth import FeedError, MarketDepth
-from marketdata.feed import FeedDates
-from marketdata.nodes import Nodes
-from marketdata.publisher import MAX_QUERY_MESSAGES
-from marketdata.trades import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.storage.database import DamagedDatabase, noting_damage
+from replicated_exchange.marketdata.candles.aggregation import Candle
+from replicated_exchange.marketdata.candles.store import Breaks, CandleStore, Trades
+from replicated_exchange.marketdata.depth import FeedError, MarketDepth
+from replicated_exchange.marketdata.feed import FeedDates
+from replicated_exchange.marketdata.nodes import Nodes
+from replicated_exchange.marketdata.publisher import MAX_QUERY_MESSAGES
+from replicated_exchange.marketdata.trades import (
     NUMBER,
     TIME,
     TRADE_FIELDS,
@@ -39,9 +39,9 @@ from marketdata.trades import (
     unpacked,
     without,
 )
-from oms.calendar import Calendar, UnknownZone
-from oms.settlement_dates import as_date
-from protocols.itch50 import NS_PER_DAY, ItchError
+from replicated_exchange.oms.calendar import Calendar, UnknownZone
+from replicated_exchange.oms.settlement_dates import as_date
+from replicated_exchange.protocols.itch50 import NS_PER_DAY, ItchError
 
 INTERVAL_S: Final = 1.0
 MAX_WAITING: Final = 1_000_000

@@ -10,7 +10,12 @@ import sqlite3
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from marketdata.candles.aggregation import DAY_S, INTERVALS, MINUTE_S, CandleStarts
+from replicated_exchange.marketdata.candles.aggregation import (
+    DAY_S,
+    INTERVALS,
+    MINUTE_S,
+    CandleStarts,
+)
 
 SCHEMA: Final = """
 CREATE TABLE index_candles (

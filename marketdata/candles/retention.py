@@ -12,11 +12,11 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Final
 
-from cluster.machine import system
-from marketdata.candles.aggregation import DAY_S
-from marketdata.candles.history import TradeHistory
-from marketdata.candles.store import CandleStore
-from marketdata.nodes import Nodes
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.marketdata.candles.aggregation import DAY_S
+from replicated_exchange.marketdata.candles.history import TradeHistory
+from replicated_exchange.marketdata.candles.store import CandleStore
+from replicated_exchange.marketdata.nodes import Nodes
 
 _ROUND_S: Final = 6 * 3_600.0
 _FIRST_ROUND_S: Final = 60.0

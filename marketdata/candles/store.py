@@ -21,10 +21,10 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Final
 
-from cluster.machine.folders import make_folder
-from cluster.storage.database import open_database, version_of
-from marketdata.candles import index_candles
-from marketdata.candles.aggregation import (
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.storage.database import open_database, version_of
+from replicated_exchange.marketdata.candles import index_candles
+from replicated_exchange.marketdata.candles.aggregation import (
     DAY_S,
     INTERVALS,
     MINUTE_S,
@@ -34,8 +34,8 @@ from marketdata.candles.aggregation import (
     join,
     join_all,
 )
-from marketdata.candles.index_candles import IndexCandle, Sample
-from marketdata.trades import (
+from replicated_exchange.marketdata.candles.index_candles import IndexCandle, Sample
+from replicated_exchange.marketdata.trades import (
     MATCH_NUMBER,
     NUMBER,
     TIME,
@@ -48,7 +48,7 @@ from marketdata.trades import (
     unpacked,
     without,
 )
-from oms.calendar import Calendar, ZoneChange
+from replicated_exchange.oms.calendar import Calendar, ZoneChange
 
 NS_PER_MINUTE: Final = 60_000_000_000
 TRADED_DATES_KEPT: Final = 3

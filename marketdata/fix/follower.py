@@ -15,23 +15,23 @@ from collections.abc import Collection, Coroutine, Sequence
 from functools import partial
 from typing import Final
 
-from cluster.client import ClusterClient
-from cluster.gaps import Gap
-from cluster.machine import system
-from cluster.server.failures import report_failure
-from cluster.ticks import next_tick
-from marketdata.activity import LogActivity
-from marketdata.depth import FeedError
-from marketdata.fix.market import Market
-from marketdata.fix.subscriptions import Subscriber, Subscriptions
-from marketdata.gap_filler import GapFiller
-from marketdata.indices import next_levels
-from marketdata.nodes import Nodes
-from marketdata.receiver import FeedReceiver
-from marketdata.settings import LineSettings
-from oms.queries.instrument_names import InstrumentNames
-from protocols.fix_application import Peer
-from protocols.itch50 import ItchError
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.ticks import next_tick
+from replicated_exchange.marketdata.activity import LogActivity
+from replicated_exchange.marketdata.depth import FeedError
+from replicated_exchange.marketdata.fix.market import Market
+from replicated_exchange.marketdata.fix.subscriptions import Subscriber, Subscriptions
+from replicated_exchange.marketdata.gap_filler import GapFiller
+from replicated_exchange.marketdata.indices import next_levels
+from replicated_exchange.marketdata.nodes import Nodes
+from replicated_exchange.marketdata.receiver import FeedReceiver
+from replicated_exchange.marketdata.settings import LineSettings
+from replicated_exchange.oms.queries.instrument_names import InstrumentNames
+from replicated_exchange.protocols.fix_application import Peer
+from replicated_exchange.protocols.itch50 import ItchError
 
 POLL_S: Final = 0.25
 """Interval of the queries for the revision, and on silent lines for the position."""

@@ -12,15 +12,23 @@ from contextlib import contextmanager
 from operator import mul
 from typing import Final, NamedTuple
 
-from marketdata.depth import InstrumentBook, MarketDepth
-from marketdata.instrument_details import PAGE_INSTRUMENTS, Details, DetailsPage
-from marketdata.trades import MATCH_NUMBER, PRICE, SHARES, TIME, PackedTrades, packed, unpacked
-from oms.events import TradingState
-from oms.queries.indices import IndexFacts
-from oms.state.trading_state import DayStatistics
-from protocols import itch50
-from protocols import itch50_messages as m
-from protocols.itch50_messages import EventCode, TradingStateCode
+from replicated_exchange.marketdata.depth import InstrumentBook, MarketDepth
+from replicated_exchange.marketdata.instrument_details import PAGE_INSTRUMENTS, Details, DetailsPage
+from replicated_exchange.marketdata.trades import (
+    MATCH_NUMBER,
+    PRICE,
+    SHARES,
+    TIME,
+    PackedTrades,
+    packed,
+    unpacked,
+)
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.queries.indices import IndexFacts
+from replicated_exchange.oms.state.trading_state import DayStatistics
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols import itch50_messages as m
+from replicated_exchange.protocols.itch50_messages import EventCode, TradingStateCode
 
 _TRADES: Final = frozenset(b"ECPQ")
 _RARE: Final = frozenset(b"SRHIQB")

@@ -11,12 +11,12 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple, TypeAlias
 
-from marketdata.fix.market import Instrument, Print
-from oms.price import format_price
-from protocols.fix import UtcTimestampCache
-from protocols.fix_dictionary import FIX42
-from protocols.fix_validation import FixDictionary
-from protocols.itch50 import dated
+from replicated_exchange.marketdata.fix.market import Instrument, Print
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.protocols.fix import UtcTimestampCache
+from replicated_exchange.protocols.fix_dictionary import FIX42
+from replicated_exchange.protocols.fix_validation import FixDictionary
+from replicated_exchange.protocols.itch50 import dated
 
 FULL: Final = "W"
 INCREMENTAL: Final = "X"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from marketdata.fix.refreshes import ENTRY_TYPES, Terms
-from protocols.fix import FixMessage
-from protocols.fix_application import Peer
+from replicated_exchange.marketdata.fix.refreshes import ENTRY_TYPES, Terms
+from replicated_exchange.protocols.fix import FixMessage
+from replicated_exchange.protocols.fix_application import Peer
 
 MARKET_DATA: Final = "V"
 STATUS: Final = "e"

@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from marketdata.fix.market import Instrument
-from oms.events import TradingState
-from oms.price import format_price
-from oms.queries.instrument_names import security_desc
-from protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
-from protocols.fix_validation import FixDictionary
+from replicated_exchange.marketdata.fix.market import Instrument
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.queries.instrument_names import security_desc
+from replicated_exchange.protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
+from replicated_exchange.protocols.fix_validation import FixDictionary
 
 SYMBOLS_PER_LIST: Final = 50
 _NOT_AVAILABLE: Final = 18

@@ -15,11 +15,18 @@ from dataclasses import dataclass, field
 from itertools import chain, count
 from typing import Final
 
-from cluster.server import bugs
-from marketdata.fix import requests, securities
-from marketdata.fix.market import Instrument, Market, Print
-from marketdata.fix.refreshes import FULL, INDEX, PRINTS_PER_MESSAGE, Terms, Topic, View
-from marketdata.fix.requests import (
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.marketdata.fix import requests, securities
+from replicated_exchange.marketdata.fix.market import Instrument, Market, Print
+from replicated_exchange.marketdata.fix.refreshes import (
+    FULL,
+    INDEX,
+    PRINTS_PER_MESSAGE,
+    Terms,
+    Topic,
+    View,
+)
+from replicated_exchange.marketdata.fix.requests import (
     DEFINITION,
     ID_TAGS,
     LIST,
@@ -28,12 +35,16 @@ from marketdata.fix.requests import (
     STATUS,
     Refusal,
 )
-from oms.events import TradingState
-from oms.queries.trading_session import TRADING_SESSION, session_status, unknown_session
-from protocols.fix import FixMessage, format_utc_timestamp
-from protocols.fix_application import Peer
-from protocols.fix_dictionary import FIX50SP2
-from protocols.fix_validation import printable
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.queries.trading_session import (
+    TRADING_SESSION,
+    session_status,
+    unknown_session,
+)
+from replicated_exchange.protocols.fix import FixMessage, format_utc_timestamp
+from replicated_exchange.protocols.fix_application import Peer
+from replicated_exchange.protocols.fix_dictionary import FIX50SP2
+from replicated_exchange.protocols.fix_validation import printable
 
 MAX_SUBSCRIPTIONS: Final = 100_000
 """Of one session, counted for each request and instrument."""

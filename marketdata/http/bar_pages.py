@@ -10,24 +10,30 @@ from collections.abc import Callable, Collection
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from cluster.server.http_library import web
-from marketdata.candles.aggregation import DAY_S
-from marketdata.candles.bars import SIZES, BarRequest, BarSize, Position, read_bars
-from marketdata.candles.store import CandleStore
-from marketdata.depth import InstrumentBook
-from marketdata.http.quotes import (
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.marketdata.candles.aggregation import DAY_S
+from replicated_exchange.marketdata.candles.bars import (
+    SIZES,
+    BarRequest,
+    BarSize,
+    Position,
+    read_bars,
+)
+from replicated_exchange.marketdata.candles.store import CandleStore
+from replicated_exchange.marketdata.depth import InstrumentBook
+from replicated_exchange.marketdata.http.quotes import (
     MAX_SYMBOLS,
     candle_as_json,
     positive,
     second_parameter,
     top_of_book,
 )
-from marketdata.live_books import LiveBooks
-from marketdata.trades import Trade
-from oms.local_time import time_text
-from oms.price import format_price
-from oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
-from protocols.itch50 import dated
+from replicated_exchange.marketdata.live_books import LiveBooks
+from replicated_exchange.marketdata.trades import Trade
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
+from replicated_exchange.protocols.itch50 import dated
 
 DEFAULT_BARS: Final = 1_000
 MAX_BARS: Final = 10_000

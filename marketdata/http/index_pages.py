@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster.machine import system
-from cluster.server.http_library import web
-from marketdata.http.quotes import period_of, second_text
-from marketdata.indices import index_as_json, series_of
-from marketdata.live_books import LiveBooks
-from oms.local_time import time_text
-from oms.price import format_price
-from oms.queries.indices import Composition, IndexFacts
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.marketdata.http.quotes import period_of, second_text
+from replicated_exchange.marketdata.indices import index_as_json, series_of
+from replicated_exchange.marketdata.live_books import LiveBooks
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.queries.indices import Composition, IndexFacts
 
 _FRESH_S: Final = 1.0
 _NO_ANSWER: Final = "The nodes do not answer; try again."

@@ -11,14 +11,14 @@ from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from cluster.server.http_library import web
-from marketdata.candles.aggregation import INTERVALS, Candle
-from marketdata.depth import InstrumentBook, MarketDepth, PriceLevel
-from marketdata.live_books import LiveBooks
-from marketdata.settings import DEFAULT_DEPTH, MAX_DEPTH
-from oms.local_time import time_text
-from oms.price import format_price
-from protocols.itch50_messages import TradingStateCode
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.marketdata.candles.aggregation import INTERVALS, Candle
+from replicated_exchange.marketdata.depth import InstrumentBook, MarketDepth, PriceLevel
+from replicated_exchange.marketdata.live_books import LiveBooks
+from replicated_exchange.marketdata.settings import DEFAULT_DEPTH, MAX_DEPTH
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.protocols.itch50_messages import TradingStateCode
 
 DEFAULT_CANDLES: Final = 500
 MAX_CANDLES: Final = 1_000

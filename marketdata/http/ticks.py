@@ -14,12 +14,12 @@ import json
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
-from cluster.gaps import Gap
-from cluster.machine import system
-from cluster.server.failures import report_failure
-from cluster.server.http_library import aiohttp, web
-from cluster.server.known_hosts import is_same_origin
-from cluster.server.websockets import (
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.http_library import aiohttp, web
+from replicated_exchange.cluster.server.known_hosts import is_same_origin
+from replicated_exchange.cluster.server.websockets import (
     INTERVAL_MS,
     INTERVAL_MS_MAX,
     Pacer,
@@ -27,11 +27,11 @@ from cluster.server.websockets import (
     WebSocketReader,
     new_socket,
 )
-from marketdata.depth import PriceLevel
-from marketdata.http.quotes import price_text, top_of_book
-from marketdata.indices import index_as_json
-from marketdata.live_books import LiveBooks
-from oms.price import format_price
+from replicated_exchange.marketdata.depth import PriceLevel
+from replicated_exchange.marketdata.http.quotes import price_text, top_of_book
+from replicated_exchange.marketdata.indices import index_as_json
+from replicated_exchange.marketdata.live_books import LiveBooks
+from replicated_exchange.oms.price import format_price
 
 SWEEP_S: Final = 0.1
 _UPDATES_SHARE: Final = 0.1

@@ -12,28 +12,34 @@ from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
-from cluster import process_metrics
-from cluster.node.metrics import CONTENT_TYPE
-from cluster.server.http_library import web
-from cluster.server.http_server import in_turn
-from cluster.server.reader_share import ReaderShare
-from marketdata.arrivals import ARRIVALS_MAX
-from marketdata.depth import InstrumentBook
-from marketdata.glimpse import GlimpseCounters
-from marketdata.http.bar_pages import BarPages, symbols_of
-from marketdata.http.index_pages import IndexPages
-from marketdata.http.quotes import QuotePages, known_book, levels_as_json, positive, price_text
-from marketdata.http.ticks import TickStream
-from marketdata.live_books import LiveBooks
-from marketdata.nodes import Nodes
-from marketdata.rerequest import ReRequestCounters
-from marketdata.settings import DEFAULT_DEPTH, MAX_DEPTH
-from marketdata.stream import ItchStream
-from marketdata.trades import TradePrint
-from oms.accounts.limits import Status
-from oms.local_time import time_text
-from oms.price import format_price
-from protocols.itch50 import NS_PER_DAY, dated
+from replicated_exchange.cluster import process_metrics
+from replicated_exchange.cluster.node.metrics import CONTENT_TYPE
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.http_server import in_turn
+from replicated_exchange.cluster.server.reader_share import ReaderShare
+from replicated_exchange.marketdata.arrivals import ARRIVALS_MAX
+from replicated_exchange.marketdata.depth import InstrumentBook
+from replicated_exchange.marketdata.glimpse import GlimpseCounters
+from replicated_exchange.marketdata.http.bar_pages import BarPages, symbols_of
+from replicated_exchange.marketdata.http.index_pages import IndexPages
+from replicated_exchange.marketdata.http.quotes import (
+    QuotePages,
+    known_book,
+    levels_as_json,
+    positive,
+    price_text,
+)
+from replicated_exchange.marketdata.http.ticks import TickStream
+from replicated_exchange.marketdata.live_books import LiveBooks
+from replicated_exchange.marketdata.nodes import Nodes
+from replicated_exchange.marketdata.rerequest import ReRequestCounters
+from replicated_exchange.marketdata.settings import DEFAULT_DEPTH, MAX_DEPTH
+from replicated_exchange.marketdata.stream import ItchStream
+from replicated_exchange.marketdata.trades import TradePrint
+from replicated_exchange.oms.accounts.limits import Status
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.protocols.itch50 import NS_PER_DAY, dated
 
 _Page: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
 

@@ -16,16 +16,16 @@ from itertools import groupby, islice
 from pathlib import Path
 from typing import Final
 
-from cluster.machine import system
-from cluster.settings import Address
-from marketdata.depth import MarketDepth
-from marketdata.glimpse import snapshot_messages
-from marketdata.message_store import MessageStore
-from marketdata.publisher import LineSender
-from marketdata.rerequest import ReRequestServer
-from marketdata.settings import LineSettings, ServerSettings
-from protocols import itch50, moldudp64
-from protocols.binaryfile import BinaryFileReader
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.glimpse import snapshot_messages
+from replicated_exchange.marketdata.message_store import MessageStore
+from replicated_exchange.marketdata.publisher import LineSender
+from replicated_exchange.marketdata.rerequest import ReRequestServer
+from replicated_exchange.marketdata.settings import LineSettings, ServerSettings
+from replicated_exchange.protocols import itch50, moldudp64
+from replicated_exchange.protocols.binaryfile import BinaryFileReader
 
 MESSAGES_PER_S_MAX: Final = 100_000
 """Also at full speed. UDP has no flow control, and receivers must keep up."""

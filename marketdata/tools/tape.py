@@ -12,14 +12,14 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from cluster.gaps import Gap
-from cluster.settings import Address
-from marketdata import message_store
-from marketdata.receiver import FeedReceiver
-from marketdata.settings import LineSettings
-from oms.price import format_price
-from protocols import itch50
-from protocols.binaryfile import END, BinaryFileError, BinaryFileReader, frame
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.marketdata import message_store
+from replicated_exchange.marketdata.receiver import FeedReceiver
+from replicated_exchange.marketdata.settings import LineSettings
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols.binaryfile import END, BinaryFileError, BinaryFileReader, frame
 
 READ_BYTES = 1 << 20
 MAX_WAITING = 100_000

@@ -36,12 +36,17 @@ from collections.abc import Callable, Container
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from cluster.gaps import Gap
-from marketdata.tools.validator_book import NumberSet, OrderInBook, StockInBooks, Trades
-from protocols import itch50
-from protocols import itch50_messages as m
-from protocols.itch50 import ItchError
-from protocols.itch50_messages import EventCode, TradingStateCode
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.marketdata.tools.validator_book import (
+    NumberSet,
+    OrderInBook,
+    StockInBooks,
+    Trades,
+)
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols import itch50_messages as m
+from replicated_exchange.protocols.itch50 import ItchError
+from replicated_exchange.protocols.itch50_messages import EventCode, TradingStateCode
 
 MIDNIGHT_STEP_NS = 3_600_000_000_000
 """A time stamp that goes back by more has passed midnight."""

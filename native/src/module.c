@@ -23,7 +23,7 @@ static bool draw_hash_key(void)
 
 static PyModuleDef definition = {
     PyModuleDef_HEAD_INIT,
-    .m_name = "native.core",
+    .m_name = "replicated_exchange.native.core",
     .m_doc = "The compiled core of the exchange. native/core.pyi describes it.",
     .m_size = -1,
     .m_methods =

@@ -10,8 +10,8 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final, NamedTuple
 
-from oms.accounts.cost import share
-from oms.price import decimal_text
+from replicated_exchange.oms.accounts.cost import share
+from replicated_exchange.oms.price import decimal_text
 
 CASH_DECIMALS: Final = 8
 CASH_PER_UNIT: Final = 10_000

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
 
-from oms.events.codes import Liquidity
-from oms.price import HIGHEST_PRICE, decimal_text, format_price
+from replicated_exchange.oms.events.codes import Liquidity
+from replicated_exchange.oms.price import HIGHEST_PRICE, decimal_text, format_price
 
 STANDARD: Final = "standard"
 """The tier of every account that has no other. The other tiers inherit the rates that they omit."""

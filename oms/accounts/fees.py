@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from oms.accounts.fee_rates import Schedule, Tariff
+from replicated_exchange.oms.accounts.fee_rates import Schedule, Tariff
 
 
 @dataclass(slots=True, eq=False)

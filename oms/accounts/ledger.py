@@ -27,12 +27,12 @@ from itertools import islice
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
-from oms.accounts.cost import cost_after, note_change, share
-from oms.accounts.exits import Exits
-from oms.accounts.fee_rates import Tariff
-from oms.accounts.fees import Fees
-from oms.accounts.limit_sums import EVERY_ACCOUNT, DaySums
-from oms.accounts.limits import (
+from replicated_exchange.oms.accounts.cost import cost_after, note_change, share
+from replicated_exchange.oms.accounts.exits import Exits
+from replicated_exchange.oms.accounts.fee_rates import Tariff
+from replicated_exchange.oms.accounts.fees import Fees
+from replicated_exchange.oms.accounts.limit_sums import EVERY_ACCOUNT, DaySums
+from replicated_exchange.oms.accounts.limits import (
     HIGHEST_VALUE,
     AccountType,
     Limits,
@@ -40,11 +40,17 @@ from oms.accounts.limits import (
     limit_after_change,
     lowest,
 )
-from oms.accounts.margin import DEFAULT_RATE_BPS, ONE_RATE, MarginRules, OwnMargin, Rates
-from oms.accounts.margin_calls import Calls
-from oms.accounts.partition_limit_shares import Share
-from oms.accounts.quote_guard import QuoteGuard
-from oms.price import BASIS_POINTS, HIGHEST_PRICE
+from replicated_exchange.oms.accounts.margin import (
+    DEFAULT_RATE_BPS,
+    ONE_RATE,
+    MarginRules,
+    OwnMargin,
+    Rates,
+)
+from replicated_exchange.oms.accounts.margin_calls import Calls
+from replicated_exchange.oms.accounts.partition_limit_shares import Share
+from replicated_exchange.oms.accounts.quote_guard import QuoteGuard
+from replicated_exchange.oms.price import BASIS_POINTS, HIGHEST_PRICE
 
 _CASH: Final = int(AccountType.CASH)
 _HOUSE: Final = int(AccountType.HOUSE)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from oms.accounts.limits import HIGHEST_VALUE, NO_LIMITS, Limits
-from oms.accounts.partition_limit_shares import Share
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, NO_LIMITS, Limits
+from replicated_exchange.oms.accounts.partition_limit_shares import Share
 
 _LEVELS: Final = (50, 75, 90, 100)
 _NEVER: Final = 2**63 - 1

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from typing import Final, NamedTuple
 
-from oms.price import format_amount
+from replicated_exchange.oms.price import format_amount
 
 HIGHEST_VALUE: Final = 2**62
 """An upper bound on all sums of money and shares: events, snapshots and databases carry 63 bits."""

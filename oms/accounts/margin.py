@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from oms.price import BASIS_POINTS, HIGHEST_PRICE, format_amount
+from replicated_exchange.oms.price import BASIS_POINTS, HIGHEST_PRICE, format_amount
 
 HIGHEST_RATE_BPS: Final = 1_000_000
 DEFAULT_RATE_BPS: Final = 2_500

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from oms.accounts.margin_calls import CallReason
-from oms.events import AccountCalled
-from oms.price import format_cents, format_due
-from oms.settlement_dates import date_text
+from replicated_exchange.oms.accounts.margin_calls import CallReason
+from replicated_exchange.oms.events import AccountCalled
+from replicated_exchange.oms.price import format_cents, format_due
+from replicated_exchange.oms.settlement_dates import date_text
 
 
 def call_text(called: AccountCalled) -> str:

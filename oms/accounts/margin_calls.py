@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import NamedTuple
 
-from oms.accounts.name_queue import NameQueue
+from replicated_exchange.oms.accounts.name_queue import NameQueue
 
 
 class CallReason(IntEnum):

@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
-from oms.accounts.limits import stored
+from replicated_exchange.oms.accounts.limits import stored
 
 _PARTS: Final = 10
 

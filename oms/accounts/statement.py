@@ -10,8 +10,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from matching.types import BUY
-from oms.events import (
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.events import (
     AccountBooked,
     BalancesStated,
     BookingReason,

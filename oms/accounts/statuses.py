@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from oms.accounts.limits import Scope, Status
-from oms.accounts.name_queue import NameQueue
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.accounts.name_queue import NameQueue
 
 _SCOPES: Final = tuple(map(int, Scope))
 _SETTERS: Final = (False, True)

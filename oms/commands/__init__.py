@@ -19,9 +19,9 @@ Each subject has a file, and kinds.py has the numbers. This file exports the nam
 
 from typing import TYPE_CHECKING
 
-from oms.exports import export_on_first_use
+from replicated_exchange.oms.exports import export_on_first_use
 
 if TYPE_CHECKING:
-    from oms.commands.all_names import *
+    from replicated_exchange.oms.commands.all_names import *
 else:
     export_on_first_use(globals())

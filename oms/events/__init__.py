@@ -20,9 +20,9 @@ schema.py gives them a form in JSON.
 
 from typing import TYPE_CHECKING
 
-from oms.exports import export_on_first_use
+from replicated_exchange.oms.exports import export_on_first_use
 
 if TYPE_CHECKING:
-    from oms.events.all_names import *
+    from replicated_exchange.oms.events.all_names import *
 else:
     export_on_first_use(globals())

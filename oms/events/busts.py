@@ -7,7 +7,7 @@ from typing import (
     NamedTuple,
 )
 
-from oms.events.order_fields import OrderFields, named_tuple
+from replicated_exchange.oms.events.order_fields import OrderFields, named_tuple
 
 
 @named_tuple

@@ -6,9 +6,9 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
-from oms.events.bookings import AccountBooked
-from oms.events.codes import BookingReason
-from oms.events.kinds import EventKind
+from replicated_exchange.oms.events.bookings import AccountBooked
+from replicated_exchange.oms.events.codes import BookingReason
+from replicated_exchange.oms.events.kinds import EventKind
 
 OF_THE_LEDGER: Final = "clearing=ledger"
 """The `session` of the commands in which the post-trade process states its findings."""

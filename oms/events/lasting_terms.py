@@ -7,11 +7,11 @@ from typing import (
     Final,
 )
 
-from oms.events.busts import ExecutionBusted
-from oms.events.fair_access import OrderDelayed, OrderReleased
-from oms.events.kinds import EventKind
-from oms.events.linked_orders import OrderActivated
-from oms.events.orders import (
+from replicated_exchange.oms.events.busts import ExecutionBusted
+from replicated_exchange.oms.events.fair_access import OrderDelayed, OrderReleased
+from replicated_exchange.oms.events.kinds import EventKind
+from replicated_exchange.oms.events.linked_orders import OrderActivated
+from replicated_exchange.oms.events.orders import (
     OrderAdjusted,
     OrderCanceled,
     OrderExecuted,

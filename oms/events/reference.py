@@ -8,10 +8,16 @@ from collections.abc import Iterator
 from enum import IntEnum
 from typing import Final
 
-from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
-from oms.events import ORDER_FIELDS, codes
-from oms.events.table import EVENT_TYPES, Category, EventType
-from oms.terms import Terms
+from replicated_exchange.matching.types import (
+    OrderType,
+    PegType,
+    SelfTradeAction,
+    Side,
+    TimeInForce,
+)
+from replicated_exchange.oms.events import ORDER_FIELDS, codes
+from replicated_exchange.oms.events.table import EVENT_TYPES, Category, EventType
+from replicated_exchange.oms.terms import Terms
 
 _WIDTH: Final = 100
 _INTRODUCTION: Final = """\

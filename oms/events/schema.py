@@ -6,12 +6,12 @@ import inspect
 from types import UnionType
 from typing import Any, Final, get_args, get_origin, get_type_hints
 
-from oms.attribution import attribution_of
-from oms.events import Event, EventKind
-from oms.events.table import EVENT_TYPES, Category, EventType, decode
-from oms.linked_orders import Link
-from oms.sources import Source, source_of
-from oms.terms import Terms
+from replicated_exchange.oms.attribution import attribution_of
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events.table import EVENT_TYPES, Category, EventType, decode
+from replicated_exchange.oms.linked_orders import Link
+from replicated_exchange.oms.sources import Source, source_of
+from replicated_exchange.oms.terms import Terms
 
 _PLAIN_TYPES: Final[dict[Any, dict[str, Any]]] = {
     int: {"type": "integer"},

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Iterator
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
-from oms import events
-from oms.events import ORDER_FIELDS, Event, EventKind
+from replicated_exchange.oms import events
+from replicated_exchange.oms.events import ORDER_FIELDS, Event, EventKind
 
 
 class Category(StrEnum):

@@ -9,9 +9,9 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final, TypeVar
 
-from matching.stop_orders import trail_distance
-from matching.types import BUY, MARKET, SELL, WAITING, TimeInForce
-from oms.commands import (
+from replicated_exchange.matching.stop_orders import trail_distance
+from replicated_exchange.matching.types import BUY, MARKET, SELL, WAITING, TimeInForce
+from replicated_exchange.oms.commands import (
     WHOLE_POSITION,
     AllocateShares,
     CancelOrderById,
@@ -23,7 +23,7 @@ from oms.commands import (
     EnterOrder,
     QueryAccountOrders,
 )
-from oms.events import (
+from replicated_exchange.oms.events import (
     CancelReason,
     CancelRejectedResponseTo,
     Event,
@@ -31,21 +31,21 @@ from oms.events import (
     OrdStatus,
     RejectReason,
 )
-from oms.handlers.orders import enter_late_order, enter_order, refuse_order
-from oms.handlers.replaces import refusal_of_replace, replace_open_order
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order, SpecialOrder, limit_of, terms_of
-from oms.state.sessions import Session
-from oms.state.work import ORDERS_PER_PAGE
-from oms.terms import Instruction, Terms, change_terms, said_in
-from oms.trading import reports
-from oms.trading.account_checks import refusal_of_session
-from oms.trading.cancels import cancel_open_order
-from oms.trading.risk import Refusal
-from oms.trading.routing import refusal_while_routed
-from oms.trading.special_trading import SpecialTrading
-from oms.trading.terms_checks import trail_too_wide
-from oms.trading.turn_rules import only_reduces
+from replicated_exchange.oms.handlers.orders import enter_late_order, enter_order, refuse_order
+from replicated_exchange.oms.handlers.replaces import refusal_of_replace, replace_open_order
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder, limit_of, terms_of
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.work import ORDERS_PER_PAGE
+from replicated_exchange.oms.terms import Instruction, Terms, change_terms, said_in
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.account_checks import refusal_of_session
+from replicated_exchange.oms.trading.cancels import cancel_open_order
+from replicated_exchange.oms.trading.risk import Refusal
+from replicated_exchange.oms.trading.routing import refusal_while_routed
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.trading.terms_checks import trail_too_wide
+from replicated_exchange.oms.trading.turn_rules import only_reduces
 
 _BY_PERCENT: Final = int(Instruction.TRAIL_PERCENT)
 _NO_NAME: Final = "NONE"

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import Any, Final, TypeVar
 
-from oms.accounts.ledger import AccountState, Ledger, Position, Security
-from oms.accounts.limit_sums import DaySums
-from oms.accounts.limits import (
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position, Security
+from replicated_exchange.oms.accounts.limit_sums import DaySums
+from replicated_exchange.oms.accounts.limits import (
     HIGHEST_VALUE,
     LIMIT_COUNTS,
     NO_LIMITS,
@@ -24,33 +24,37 @@ from oms.accounts.limits import (
     clamped,
     limit_problems,
 )
-from oms.accounts.quote_guard import QuoteGuard, QuoteRules, quote_problems
-from oms.accounts.statuses import Party
-from oms.commands import Command
-from oms.events import BookingReason, Event, EventKind
-from oms.handlers.queries import POSITION_UNITS, charge, in_parts
-from oms.price import format_amount
-from oms.state.exchange_state import ExchangeState
-from oms.state.reference_data import Account
-from oms.state.trading_state import CLOSED_STATES
-from oms.trading import payments
-from oms.trading.account_checks import available_to_buy
-from oms.trading.account_descriptions import describe_account, report_accounts, report_positions
-from oms.trading.bookings import book, book_reversibly
-from oms.trading.holds import is_held_again
-from oms.trading.kill_switch import put_ordered_status
-from oms.trading.limit_day_loss import follow_loss_limit
-from oms.trading.margin_calls import credit_facts
-from oms.trading.margin_checks import need_of
-from oms.trading.margin_restatement import restate_positions
-from oms.trading.payouts import (
+from replicated_exchange.oms.accounts.quote_guard import QuoteGuard, QuoteRules, quote_problems
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import BookingReason, Event, EventKind
+from replicated_exchange.oms.handlers.queries import POSITION_UNITS, charge, in_parts
+from replicated_exchange.oms.price import format_amount
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.reference_data import Account
+from replicated_exchange.oms.state.trading_state import CLOSED_STATES
+from replicated_exchange.oms.trading import payments
+from replicated_exchange.oms.trading.account_checks import available_to_buy
+from replicated_exchange.oms.trading.account_descriptions import (
+    describe_account,
+    report_accounts,
+    report_positions,
+)
+from replicated_exchange.oms.trading.bookings import book, book_reversibly
+from replicated_exchange.oms.trading.holds import is_held_again
+from replicated_exchange.oms.trading.kill_switch import put_ordered_status
+from replicated_exchange.oms.trading.limit_day_loss import follow_loss_limit
+from replicated_exchange.oms.trading.margin_calls import credit_facts
+from replicated_exchange.oms.trading.margin_checks import need_of
+from replicated_exchange.oms.trading.margin_restatement import restate_positions
+from replicated_exchange.oms.trading.payouts import (
     refusal_of_cash_out,
     refusal_of_deliveries,
     refusal_of_shorts,
     refusal_of_type,
 )
-from oms.trading.records import define_accounts
-from oms.trading.risk import price_to_hold
+from replicated_exchange.oms.trading.records import define_accounts
+from replicated_exchange.oms.trading.risk import price_to_hold
 
 POSITIONS_LISTED = 500
 """Most positions in one answer to QueryPositions. An account with more must query by symbol."""

@@ -7,28 +7,37 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
-from matching.types import BUY, SELL, Side
-from oms.accounts.ledger import Ledger, Position
-from oms.accounts.limits import AccountType, Scope, Status
-from oms.accounts.statuses import Party
-from oms.commands import AllocateShares, Command
-from oms.events import Event, EventKind, RejectReason
-from oms.events.clearing import AllocationRefusal as Why
-from oms.handlers.account_orders import with_names
-from oms.handlers.queries import charge
-from oms.price import format_exactly, format_price
-from oms.settlement_dates import date_text, is_date
-from oms.state.clearing import Allocation, Member
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.sessions import Session
-from oms.trading.account_checks import available_to_buy, only_closes, refusal_of_more
-from oms.trading.allocations import Rows, at_average_price, book_allocation, changes
-from oms.trading.dates import current_date
-from oms.trading.margin_checks import refusal_of_margin
-from oms.trading.payments import digest_of, note_problem
-from oms.trading.payouts import are_payouts_blocked
-from oms.trading.settlement_fails import refusal_by_fail
+from replicated_exchange.matching.types import BUY, SELL, Side
+from replicated_exchange.oms.accounts.ledger import Ledger, Position
+from replicated_exchange.oms.accounts.limits import AccountType, Scope, Status
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.commands import AllocateShares, Command
+from replicated_exchange.oms.events import Event, EventKind, RejectReason
+from replicated_exchange.oms.events.clearing import AllocationRefusal as Why
+from replicated_exchange.oms.handlers.account_orders import with_names
+from replicated_exchange.oms.handlers.queries import charge
+from replicated_exchange.oms.price import format_exactly, format_price
+from replicated_exchange.oms.settlement_dates import date_text, is_date
+from replicated_exchange.oms.state.clearing import Allocation, Member
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.trading.account_checks import (
+    available_to_buy,
+    only_closes,
+    refusal_of_more,
+)
+from replicated_exchange.oms.trading.allocations import (
+    Rows,
+    at_average_price,
+    book_allocation,
+    changes,
+)
+from replicated_exchange.oms.trading.dates import current_date
+from replicated_exchange.oms.trading.margin_checks import refusal_of_margin
+from replicated_exchange.oms.trading.payments import digest_of, note_problem
+from replicated_exchange.oms.trading.payouts import are_payouts_blocked
+from replicated_exchange.oms.trading.settlement_fails import refusal_by_fail
 
 MOST_ROWS: Final = 100
 """Most orders, and most accounts, in one allocation."""

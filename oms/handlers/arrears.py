@@ -5,16 +5,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.accounts.limits import HIGHEST_VALUE
-from oms.commands import Command, CommandKind, SellOut
-from oms.events import BookingReason, Event, EventKind
-from oms.events.clearing import OF_THE_LEDGER
-from oms.handlers.accounts import RefusedError, ledger_of, refuse_if
-from oms.handlers.clearing import book_close_out, check_close_out
-from oms.settlement_dates import is_date
-from oms.state.arrears import REFUSALS_KEPT, Debt
-from oms.state.exchange_state import ExchangeState
-from oms.trading.payments import digest_of
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
+from replicated_exchange.oms.commands import Command, CommandKind, SellOut
+from replicated_exchange.oms.events import BookingReason, Event, EventKind
+from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
+from replicated_exchange.oms.handlers.accounts import RefusedError, ledger_of, refuse_if
+from replicated_exchange.oms.handlers.clearing import book_close_out, check_close_out
+from replicated_exchange.oms.settlement_dates import is_date
+from replicated_exchange.oms.state.arrears import REFUSALS_KEPT, Debt
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.payments import digest_of
 
 PURCHASES_KEPT: Final = 1_000
 """Most instruments of one debt."""

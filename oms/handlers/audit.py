@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from oms.commands import Command
-from oms.events import Event
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 
 def start_audit_tree(state: ExchangeState, command: Command) -> list[Event]:

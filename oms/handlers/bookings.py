@@ -7,19 +7,25 @@ the command is proposed.
 
 from __future__ import annotations
 
-from oms.accounts.cost import share
-from oms.accounts.ledger import AccountState
-from oms.commands import Command, TransferAssets
-from oms.events import BookingReason, Event, EventKind
-from oms.handlers.accounts import RefusedError, check_reference, find, ledger_of, refuse_if
-from oms.price import format_amount
-from oms.state import bookings
-from oms.state.bookings import Reversible
-from oms.state.exchange_state import ExchangeState
-from oms.trading.account_descriptions import report_positions
-from oms.trading.bookings import book, book_reversibly, report_booking
-from oms.trading.credit import refusal_of_payout, refusal_of_removal
-from oms.trading.payments import (
+from replicated_exchange.oms.accounts.cost import share
+from replicated_exchange.oms.accounts.ledger import AccountState
+from replicated_exchange.oms.commands import Command, TransferAssets
+from replicated_exchange.oms.events import BookingReason, Event, EventKind
+from replicated_exchange.oms.handlers.accounts import (
+    RefusedError,
+    check_reference,
+    find,
+    ledger_of,
+    refuse_if,
+)
+from replicated_exchange.oms.price import format_amount
+from replicated_exchange.oms.state import bookings
+from replicated_exchange.oms.state.bookings import Reversible
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.account_descriptions import report_positions
+from replicated_exchange.oms.trading.bookings import book, book_reversibly, report_booking
+from replicated_exchange.oms.trading.credit import refusal_of_payout, refusal_of_removal
+from replicated_exchange.oms.trading.payments import (
     lacks_room,
     note_problem,
     reference_in,
@@ -28,7 +34,7 @@ from oms.trading.payments import (
     refusal_by_total,
     remember,
 )
-from oms.trading.payouts import refusal_by_block, refusal_of_cash_out
+from replicated_exchange.oms.trading.payouts import refusal_by_block, refusal_of_cash_out
 
 
 def _check_room(state: ExchangeState, account: AccountState, amount: int) -> None:

@@ -10,26 +10,26 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from matching.types import Side
-from oms.accounts.ledger import Ledger, Position
-from oms.commands import Command, CommandKind, ExecutedSide
-from oms.events import BustRefusal, Event, EventKind, OrderExecuted, OrdStatus
-from oms.price import HIGHEST_PRICE
-from oms.state.exchange_state import ExchangeState
-from oms.state.operator_tasks import Findings
-from oms.state.reference_data import HIGHEST_QUANTITY
-from oms.state.trades import Bust
-from oms.state.trading_state import HIGHEST_VALUE, Listing
-from oms.state.venue_fills import as_forgotten, with_more_executed
-from oms.trading import reports
-from oms.trading.account_descriptions import report_positions
-from oms.trading.allocations import follow_busts
-from oms.trading.bust_day_prices import Counted, DayPrices, count_further
-from oms.trading.bust_past_prices import correct_past_prices
-from oms.trading.bust_reversal import refusal_of_reversal, reverse_trade
-from oms.trading.corporate_action_checks import price_after
-from oms.trading.linked_orders import exits_of
-from oms.trading.special_trading import SpecialTrading
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.accounts.ledger import Ledger, Position
+from replicated_exchange.oms.commands import Command, CommandKind, ExecutedSide
+from replicated_exchange.oms.events import BustRefusal, Event, EventKind, OrderExecuted, OrdStatus
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.operator_tasks import Findings
+from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY
+from replicated_exchange.oms.state.trades import Bust
+from replicated_exchange.oms.state.trading_state import HIGHEST_VALUE, Listing
+from replicated_exchange.oms.state.venue_fills import as_forgotten, with_more_executed
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.account_descriptions import report_positions
+from replicated_exchange.oms.trading.allocations import follow_busts
+from replicated_exchange.oms.trading.bust_day_prices import Counted, DayPrices, count_further
+from replicated_exchange.oms.trading.bust_past_prices import correct_past_prices
+from replicated_exchange.oms.trading.bust_reversal import refusal_of_reversal, reverse_trade
+from replicated_exchange.oms.trading.corporate_action_checks import price_after
+from replicated_exchange.oms.trading.linked_orders import exits_of
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
 
 _EXECUTION_BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
 _BUST_REFUSED: Final = int(EventKind.BUST_REFUSED)

@@ -13,18 +13,25 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Final
 
-from oms.accounts.ledger import AccountState
-from oms.commands import BuyIn, Command, CommandKind, LendShares, NoteClearing, SetClearingRules
-from oms.events import BookingReason, Event, EventKind
-from oms.handlers.accounts import (
+from replicated_exchange.oms.accounts.ledger import AccountState
+from replicated_exchange.oms.commands import (
+    BuyIn,
+    Command,
+    CommandKind,
+    LendShares,
+    NoteClearing,
+    SetClearingRules,
+)
+from replicated_exchange.oms.events import BookingReason, Event, EventKind
+from replicated_exchange.oms.handlers.accounts import (
     HIGHEST_TRANSFER,
     RefusedError,
     find,
     ledger_of,
     refuse_if,
 )
-from oms.price import HIGHEST_AMOUNT, HIGHEST_PRICE, format_amount, format_price
-from oms.settlement_dates import (
+from replicated_exchange.oms.price import HIGHEST_AMOUNT, HIGHEST_PRICE, format_amount, format_price
+from replicated_exchange.oms.settlement_dates import (
     FIRST_DATE,
     HIGHEST_PENALTY_PPM,
     LONGEST_CYCLE,
@@ -32,13 +39,18 @@ from oms.settlement_dates import (
     Calendar,
     date_text,
 )
-from oms.state.clearing import Member, Switches
-from oms.state.exchange_state import ExchangeState
-from oms.trading import settlement_receivables
-from oms.trading.account_descriptions import report_positions
-from oms.trading.bookings import book, book_like_a_trade, book_reversibly
-from oms.trading.dates import current_date, next_run_date, refusal_of_dates, refusal_of_run
-from oms.trading.payments import (
+from replicated_exchange.oms.state.clearing import Member, Switches
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading import settlement_receivables
+from replicated_exchange.oms.trading.account_descriptions import report_positions
+from replicated_exchange.oms.trading.bookings import book, book_like_a_trade, book_reversibly
+from replicated_exchange.oms.trading.dates import (
+    current_date,
+    next_run_date,
+    refusal_of_dates,
+    refusal_of_run,
+)
+from replicated_exchange.oms.trading.payments import (
     digest_of,
     lacks_room,
     note_problem,
@@ -47,9 +59,9 @@ from oms.trading.payments import (
     refusal_by_total,
     remember_correction,
 )
-from oms.trading.payouts import refusal_by_block, refusal_of_deliveries
-from oms.trading.settlement_cash import note_loan
-from oms.trading.settlement_fails import note_buy_in
+from replicated_exchange.oms.trading.payouts import refusal_by_block, refusal_of_deliveries
+from replicated_exchange.oms.trading.settlement_cash import note_loan
+from replicated_exchange.oms.trading.settlement_fails import note_buy_in
 
 ROWS_TOGETHER: Final = 1_000
 """Most cycles, rates or accounts in one command."""

@@ -4,18 +4,22 @@ from __future__ import annotations
 
 from math import gcd
 
-from oms.accounts.cost import share
-from oms.accounts.ledger import Security
-from oms.accounts.limits import HIGHEST_VALUE
-from oms.commands import Command
-from oms.events import CancelReason, Event, EventKind
-from oms.handlers.accounts import RefusedError, no_such
-from oms.price import HIGHEST_PRICE
-from oms.state.exchange_state import ExchangeState
-from oms.state.trading_state import CLOSED_STATES
-from oms.trading.cancels import cancel_for_everybody
-from oms.trading.corporate_action_checks import MOST_SHARES, problem_of_state
-from oms.trading.corporate_action_prices import change_prices, end_instrument, without_result
+from replicated_exchange.oms.accounts.cost import share
+from replicated_exchange.oms.accounts.ledger import Security
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import CancelReason, Event, EventKind
+from replicated_exchange.oms.handlers.accounts import RefusedError, no_such
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.trading_state import CLOSED_STATES
+from replicated_exchange.oms.trading.cancels import cancel_for_everybody
+from replicated_exchange.oms.trading.corporate_action_checks import MOST_SHARES, problem_of_state
+from replicated_exchange.oms.trading.corporate_action_prices import (
+    change_prices,
+    end_instrument,
+    without_result,
+)
 
 
 def split_shares(state: ExchangeState, command: Command) -> list[Event]:

@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
-from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT
-from oms.accounts.cost import cost_after, share
-from oms.accounts.ledger import Ledger
-from oms.accounts.limits import HIGHEST_VALUE, AccountType
-from oms.commands import Command
-from oms.events import BookingReason, Event, EventKind
-from oms.handlers.accounts import NOT_COUNTED, RefusedError, find, refuse_if
-from oms.price import format_amount, format_due
-from oms.state.exchange_state import ExchangeState
-from oms.trading.account_checks import available_cash
-from oms.trading.account_descriptions import report_positions
-from oms.trading.bookings import book
-from oms.trading.corporate_action_rights import assign
-from oms.trading.credit import settled_part
-from oms.trading.payments import refusal_by_bounds
-from oms.trading.settlement_pending import refusal_of_cash, refusal_of_shares, unsettled_cash
-from oms.trading.settlement_receivables import follows_ledger
+from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_PER_UNIT
+from replicated_exchange.oms.accounts.cost import cost_after, share
+from replicated_exchange.oms.accounts.ledger import Ledger
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, AccountType
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import BookingReason, Event, EventKind
+from replicated_exchange.oms.handlers.accounts import NOT_COUNTED, RefusedError, find, refuse_if
+from replicated_exchange.oms.price import format_amount, format_due
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.account_checks import available_cash
+from replicated_exchange.oms.trading.account_descriptions import report_positions
+from replicated_exchange.oms.trading.bookings import book
+from replicated_exchange.oms.trading.corporate_action_rights import assign
+from replicated_exchange.oms.trading.credit import settled_part
+from replicated_exchange.oms.trading.payments import refusal_by_bounds
+from replicated_exchange.oms.trading.settlement_pending import (
+    refusal_of_cash,
+    refusal_of_shares,
+    unsettled_cash,
+)
+from replicated_exchange.oms.trading.settlement_receivables import follows_ledger
 
 
 def check_exercise(state: ExchangeState, command: Command) -> tuple[Ledger, str, int, int]:

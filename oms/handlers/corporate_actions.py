@@ -6,7 +6,7 @@ from __future__ import annotations
 from functools import partial
 from math import gcd
 
-from oms.accounts.corporate_action_entitlements import (
+from replicated_exchange.oms.accounts.corporate_action_entitlements import (
     CASH_PER_UNIT,
     ActionKind,
     ActionPrices,
@@ -14,20 +14,20 @@ from oms.accounts.corporate_action_entitlements import (
     exact_payout,
     payout,
 )
-from oms.accounts.limits import clamped
-from oms.commands import Command, CommandKind
-from oms.events import CancelReason, Event, EventKind
-from oms.handlers import corporate_action_old_rules
-from oms.handlers.accounts import RefusedError, find
-from oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
-from oms.state.corporate_actions import AppliedAction, Rights
-from oms.state.exchange_state import ExchangeState
-from oms.state.operator_tasks import Findings
-from oms.state.reference_data import instrument_problems
-from oms.state.trading_state import Listing
-from oms.trading import reports
-from oms.trading.cancels import cancel_for_everybody
-from oms.trading.corporate_action_checks import (
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import CancelReason, Event, EventKind
+from replicated_exchange.oms.handlers import corporate_action_old_rules
+from replicated_exchange.oms.handlers.accounts import RefusedError, find
+from replicated_exchange.oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
+from replicated_exchange.oms.state.corporate_actions import AppliedAction, Rights
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.operator_tasks import Findings
+from replicated_exchange.oms.state.reference_data import instrument_problems
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.cancels import cancel_for_everybody
+from replicated_exchange.oms.trading.corporate_action_checks import (
     doubts_about,
     no_holders,
     price_after,
@@ -35,10 +35,10 @@ from oms.trading.corporate_action_checks import (
     problem_of_state,
     problem_of_terms,
 )
-from oms.trading.corporate_action_prices import change_prices
-from oms.trading.corporate_action_survey import Holders, count_holders
-from oms.trading.corporate_action_sweep import apply_to_accounts
-from oms.trading.indices import follow_action
+from replicated_exchange.oms.trading.corporate_action_prices import change_prices
+from replicated_exchange.oms.trading.corporate_action_survey import Holders, count_holders
+from replicated_exchange.oms.trading.corporate_action_sweep import apply_to_accounts
+from replicated_exchange.oms.trading.indices import follow_action
 
 
 def terms_in(command: Command) -> tuple[ActionTerms, bool]:

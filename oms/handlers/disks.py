@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from oms.commands import Command
-from oms.events import Event, EventKind
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 
 def set_short_disks(state: ExchangeState, command: Command) -> list[Event]:

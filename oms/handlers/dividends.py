@@ -8,35 +8,39 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from oms.accounts.corporate_action_entitlements import (
+from replicated_exchange.oms.accounts.corporate_action_entitlements import (
     CASH_PER_UNIT,
     ActionKind,
     ActionPrices,
     ActionTerms,
     payout,
 )
-from oms.accounts.limits import clamped, stored
-from oms.commands import Command, CorrectDividend
-from oms.events import Event, EventKind
-from oms.handlers.accounts import RefusedError, ledger_of, refuse_if
-from oms.price import format_price
-from oms.settlement_dates import date_text
-from oms.state.corporate_action_adjustments import AdjustmentKind
-from oms.state.corporate_actions import AppliedAction
-from oms.state.dividends import Dividend
-from oms.state.ex_dividend import ExDividend
-from oms.state.exchange_state import ExchangeState
-from oms.state.operator_tasks import Findings
-from oms.state.work import JobKind
-from oms.trading.corporate_action_checks import TOO_MUCH_FOR_A_HOLDER, price_after, problem_of_state
-from oms.trading.corporate_action_prices import change_prices
-from oms.trading.corporate_action_sweep import change_securities
-from oms.trading.dates import current_date, refusal_of_dates
-from oms.trading.dividend_orders import adjust_orders
-from oms.trading.dividends import difference_for, doubts_about_dates
-from oms.trading.indices import follow_action
-from oms.trading.payments import refusal_by_balance, refusal_by_bounds
-from oms.trading.work import begin_job
+from replicated_exchange.oms.accounts.limits import clamped, stored
+from replicated_exchange.oms.commands import Command, CorrectDividend
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.handlers.accounts import RefusedError, ledger_of, refuse_if
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.oms.state.corporate_action_adjustments import AdjustmentKind
+from replicated_exchange.oms.state.corporate_actions import AppliedAction
+from replicated_exchange.oms.state.dividends import Dividend
+from replicated_exchange.oms.state.ex_dividend import ExDividend
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.operator_tasks import Findings
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading.corporate_action_checks import (
+    TOO_MUCH_FOR_A_HOLDER,
+    price_after,
+    problem_of_state,
+)
+from replicated_exchange.oms.trading.corporate_action_prices import change_prices
+from replicated_exchange.oms.trading.corporate_action_sweep import change_securities
+from replicated_exchange.oms.trading.dates import current_date, refusal_of_dates
+from replicated_exchange.oms.trading.dividend_orders import adjust_orders
+from replicated_exchange.oms.trading.dividends import difference_for, doubts_about_dates
+from replicated_exchange.oms.trading.indices import follow_action
+from replicated_exchange.oms.trading.payments import refusal_by_balance, refusal_by_bounds
+from replicated_exchange.oms.trading.work import begin_job
 
 _ACCOUNT_UNITS: Final = 2
 

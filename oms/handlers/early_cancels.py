@@ -11,15 +11,15 @@ from __future__ import annotations
 
 from typing import Any
 
-from matching.types import SALES, SELL
-from oms.commands import CHANNEL_BITS, HIGHEST_CHANNEL, Command, CommandKind
-from oms.events import CancelReason, Event
-from oms.handlers.orders import refusal_of_choice
-from oms.handlers.targets import by_id, by_name, by_number
-from oms.state.cancels import SIDES_OF
-from oms.state.exchange_state import ExchangeState
-from oms.state.sessions import Session
-from oms.trading.cancels import refusal_of_one_more, start_cancel
+from replicated_exchange.matching.types import SALES, SELL
+from replicated_exchange.oms.commands import CHANNEL_BITS, HIGHEST_CHANNEL, Command, CommandKind
+from replicated_exchange.oms.events import CancelReason, Event
+from replicated_exchange.oms.handlers.orders import refusal_of_choice
+from replicated_exchange.oms.handlers.targets import by_id, by_name, by_number
+from replicated_exchange.oms.state.cancels import SIDES_OF
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.trading.cancels import refusal_of_one_more, start_cancel
 
 
 def cancels_by_name(state: ExchangeState, session: Session, command: Command) -> bool:

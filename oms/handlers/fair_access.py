@@ -13,16 +13,16 @@ from contextlib import nullcontext
 from itertools import takewhile, zip_longest
 from typing import Final, TypeAlias
 
-from oms.commands import Command
-from oms.events import Event
-from oms.state.exchange_state import ExchangeState
-from oms.state.fair_access import Access, Ticket, line_of
-from oms.state.order_state import is_liquidation
-from oms.state.trading_state import Listing
-from oms.trading.kill_switch import watch_limits
-from oms.trading.mark_quotes import without_confirmation
-from oms.trading.special_trading import SpecialTrading
-from oms.trading.work import spend
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.fair_access import Access, Ticket, line_of
+from replicated_exchange.oms.state.order_state import is_liquidation
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.trading.kill_switch import watch_limits
+from replicated_exchange.oms.trading.mark_quotes import without_confirmation
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.trading.work import spend
 
 EVENTS_TOGETHER = 600
 """A ReleaseOrders gives no further turn after so many events. The next entry continues."""

@@ -11,19 +11,33 @@ from __future__ import annotations
 from itertools import count
 from typing import Final
 
-from matching.types import BUY, OrderType, TimeInForce, is_better, is_within, opposite_side
-from oms.commands import Command, CommandKind, EnterOrder
-from oms.events import CancelReason, Event, EventKind, OrderExecuted, OrderRejected, RejectReason
-from oms.faults import COUNTERPARTY_SESSION
-from oms.handlers.accounts import RefusedError
-from oms.handlers.orders import enter_order
-from oms.price import format_price
-from oms.refusals import worded
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.trading_state import TRADING, Listing
-from oms.trading.cancels import cancel_open_order, start_cancel
-from oms.trading.work import finish_instrument
+from replicated_exchange.matching.types import (
+    BUY,
+    OrderType,
+    TimeInForce,
+    is_better,
+    is_within,
+    opposite_side,
+)
+from replicated_exchange.oms.commands import Command, CommandKind, EnterOrder
+from replicated_exchange.oms.events import (
+    CancelReason,
+    Event,
+    EventKind,
+    OrderExecuted,
+    OrderRejected,
+    RejectReason,
+)
+from replicated_exchange.oms.faults import COUNTERPARTY_SESSION
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.handlers.orders import enter_order
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.refusals import worded
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.trading_state import TRADING, Listing
+from replicated_exchange.oms.trading.cancels import cancel_open_order, start_cancel
+from replicated_exchange.oms.trading.work import finish_instrument
 
 _PARTY: Final = COUNTERPARTY_SESSION.session
 _NEVER_REST: Final = (OrderType.MARKET, OrderType.MARKET_TO_LIMIT)

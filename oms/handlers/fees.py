@@ -4,14 +4,20 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.accounts.fee_rates import ACCOUNTS_TOGETHER, MOST_TIERS, STANDARD, Schedule, row_problem
-from oms.accounts.fees import Fees
-from oms.accounts.limits import clamped
-from oms.commands import Command
-from oms.events import Event, EventKind
-from oms.handlers.accounts import NOT_COUNTED, RefusedError, find
-from oms.state.exchange_state import ExchangeState
-from oms.trading.fee_changes import changes_of, put_in_force
+from replicated_exchange.oms.accounts.fee_rates import (
+    ACCOUNTS_TOGETHER,
+    MOST_TIERS,
+    STANDARD,
+    Schedule,
+    row_problem,
+)
+from replicated_exchange.oms.accounts.fees import Fees
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.handlers.accounts import NOT_COUNTED, RefusedError, find
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.fee_changes import changes_of, put_in_force
 
 _MOST_RATES: Final = MOST_TIERS * 18
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from oms.accounts.limits import (
+from replicated_exchange.oms.accounts.limits import (
     NO_LIMITS,
     Limits,
     Scope,
@@ -19,23 +19,28 @@ from oms.accounts.limits import (
     limit_text,
     loosened,
 )
-from oms.accounts.statuses import Party
-from oms.commands import ChangeFirmLimits, Command, CommandKind, UseKillSwitch
-from oms.events import Event, EventKind, StatusSet
-from oms.events.firms import FirmRefusal
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.handlers.accounts import RefusedError, checked_party, refusal_of_limits, set_limits
-from oms.state.exchange_state import ExchangeState
-from oms.state.fair_access import LOCK_S
-from oms.state.firm_actions import REASON_LENGTH_MAX, FirmAction
-from oms.trading.fair_access_commitments import lock_halt
-from oms.trading.kill_switch import (
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.commands import ChangeFirmLimits, Command, CommandKind, UseKillSwitch
+from replicated_exchange.oms.events import Event, EventKind, StatusSet
+from replicated_exchange.oms.events.firms import FirmRefusal
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.handlers.accounts import (
+    RefusedError,
+    checked_party,
+    refusal_of_limits,
+    set_limits,
+)
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.fair_access import LOCK_S
+from replicated_exchange.oms.state.firm_actions import REASON_LENGTH_MAX, FirmAction
+from replicated_exchange.oms.trading.fair_access_commitments import lock_halt
+from replicated_exchange.oms.trading.kill_switch import (
     put_ordered_status,
     sessions_of,
     status_for_members,
     watch_limits,
 )
-from oms.trading.limit_change_effects import breach_in
+from replicated_exchange.oms.trading.limit_change_effects import breach_in
 
 _ANSWERED: Final = int(EventKind.FIRM_REQUEST_ANSWERED)
 _FIRM: Final = int(Setter.FIRM)

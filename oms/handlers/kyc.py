@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from oms.accounts.limits import Scope, Status
-from oms.accounts.statuses import Party
-from oms.commands import Command, ReportKyc
-from oms.events import Event, EventKind
-from oms.events.kyc import (
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.commands import Command, ReportKyc
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events.kyc import (
     ADVERSE_STATES,
     CLOCK_TOLERANCE_S,
     LONGEST_ACCOUNT,
@@ -20,14 +20,18 @@ from oms.events.kyc import (
     KycRefusal,
     KycState,
 )
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.handlers.accounts import RefusedError, find
-from oms.refusals import refusal_event
-from oms.state.exchange_state import ExchangeState
-from oms.state.kyc import ENDED_STATES, FINAL_STATES, KycRecord
-from oms.state.kyc_findings import KycFinding
-from oms.trading.cancels import continue_cancels
-from oms.trading.kill_switch import announce_status, sessions_of, withdraw_orders
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.handlers.accounts import RefusedError, find
+from replicated_exchange.oms.refusals import refusal_event
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.kyc import ENDED_STATES, FINAL_STATES, KycRecord
+from replicated_exchange.oms.state.kyc_findings import KycFinding
+from replicated_exchange.oms.trading.cancels import continue_cancels
+from replicated_exchange.oms.trading.kill_switch import (
+    announce_status,
+    sessions_of,
+    withdraw_orders,
+)
 
 DELIVERIES_AT_ONE_TIME_MAX: Final = 16
 REPORTED_STATES: Final = tuple(each for each in KycState if each != KycState.ACCOUNT_CLOSED)

@@ -5,28 +5,28 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from matching.types import LIMIT
-from oms.commands import Command, CommandKind, EnterLinkedOrders, Leg
-from oms.events import CancelReason, Event, OrdStatus, RejectReason
-from oms.events.linked_orders import ListMember, ListOccasion
-from oms.handlers.orders import duplicate_rejected, refusal_of_order, rejected
-from oms.linked_orders import ORDERS_OF, Link, LinkRole, OrderClass
-from oms.price import HIGHEST_PRICE, format_price
-from oms.state.exchange_state import ExchangeState
-from oms.state.linked_orders import OrderList
-from oms.state.order_state import LinkedOrder, Order, SpecialOrder
-from oms.state.sessions import Session
-from oms.state.trading_state import Listing
-from oms.terms import as_terms
-from oms.trading import reports
-from oms.trading.account_checks import (
+from replicated_exchange.matching.types import LIMIT
+from replicated_exchange.oms.commands import Command, CommandKind, EnterLinkedOrders, Leg
+from replicated_exchange.oms.events import CancelReason, Event, OrdStatus, RejectReason
+from replicated_exchange.oms.events.linked_orders import ListMember, ListOccasion
+from replicated_exchange.oms.handlers.orders import duplicate_rejected, refusal_of_order, rejected
+from replicated_exchange.oms.linked_orders import ORDERS_OF, Link, LinkRole, OrderClass
+from replicated_exchange.oms.price import HIGHEST_PRICE, format_price
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.linked_orders import OrderList
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.terms import as_terms
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.account_checks import (
     note_lack_of_entry,
     refusal_of_entry_by_account,
     refusal_of_funds,
     refusal_of_session,
 )
-from oms.trading.cancels import cancel_open_orders
-from oms.trading.linked_orders import (
+from replicated_exchange.oms.trading.cancels import cancel_open_orders
+from replicated_exchange.oms.trading.linked_orders import (
     invalid_link,
     list_reported,
     member_of,
@@ -35,8 +35,8 @@ from oms.trading.linked_orders import (
     refusal_of_oco,
     refusal_of_times,
 )
-from oms.trading.risk import Refusal, price_to_hold
-from oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.trading.risk import Refusal, price_to_hold
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
 
 _ENTRY, _TAKE_PROFIT, _STOP_LOSS = map(int, LinkRole)
 _LEGS: Final = EnterLinkedOrders._fields.index("legs")

@@ -7,12 +7,23 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from oms.commands import Command, LinkUser
-from oms.events import Event
-from oms.handlers.accounts import RefusedError
-from oms.handlers.users import active_user, logged_in_user, put_user, with_logins_ended
-from oms.state.exchange_state import ExchangeState
-from oms.state.users import DIGEST_BYTES, LONGEST_SUBJECT, RATE_CLASS, RECOVERY_CODES, User
+from replicated_exchange.oms.commands import Command, LinkUser
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.handlers.users import (
+    active_user,
+    logged_in_user,
+    put_user,
+    with_logins_ended,
+)
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.users import (
+    DIGEST_BYTES,
+    LONGEST_SUBJECT,
+    RATE_CLASS,
+    RECOVERY_CODES,
+    User,
+)
 
 
 def are_recovery_codes(digests: Sequence[bytes]) -> bool:

@@ -4,14 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from oms.accounts.ledger import AccountState, Security
-from oms.accounts.limits import AccountType
-from oms.accounts.margin import HIGHEST_RATE_BPS, MarginRules, OwnMargin, rule_problems
-from oms.commands import Command
-from oms.events import Event, EventKind
-from oms.handlers.accounts import RefusedError, find, ledger_of
-from oms.state.exchange_state import ExchangeState
-from oms.trading.margin_restatement import restate_positions
+from replicated_exchange.oms.accounts.ledger import AccountState, Security
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.accounts.margin import (
+    HIGHEST_RATE_BPS,
+    MarginRules,
+    OwnMargin,
+    rule_problems,
+)
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.handlers.accounts import RefusedError, find, ledger_of
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.margin_restatement import restate_positions
 
 
 def checked_rules(state: ExchangeState, command: Command) -> MarginRules:

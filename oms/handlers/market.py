@@ -4,28 +4,32 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias
 
-from oms.accounts.limits import Scope, Status
-from oms.accounts.statuses import Party
-from oms.commands import Command
-from oms.events import CancelReason, Event, EventKind, TradingState
-from oms.events.codes import DELISTING_REASON
-from oms.handlers.accounts import RefusedError
-from oms.handlers.routing import end_waits
-from oms.state.exchange_state import ExchangeState
-from oms.state.price_protection_rules import NO_PROTECTION, protection_problems
-from oms.state.reference_data import Account, Instrument, reference_data_problems
-from oms.state.trading_day import TradingDay
-from oms.state.trading_state import AUCTIONS, NO_ENTRY, TRADING, Listing
-from oms.state.work import JobKind
-from oms.trading.auctions import INDICATION_INTERVAL_NS
-from oms.trading.cancels import cancel_for_everybody, expire_in_parts
-from oms.trading.indices import follow_delisting
-from oms.trading.kill_switch import unfreeze, unfreeze_is_due
-from oms.trading.margin_liquidation import liquidate, liquidation_is_due
-from oms.trading.margin_restatement import restate_positions
-from oms.trading.margin_revaluation import revaluation_is_due, revalue
-from oms.trading.mark_quotes import quote_stages, quotes_are_due
-from oms.trading.market_change_stages import (
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, TradingState
+from replicated_exchange.oms.events.codes import DELISTING_REASON
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.handlers.routing import end_waits
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION, protection_problems
+from replicated_exchange.oms.state.reference_data import (
+    Account,
+    Instrument,
+    reference_data_problems,
+)
+from replicated_exchange.oms.state.trading_day import TradingDay
+from replicated_exchange.oms.state.trading_state import AUCTIONS, NO_ENTRY, TRADING, Listing
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading.auctions import INDICATION_INTERVAL_NS
+from replicated_exchange.oms.trading.cancels import cancel_for_everybody, expire_in_parts
+from replicated_exchange.oms.trading.indices import follow_delisting
+from replicated_exchange.oms.trading.kill_switch import unfreeze, unfreeze_is_due
+from replicated_exchange.oms.trading.margin_liquidation import liquidate, liquidation_is_due
+from replicated_exchange.oms.trading.margin_restatement import restate_positions
+from replicated_exchange.oms.trading.margin_revaluation import revaluation_is_due, revalue
+from replicated_exchange.oms.trading.mark_quotes import quote_stages, quotes_are_due
+from replicated_exchange.oms.trading.market_change_stages import (
     StageKind,
     StageRun,
     Stages,
@@ -35,13 +39,13 @@ from oms.trading.market_change_stages import (
     stage_of,
     submit,
 )
-from oms.trading.market_changes import day_end, put
-from oms.trading.partition_cash import repeat_requests, requests_are_due
-from oms.trading.partition_margin import round_is_due, round_stages
-from oms.trading.partition_summaries import SUMMARY, summary_is_due
-from oms.trading.price_protection import WATCH, protection_stages, watch_is_due
-from oms.trading.start_of_day import first_day
-from oms.version import CURRENT_RULES, Rules
+from replicated_exchange.oms.trading.market_changes import day_end, put
+from replicated_exchange.oms.trading.partition_cash import repeat_requests, requests_are_due
+from replicated_exchange.oms.trading.partition_margin import round_is_due, round_stages
+from replicated_exchange.oms.trading.partition_summaries import SUMMARY, summary_is_due
+from replicated_exchange.oms.trading.price_protection import WATCH, protection_stages, watch_is_due
+from replicated_exchange.oms.trading.start_of_day import first_day
+from replicated_exchange.oms.version import CURRENT_RULES, Rules
 
 WAITING_STAGES_MAX: Final = 200
 """Most stages of operators that wait for an earlier change of the market."""

@@ -4,23 +4,32 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.accounts.limit_sums import DAY_LOSS, EVERY_ACCOUNT, DaySums
-from oms.accounts.limits import NO_LIMITS, Scope, Setter, Status, limit_text
-from oms.accounts.statuses import Party
-from oms.commands import Command, CommandKind
-from oms.events import Event, EventKind
-from oms.events.codes import ChangeEnding
-from oms.events.users import UserRole
-from oms.handlers.accounts import RefusedError, find, refusal_by_orders, set_limits
-from oms.handlers.users import firm_in, revoke_user
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import SpecialOrder
-from oms.state.sessions import Session
-from oms.state.users import web_session
-from oms.trading.cancels import continue_cancels
-from oms.trading.kill_switch import announce_status, raise_status, withdraw_orders
-from oms.trading.records import define_accounts
-from oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.accounts.limit_sums import DAY_LOSS, EVERY_ACCOUNT, DaySums
+from replicated_exchange.oms.accounts.limits import NO_LIMITS, Scope, Setter, Status, limit_text
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events.codes import ChangeEnding
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.handlers.accounts import (
+    RefusedError,
+    find,
+    refusal_by_orders,
+    set_limits,
+)
+from replicated_exchange.oms.handlers.users import firm_in, revoke_user
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import SpecialOrder
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.trading.cancels import continue_cancels
+from replicated_exchange.oms.trading.kill_switch import (
+    announce_status,
+    raise_status,
+    withdraw_orders,
+)
+from replicated_exchange.oms.trading.records import define_accounts
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
 
 _LONGEST_FIRM: Final = 12
 

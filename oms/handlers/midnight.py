@@ -12,20 +12,30 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.calendar import ZoneChange
-from oms.commands import Command, CommandKind, Settle
-from oms.events import Event, EventKind
-from oms.handlers.accounts import RefusedError
-from oms.handlers.clearing import settle
-from oms.state.exchange_state import ExchangeState
-from oms.state.work import JobKind
-from oms.trading.dates import due_run, trading_date
-from oms.trading.end_of_day import close_books_at_midnight, close_instruments, is_closing_books
-from oms.trading.market_change_stages import StageKind, StageRun, Stages, stage, stage_of
-from oms.trading.market_changes import open_market_hours
-from oms.trading.price_protection import end_halts_of_the_day
-from oms.trading.start_of_day import begin_books
-from oms.trading.work import begin_job, take_turn
+from replicated_exchange.oms.calendar import ZoneChange
+from replicated_exchange.oms.commands import Command, CommandKind, Settle
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.handlers.clearing import settle
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading.dates import due_run, trading_date
+from replicated_exchange.oms.trading.end_of_day import (
+    close_books_at_midnight,
+    close_instruments,
+    is_closing_books,
+)
+from replicated_exchange.oms.trading.market_change_stages import (
+    StageKind,
+    StageRun,
+    Stages,
+    stage,
+    stage_of,
+)
+from replicated_exchange.oms.trading.market_changes import open_market_hours
+from replicated_exchange.oms.trading.price_protection import end_halts_of_the_day
+from replicated_exchange.oms.trading.start_of_day import begin_books
+from replicated_exchange.oms.trading.work import begin_job, take_turn
 
 CHANGES_MAX: Final = 100
 """Most zones that an exchange has in its life. Each TradeDateStarted lists them."""

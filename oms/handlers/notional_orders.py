@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.types import opposite_side
-from oms.accounts.limits import clamped
-from oms.commands import Command, CommandKind, EnterNotionalOrder, EnterOrder
-from oms.events import Event, RejectReason
-from oms.handlers.account_orders import with_names
-from oms.handlers.orders import enter_late_order, enter_order, refuse_order
-from oms.handlers.queries import charge, units_of_depth
-from oms.state.exchange_state import ExchangeState
-from oms.state.trading_state import TRADING, Listing
-from oms.terms import as_terms
+from replicated_exchange.matching.types import opposite_side
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.commands import Command, CommandKind, EnterNotionalOrder, EnterOrder
+from replicated_exchange.oms.events import Event, RejectReason
+from replicated_exchange.oms.handlers.account_orders import with_names
+from replicated_exchange.oms.handlers.orders import enter_late_order, enter_order, refuse_order
+from replicated_exchange.oms.handlers.queries import charge, units_of_depth
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.trading_state import TRADING, Listing
+from replicated_exchange.oms.terms import as_terms
 
 LEVELS_COUNTED: Final = 50
 

@@ -16,8 +16,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from matching.types import DAY, SALES, SELL, TimeInForce
-from oms.commands import (
+from replicated_exchange.matching.types import DAY, SALES, SELL, TimeInForce
+from replicated_exchange.oms.commands import (
     ALL_GROUPS,
     CHANNEL_BITS,
     HIGHEST_CHANNEL,
@@ -25,23 +25,31 @@ from oms.commands import (
     CommandKind,
     EnterNumberedOrder,
 )
-from oms.events import CancelReason, Event, EventKind, RejectReason
-from oms.handlers.orders import match_new_order, refusal_of_choice, refusal_of_entry
-from oms.state.cancels import SIDES_OF
-from oms.state.exchange_state import ExchangeState
-from oms.state.names import NAMES_NO_ORDER, number_name
-from oms.state.order_state import Order, SpecialOrder, make_special
-from oms.state.sessions import Session
-from oms.terms import Terms, as_terms
-from oms.trading import reports
-from oms.trading.account_checks import (
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, RejectReason
+from replicated_exchange.oms.handlers.orders import (
+    match_new_order,
+    refusal_of_choice,
+    refusal_of_entry,
+)
+from replicated_exchange.oms.state.cancels import SIDES_OF
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.names import NAMES_NO_ORDER, number_name
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder, make_special
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.terms import Terms, as_terms
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.account_checks import (
     refusal_of_entry_by_account,
     refusal_of_mark,
     refusal_of_session,
 )
-from oms.trading.cancels import cancel_open_order, refusal_of_one_more, start_cancel
-from oms.trading.risk import Refusal, is_plain_order, is_special_kind
-from oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.trading.cancels import (
+    cancel_open_order,
+    refusal_of_one_more,
+    start_cancel,
+)
+from replicated_exchange.oms.trading.risk import Refusal, is_plain_order, is_special_kind
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
 
 HIGHEST_GROUP_ID: Final = 2**16 - 1
 _ENTER_FIELDS: Final = len(EnterNumberedOrder._fields)

@@ -9,10 +9,23 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.types import DAY, FOR_AUCTIONS, LIMIT, MARKET, PEGGED, STOPS, TimeInForce
-from oms.commands import CHANNEL_BITS, HIGHEST_CHANNEL, Command, ReplaceNumberedOrder
-from oms.events import CancelReason, Event, RejectReason
-from oms.handlers.numbered_orders import (
+from replicated_exchange.matching.types import (
+    DAY,
+    FOR_AUCTIONS,
+    LIMIT,
+    MARKET,
+    PEGGED,
+    STOPS,
+    TimeInForce,
+)
+from replicated_exchange.oms.commands import (
+    CHANNEL_BITS,
+    HIGHEST_CHANNEL,
+    Command,
+    ReplaceNumberedOrder,
+)
+from replicated_exchange.oms.events import CancelReason, Event, RejectReason
+from replicated_exchange.oms.handlers.numbered_orders import (
     GOOD_TILL_TIME,
     POST_ONLY,
     USER,
@@ -24,17 +37,21 @@ from oms.handlers.numbered_orders import (
     with_end_of_life,
     would_trade_as_post_only,
 )
-from oms.handlers.replaces import refusal_of_replace, replace_open_order, terms_that_change
-from oms.state.exchange_state import ExchangeState
-from oms.state.names import NAMES_NO_ORDER, number_name
-from oms.state.order_state import Order, SpecialOrder, terms_of
-from oms.terms import KEPT, Change, Instruction, Terms, change_terms, said_in
-from oms.trading.account_checks import refusal_of_session
-from oms.trading.cancels import cancel_open_order
-from oms.trading.risk import is_special_kind
-from oms.trading.routing import refusal_while_routed
-from oms.trading.special_trading import OrderKind
-from oms.trading.turn_rules import only_reduces
+from replicated_exchange.oms.handlers.replaces import (
+    refusal_of_replace,
+    replace_open_order,
+    terms_that_change,
+)
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.names import NAMES_NO_ORDER, number_name
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder, terms_of
+from replicated_exchange.oms.terms import KEPT, Change, Instruction, Terms, change_terms, said_in
+from replicated_exchange.oms.trading.account_checks import refusal_of_session
+from replicated_exchange.oms.trading.cancels import cancel_open_order
+from replicated_exchange.oms.trading.risk import is_special_kind
+from replicated_exchange.oms.trading.routing import refusal_while_routed
+from replicated_exchange.oms.trading.special_trading import OrderKind
+from replicated_exchange.oms.trading.turn_rules import only_reduces
 
 _FIELDS: Final = len(ReplaceNumberedOrder._fields)
 """The number of fields before the optional changed terms."""

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from matching.types import BUY, MARKET, SELL, Executed
-from oms.commands import CancelOrder, Command, EnterOrder
-from oms.events import (
+from replicated_exchange.matching.types import BUY, MARKET, SELL, Executed
+from replicated_exchange.oms.commands import CancelOrder, Command, EnterOrder
+from replicated_exchange.oms.events import (
     CancelReason,
     CancelRejected,
     CancelRejectedResponseTo,
@@ -22,22 +22,34 @@ from oms.events import (
     OrdStatus,
     RejectReason,
 )
-from oms.sources import AUTO_ROUTED_MARK
-from oms.state import work
-from oms.state.cancels import SIDES_OF
-from oms.state.exchange_state import ExchangeState
-from oms.state.names import NAMES_NO_ORDER
-from oms.state.order_state import AUTO_ROUTED_GROUP, Order, SpecialOrder, make_special
-from oms.state.sessions import Session
-from oms.state.trading_state import Listing
-from oms.terms import as_terms
-from oms.trading import reports
-from oms.trading.account_checks import refusal_of_entry_by_account, refusal_of_session
-from oms.trading.cancels import cancel_open_order, refusal_of_one_more, start_cancel
-from oms.trading.fees import charged
-from oms.trading.marks import note_trade
-from oms.trading.odd_lots import checks_for
-from oms.trading.risk import (
+from replicated_exchange.oms.sources import AUTO_ROUTED_MARK
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.cancels import SIDES_OF
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.names import NAMES_NO_ORDER
+from replicated_exchange.oms.state.order_state import (
+    AUTO_ROUTED_GROUP,
+    Order,
+    SpecialOrder,
+    make_special,
+)
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.terms import as_terms
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.account_checks import (
+    refusal_of_entry_by_account,
+    refusal_of_session,
+)
+from replicated_exchange.oms.trading.cancels import (
+    cancel_open_order,
+    refusal_of_one_more,
+    start_cancel,
+)
+from replicated_exchange.oms.trading.fees import charged
+from replicated_exchange.oms.trading.marks import note_trade
+from replicated_exchange.oms.trading.odd_lots import checks_for
+from replicated_exchange.oms.trading.risk import (
     CHECKS,
     Refusal,
     first_refusal,
@@ -45,10 +57,10 @@ from oms.trading.risk import (
     is_special_kind,
     refusal_of_worst_value,
 )
-from oms.trading.routing import refusal_of_routing
-from oms.trading.special_trading import SpecialTrading
-from oms.trading.terms_checks import refusal_of_arrival, refusal_of_terms
-from oms.trading.turn_rules import residual_reason
+from replicated_exchange.oms.trading.routing import refusal_of_routing
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.trading.terms_checks import refusal_of_arrival, refusal_of_terms
+from replicated_exchange.oms.trading.turn_rules import residual_reason
 
 _USER: Final = int(CancelReason.USER)
 _ADDED: Final = int(Liquidity.ADDED)

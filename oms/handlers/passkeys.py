@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.commands import Command
-from oms.events import Event
-from oms.handlers.logins import are_recovery_codes
-from oms.handlers.users import logged_in_user, put_user, with_logins_ended
-from oms.state.exchange_state import ExchangeState
-from oms.state.users import PASSKEYS_PER_USER_MAX, Passkey
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.handlers.logins import are_recovery_codes
+from replicated_exchange.oms.handlers.users import logged_in_user, put_user, with_logins_ended
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.users import PASSKEYS_PER_USER_MAX, Passkey
 
 _NS_PER_S: Final = 1_000_000_000
 

@@ -10,17 +10,17 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from matching.types import MARKET
-from oms.commands import CancelOrderById, Command
-from oms.commands import CommandKind as Kind
-from oms.events import (
+from replicated_exchange.matching.types import MARKET
+from replicated_exchange.oms.commands import CancelOrderById, Command
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import (
     AllocationRefusal,
     CancelRejectedResponseTo,
     Event,
     EventKind,
     RejectReason,
 )
-from oms.handlers import (
+from replicated_exchange.oms.handlers import (
     account_orders,
     linked_orders,
     numbered_orders,
@@ -28,10 +28,10 @@ from oms.handlers import (
     routing_children,
     sessions,
 )
-from oms.refusals import refusal_event
-from oms.state.exchange_state import ExchangeState
-from oms.state.quarantine import fields_of
-from oms.trading import reports
+from replicated_exchange.oms.refusals import refusal_event
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.quarantine import fields_of
+from replicated_exchange.oms.trading import reports
 
 REFUSAL: Final = RejectReason.QUARANTINED, "", ""
 SENTENCE: Final = "the request is quarantined, because it has met a fault of the exchange"

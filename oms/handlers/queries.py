@@ -12,16 +12,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from matching.types import BUY, SELL
-from oms.commands import Command
-from oms.events import Event, EventKind, TradingState
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.sessions import VISITS_PER_UNIT
-from oms.state.trading_state import Listing
-from oms.state.work import ORDERS_PER_PAGE
-from oms.trading import reports
-from oms.trading.work import spend
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import Event, EventKind, TradingState
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.sessions import VISITS_PER_UNIT
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.state.work import ORDERS_PER_PAGE
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.work import spend
 
 INSTRUMENTS_PER_EVENT = 50
 """Rows of one InstrumentsListed: as many as fit into one gateway message."""

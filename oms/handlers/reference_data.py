@@ -4,16 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from oms.commands import Command
-from oms.events import Event
-from oms.handlers.accounts import RefusedError, add_to_ledger, find
-from oms.handlers.kyc import submit_new_accounts
-from oms.state.exchange_state import ExchangeState
-from oms.state.reference_data import Account, Instrument, account_problems, instrument_problems
-from oms.state.sessions import Session
-from oms.trading import reports
-from oms.trading.account_descriptions import report_accounts
-from oms.trading.records import define_accounts, define_sessions
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.handlers.accounts import RefusedError, add_to_ledger, find
+from replicated_exchange.oms.handlers.kyc import submit_new_accounts
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.reference_data import (
+    Account,
+    Instrument,
+    account_problems,
+    instrument_problems,
+)
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.account_descriptions import report_accounts
+from replicated_exchange.oms.trading.records import define_accounts, define_sessions
 
 
 def add_reference_data(state: ExchangeState, command: Command) -> list[Event]:

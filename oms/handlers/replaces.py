@@ -5,10 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from matching.types import PEGGED
-from oms.commands import SAME_TIME_IN_FORCE, Command, ReplaceOrder
-from oms.events import CancelReason, CancelRejectedResponseTo, Event, RejectReason
-from oms.handlers.orders import (
+from replicated_exchange.matching.types import PEGGED
+from replicated_exchange.oms.commands import SAME_TIME_IN_FORCE, Command, ReplaceOrder
+from replicated_exchange.oms.events import (
+    CancelReason,
+    CancelRejectedResponseTo,
+    Event,
+    RejectReason,
+)
+from replicated_exchange.oms.handlers.orders import (
     change_refused,
     find_order_to_change,
     meets_many,
@@ -16,8 +21,8 @@ from oms.handlers.orders import (
     report_executions,
     with_memo,
 )
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import (
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import (
     LinkedOrder,
     Order,
     SpecialOrder,
@@ -25,14 +30,17 @@ from oms.state.order_state import (
     make_special,
     terms_of,
 )
-from oms.terms import NO_TERMS, Terms, as_terms
-from oms.trading import reports
-from oms.trading.account_checks import refusal_of_replace_by_account, refusal_of_session
-from oms.trading.cancels import cancel_open_order
-from oms.trading.exit_sizes import is_tied, needs_no_cover
-from oms.trading.linked_orders import refusal_of_change
-from oms.trading.odd_lots import checks_for
-from oms.trading.risk import (
+from replicated_exchange.oms.terms import NO_TERMS, Terms, as_terms
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.account_checks import (
+    refusal_of_replace_by_account,
+    refusal_of_session,
+)
+from replicated_exchange.oms.trading.cancels import cancel_open_order
+from replicated_exchange.oms.trading.exit_sizes import is_tied, needs_no_cover
+from replicated_exchange.oms.trading.linked_orders import refusal_of_change
+from replicated_exchange.oms.trading.odd_lots import checks_for
+from replicated_exchange.oms.trading.risk import (
     CHECKS,
     EXIT_CHECKS,
     REDUCE_CHECKS,
@@ -43,10 +51,14 @@ from oms.trading.risk import (
     is_special_kind,
     refusal_of_worst_value,
 )
-from oms.trading.routing import refusal_of_routing, refusal_while_routed
-from oms.trading.special_trading import OrderKind, SpecialTrading
-from oms.trading.terms_checks import refusal_of_arrival, refusal_of_small_display, refusal_of_terms
-from oms.trading.turn_rules import only_reduces
+from replicated_exchange.oms.trading.routing import refusal_of_routing, refusal_while_routed
+from replicated_exchange.oms.trading.special_trading import OrderKind, SpecialTrading
+from replicated_exchange.oms.trading.terms_checks import (
+    refusal_of_arrival,
+    refusal_of_small_display,
+    refusal_of_terms,
+)
+from replicated_exchange.oms.trading.turn_rules import only_reduces
 
 _REPLACE: Final = CancelRejectedResponseTo.REPLACE
 _PLAIN_FIELDS: Final = len(ReplaceOrder._fields)

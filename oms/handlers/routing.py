@@ -5,19 +5,19 @@ from __future__ import annotations
 from itertools import starmap
 from typing import Final
 
-from matching.types import BUY, SELL, is_within
-from oms.commands import Command, ReportVenue
-from oms.events import Event
-from oms.events.routing import OF_THE_ROUTER
-from oms.handlers.routing_fill_corrections import follow_resting_orders
-from oms.price import HIGHEST_PRICE
-from oms.state.exchange_state import ExchangeState
-from oms.state.routing import NO_QUOTE, Child, Levels, Quote, Venue
-from oms.state.work import JobKind
-from oms.trading.routing import NO_ODD_LOTS
-from oms.trading.routing_price_moves import route_passed
-from oms.trading.routing_protection import follow_venues
-from oms.trading.work import spend, start_job
+from replicated_exchange.matching.types import BUY, SELL, is_within
+from replicated_exchange.oms.commands import Command, ReportVenue
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.handlers.routing_fill_corrections import follow_resting_orders
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.routing import NO_QUOTE, Child, Levels, Quote, Venue
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading.routing import NO_ODD_LOTS
+from replicated_exchange.oms.trading.routing_price_moves import route_passed
+from replicated_exchange.oms.trading.routing_protection import follow_venues
+from replicated_exchange.oms.trading.work import spend, start_job
 
 _MOST_SHARES: Final = 2**32 - 1
 _QUOTE_UNITS: Final = 3

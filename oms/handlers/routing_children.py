@@ -10,29 +10,35 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Final
 
-from matching.types import BUY
-from oms.accounts.fee_rates import Rate
-from oms.commands import Command, CommandKind, CorrectChildFill, EndChild, FillChild
-from oms.events import Event, EventKind, Liquidity
-from oms.events.routing import OF_THE_ROUTER
-from oms.handlers.routing import drop_used_price, reporting_venue
-from oms.handlers.routing_fill_corrections import (
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.fee_rates import Rate
+from replicated_exchange.oms.commands import (
+    Command,
+    CommandKind,
+    CorrectChildFill,
+    EndChild,
+    FillChild,
+)
+from replicated_exchange.oms.events import Event, EventKind, Liquidity
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.handlers.routing import drop_used_price, reporting_venue
+from replicated_exchange.oms.handlers.routing_fill_corrections import (
     correct_fill,
     note_order,
     problem_of_correction,
     problem_of_price,
 )
-from oms.price import format_price
-from oms.state.exchange_state import ExchangeState
-from oms.state.operator_tasks import LedgerUse, Needs
-from oms.state.order_state import LinkedOrder, Order
-from oms.state.routing import Child, Venue
-from oms.state.venue_fills import Fill, FilledChild
-from oms.state.work import Cursor, JobKind
-from oms.trading import reports
-from oms.trading.routing import fee_of
-from oms.trading.special_trading import SpecialTrading
-from oms.trading.work import Piece, has_needs, queue_job, spend, step_of
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.operator_tasks import LedgerUse, Needs
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order
+from replicated_exchange.oms.state.routing import Child, Venue
+from replicated_exchange.oms.state.venue_fills import Fill, FilledChild
+from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.routing import fee_of
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.trading.work import Piece, has_needs, queue_job, spend, step_of
 
 _BOOKING_UNITS: Final = 40
 _MOST_WAITING: Final = 200

@@ -11,30 +11,35 @@ from collections import Counter
 from itertools import islice
 from typing import Final
 
-from matching.types import BUY, is_within
-from oms.accounts.fee_rates import Rate
-from oms.accounts.ledger import Position
-from oms.commands import ExecutedSide
-from oms.events import (
+from replicated_exchange.matching.types import BUY, is_within
+from replicated_exchange.oms.accounts.fee_rates import Rate
+from replicated_exchange.oms.accounts.ledger import Position
+from replicated_exchange.oms.commands import ExecutedSide
+from replicated_exchange.oms.events import (
     AccountBooked,
     Event,
     EventKind,
     Liquidity,
 )
-from oms.events.order_fields import OrderFields
-from oms.handlers.busts import reduce_exits
-from oms.price import format_price
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.routing import NO_END, Child
-from oms.state.trading_state import price_band
-from oms.state.venue_fills import Fill, FilledChild, as_forgotten, with_more_executed
-from oms.trading import reports
-from oms.trading.account_descriptions import report_positions
-from oms.trading.allocations import follow_busts
-from oms.trading.bust_reversal import refusal_of_reversal, reverse_trade
-from oms.trading.routing import fee_of
-from oms.trading.work import spend
+from replicated_exchange.oms.events.order_fields import OrderFields
+from replicated_exchange.oms.handlers.busts import reduce_exits
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.routing import NO_END, Child
+from replicated_exchange.oms.state.trading_state import price_band
+from replicated_exchange.oms.state.venue_fills import (
+    Fill,
+    FilledChild,
+    as_forgotten,
+    with_more_executed,
+)
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.account_descriptions import report_positions
+from replicated_exchange.oms.trading.allocations import follow_busts
+from replicated_exchange.oms.trading.bust_reversal import refusal_of_reversal, reverse_trade
+from replicated_exchange.oms.trading.routing import fee_of
+from replicated_exchange.oms.trading.work import spend
 
 _FOLLOWED_TOGETHER: Final = 8
 _LOOK_UNITS: Final = 5

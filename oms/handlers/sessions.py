@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
-from oms.commands import Command, CommandKind
-from oms.events import CancelReason, Event, EventKind, RejectReason
-from oms.events.sessions import RECORDS_PREFIX
-from oms.state.exchange_state import ExchangeState
-from oms.state.sessions import Session
-from oms.state.waiting_commands import Waiter
-from oms.submissions import FIELDS
-from oms.trading.cancels import answer_now, start_cancel
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, RejectReason
+from replicated_exchange.oms.events.sessions import RECORDS_PREFIX
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.waiting_commands import Waiter
+from replicated_exchange.oms.submissions import FIELDS
+from replicated_exchange.oms.trading.cancels import answer_now, start_cancel
 
 ONLY_CANCELS: Final = "\ncancels"
 _NO_GATEWAY: Final = "\n"

@@ -6,18 +6,23 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from oms.accounts.limits import NO_LIMITS, Scope, Setter
-from oms.commands import Command, CommandKind
-from oms.events import Event, EventKind
-from oms.events.users import TO_WEB_GATEWAYS, UserRole
-from oms.handlers.accounts import set_limits
-from oms.handlers.reference_data import add_reference_data
-from oms.handlers.users import add_user
-from oms.state.customers_idle import add_customer
-from oms.state.exchange_state import ExchangeState
-from oms.state.signups import BLOCK_NOTE, DIGEST_BYTES, SignupMode, SignupRefusal
-from oms.state.users import web_session
-from oms.trading.payments import refusal_by_total
+from replicated_exchange.oms.accounts.limits import NO_LIMITS, Scope, Setter
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS, UserRole
+from replicated_exchange.oms.handlers.accounts import set_limits
+from replicated_exchange.oms.handlers.reference_data import add_reference_data
+from replicated_exchange.oms.handlers.users import add_user
+from replicated_exchange.oms.state.customers_idle import add_customer
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.signups import (
+    BLOCK_NOTE,
+    DIGEST_BYTES,
+    SignupMode,
+    SignupRefusal,
+)
+from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.trading.payments import refusal_by_total
 
 CUSTOMER_NAME: Final = re.compile("C[0-9A-Z]{9}")
 """The names that a gateway may draw. It cannot take others that an operator may want."""

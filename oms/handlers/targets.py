@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from oms.commands import HIGHEST_CHANNEL, Command
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.sessions import Session
-from oms.trading.linked_orders import open_orders_of
+from replicated_exchange.oms.commands import HIGHEST_CHANNEL, Command
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.trading.linked_orders import open_orders_of
 
 
 def by_name(state: ExchangeState, session: Session, command: Command) -> Order | None:

@@ -6,18 +6,24 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Any, Final
 
-from oms.commands import Command, SetUserRole
-from oms.credentials import WITHHELD
-from oms.events import Event, EventKind
-from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
-from oms.handlers.accounts import RefusedError, no_such
-from oms.handlers.queries import in_parts
-from oms.state.exchange_state import ExchangeState
-from oms.state.users import ENDED_LOGINS_MAX, STAFF_ROLES, User, user_problem, web_session
-from oms.state.work import Cursor, JobKind
-from oms.trading.account_descriptions import report_accounts
-from oms.trading.records import define_sessions
-from oms.trading.work import Piece, finish_job, spend, start_job, step_of
+from replicated_exchange.oms.commands import Command, SetUserRole
+from replicated_exchange.oms.credentials import WITHHELD
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
+from replicated_exchange.oms.handlers.accounts import RefusedError, no_such
+from replicated_exchange.oms.handlers.queries import in_parts
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.users import (
+    ENDED_LOGINS_MAX,
+    STAFF_ROLES,
+    User,
+    user_problem,
+    web_session,
+)
+from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading.account_descriptions import report_accounts
+from replicated_exchange.oms.trading.records import define_sessions
+from replicated_exchange.oms.trading.work import Piece, finish_job, spend, start_job, step_of
 
 USERS_PER_EVENT: Final = 100
 USERS_LISTED_AT_ONCE = 1_000

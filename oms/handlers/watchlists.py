@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from oms.commands import Command, WatchlistAction
-from oms.events import Event, EventKind
-from oms.state.exchange_state import ExchangeState
-from oms.state.watchlists import (
+from replicated_exchange.oms.commands import Command, WatchlistAction
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.watchlists import (
     LONGEST_WATCHLIST_NAME,
     SYMBOLS_PER_WATCHLIST,
     WATCHLISTS_PER_ACCOUNT,

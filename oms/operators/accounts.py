@@ -5,21 +5,31 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from oms.accounts.ledger import AccountState, Ledger
-from oms.accounts.limits import HIGHEST_VALUE, AccountType
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.handlers import accounts as handlers
-from oms.handlers.accounts import NOT_COUNTED, RefusedError, find
-from oms.operators.clearing import is_correction_of
-from oms.operators.declaration import ByValues, OperatorCommand, Sender
-from oms.operators.margin_effects import effect_lines, liquidates_at_once, survey_margins
-from oms.operators.payments import guards_text, has_reference, warning_rows
-from oms.operators.payout_survey import after_survey, survey_payouts
-from oms.operators.settings import Field, Setting, lower_is_safer, row_settings, table_text
-from oms.price import format_exactly, money_text
-from oms.state.exchange_state import ExchangeState
-from oms.trading.payments import has_same_reference
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, AccountType
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.handlers import accounts as handlers
+from replicated_exchange.oms.handlers.accounts import NOT_COUNTED, RefusedError, find
+from replicated_exchange.oms.operators.clearing import is_correction_of
+from replicated_exchange.oms.operators.declaration import ByValues, OperatorCommand, Sender
+from replicated_exchange.oms.operators.margin_effects import (
+    effect_lines,
+    liquidates_at_once,
+    survey_margins,
+)
+from replicated_exchange.oms.operators.payments import guards_text, has_reference, warning_rows
+from replicated_exchange.oms.operators.payout_survey import after_survey, survey_payouts
+from replicated_exchange.oms.operators.settings import (
+    Field,
+    Setting,
+    lower_is_safer,
+    row_settings,
+    table_text,
+)
+from replicated_exchange.oms.price import format_exactly, money_text
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.payments import has_same_reference
 
 _TYPES: Final = {int(each): each.name.lower() for each in AccountType}
 

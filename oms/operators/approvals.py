@@ -9,20 +9,20 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Mapping
 from typing import Final, TypeAlias
 
-from oms.audience import Audience
-from oms.commands import Command, CommandKind, GrantRole
-from oms.events import Event, EventKind, OperatorActed
-from oms.events.codes import ChangeEnding
-from oms.handlers.accounts import RefusedError
-from oms.operators import persons, rules_4
-from oms.operators.changes import Change, adopted
-from oms.operators.declaration import Handler, OperatorCommand, Sender
-from oms.operators.outcomes import result_of
-from oms.operators.reach import check_reach, pass_on, share_members
-from oms.refusals import refusal_event
-from oms.state.approvals import PROPOSALS_MAX, Proposal
-from oms.state.exchange_state import ExchangeState
-from oms.submissions import LENGTHS
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind, GrantRole
+from replicated_exchange.oms.events import Event, EventKind, OperatorActed
+from replicated_exchange.oms.events.codes import ChangeEnding
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.operators import persons, rules_4
+from replicated_exchange.oms.operators.changes import Change, adopted
+from replicated_exchange.oms.operators.declaration import Handler, OperatorCommand, Sender
+from replicated_exchange.oms.operators.outcomes import result_of
+from replicated_exchange.oms.operators.reach import check_reach, pass_on, share_members
+from replicated_exchange.oms.refusals import refusal_event
+from replicated_exchange.oms.state.approvals import PROPOSALS_MAX, Proposal
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.submissions import LENGTHS
 
 Declared: TypeAlias = Mapping[int, OperatorCommand]
 

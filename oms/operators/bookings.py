@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.handlers import bookings
-from oms.operators.clearing import is_correction_of, movement_text
-from oms.operators.declaration import OperatorCommand
-from oms.operators.payments import guards_text, has_reference, warning_rows
-from oms.operators.payout_survey import after_survey, survey_payouts
-from oms.price import money_text
-from oms.state.exchange_state import ExchangeState
-from oms.trading.payments import has_same_reference
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.handlers import bookings
+from replicated_exchange.oms.operators.clearing import is_correction_of, movement_text
+from replicated_exchange.oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.operators.payments import guards_text, has_reference, warning_rows
+from replicated_exchange.oms.operators.payout_survey import after_survey, survey_payouts
+from replicated_exchange.oms.price import money_text
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.payments import has_same_reference
 
 
 def _note_text(note: str) -> str:

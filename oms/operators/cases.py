@@ -11,16 +11,16 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any, Final
 
-from oms.audience import Audience
-from oms.commands import Command, CommandKind, NoteSurveillance, WorkCase
-from oms.events import Event, EventKind
-from oms.events.users import UserRole
-from oms.handlers.accounts import refuse_if
-from oms.local_time import time_text
-from oms.operators import surveillance
-from oms.operators.declaration import OperatorCommand, Sender
-from oms.state.approvals import OPERATOR_ROLE
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind, NoteSurveillance, WorkCase
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.handlers.accounts import refuse_if
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.operators import surveillance
+from replicated_exchange.oms.operators.declaration import OperatorCommand, Sender
+from replicated_exchange.oms.state.approvals import OPERATOR_ROLE
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 OUTCOMES: Final = ("harmless", "false-alarm", "duplicate", "warned", "reported")
 NO_OUTCOME: Final = "none"

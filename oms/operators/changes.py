@@ -6,13 +6,13 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from oms.accounts.limits import stored
-from oms.commands import Command
-from oms.handlers.accounts import RefusedError
-from oms.operators.declaration import EFFECT, UNPRINTABLE, OperatorCommand
-from oms.operators.settings import Setting, with_values
-from oms.state.approvals import Proposal
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.accounts.limits import stored
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.operators.declaration import EFFECT, UNPRINTABLE, OperatorCommand
+from replicated_exchange.oms.operators.settings import Setting, with_values
+from replicated_exchange.oms.state.approvals import Proposal
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 
 class Change:

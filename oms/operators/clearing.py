@@ -6,17 +6,23 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Any, Final
 
-from oms.audience import Audience
-from oms.commands import Command, CommandKind, NoteClearing, SetClearingRules
-from oms.handlers import arrears
-from oms.handlers import clearing as handlers
-from oms.operators.declaration import WARNING, ByValues, OperatorCommand, Sender
-from oms.operators.settings import Field, Setting, lower_is_safer, options_text, settings_at
-from oms.price import format_exactly, money_text
-from oms.settlement_dates import WEEKDAYS, date_text, is_date
-from oms.state.exchange_state import ExchangeState
-from oms.trading.dates import current_date
-from oms.trading.dividends import doubts_about_dates
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind, NoteClearing, SetClearingRules
+from replicated_exchange.oms.handlers import arrears
+from replicated_exchange.oms.handlers import clearing as handlers
+from replicated_exchange.oms.operators.declaration import WARNING, ByValues, OperatorCommand, Sender
+from replicated_exchange.oms.operators.settings import (
+    Field,
+    Setting,
+    lower_is_safer,
+    options_text,
+    settings_at,
+)
+from replicated_exchange.oms.price import format_exactly, money_text
+from replicated_exchange.oms.settlement_dates import WEEKDAYS, date_text, is_date
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.dates import current_date
+from replicated_exchange.oms.trading.dividends import doubts_about_dates
 
 ACCEPTS_GAP: Final = '{"version": 1, "type": "accept_gap", '
 """The start of the note with which operators accept that the ledger lacks events."""

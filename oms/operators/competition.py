@@ -5,24 +5,36 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from oms.accounts.limits import AccountType, Scope, Status
-from oms.accounts.statuses import Party
-from oms.audience import Audience
-from oms.commands import AddReferenceData, AddTeams, AddUser, ChangeRound, Command, CommandKind
-from oms.events import Event
-from oms.events.users import UserRole
-from oms.handlers.accounts import HIGHEST_TRANSFER, RefusedError, find
-from oms.handlers.reference_data import add_reference_data
-from oms.handlers.users import add_user, revoke_user
-from oms.operators.accounts import ledger_of, type_text
-from oms.operators.declaration import OperatorCommand
-from oms.operators.reference_data import check_additions
-from oms.price import format_exactly
-from oms.state.competition import TEAMS_MAX, Team
-from oms.state.exchange_state import ExchangeState
-from oms.state.users import User, user_problem, web_session
-from oms.trading.competition import book_start, change_round, standings_now, stop_team
-from oms.trading.kill_switch import put_status
+from replicated_exchange.oms.accounts.limits import AccountType, Scope, Status
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import (
+    AddReferenceData,
+    AddTeams,
+    AddUser,
+    ChangeRound,
+    Command,
+    CommandKind,
+)
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.handlers.accounts import HIGHEST_TRANSFER, RefusedError, find
+from replicated_exchange.oms.handlers.reference_data import add_reference_data
+from replicated_exchange.oms.handlers.users import add_user, revoke_user
+from replicated_exchange.oms.operators.accounts import ledger_of, type_text
+from replicated_exchange.oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.operators.reference_data import check_additions
+from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.state.competition import TEAMS_MAX, Team
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.users import User, user_problem, web_session
+from replicated_exchange.oms.trading.competition import (
+    book_start,
+    change_round,
+    standings_now,
+    stop_team,
+)
+from replicated_exchange.oms.trading.kill_switch import put_status
 
 TEAMS_TOGETHER: Final = 25
 """Teams in one command."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.commands import ChangeAccounts, CommandKind
+from replicated_exchange.oms.commands import ChangeAccounts, CommandKind
 
 CONFIRMING: Final = ChangeAccounts(CommandKind.CHANGE_ACCOUNTS, ())
 """It changes nothing under any rules, and the operations page may not give it."""

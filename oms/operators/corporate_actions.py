@@ -5,26 +5,30 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from matching.types import Side
-from oms.accounts.corporate_action_entitlements import CASH_DECIMALS, ActionKind, ratio_text
-from oms.audience import Audience
-from oms.commands import Command, CommandKind, ExecutedSide
-from oms.events import OrderExecuted
-from oms.handlers import busts, corporate_action_rights, corporate_actions
-from oms.handlers.accounts import RefusedError
-from oms.operators.clearing import corrects_shares_of
-from oms.operators.declaration import UNITS_OF_A_LOOK, OperatorCommand, Sender
-from oms.operators.indices import counts_shares_of
-from oms.operators.payout_survey import after_survey, survey_payouts
-from oms.price import decimal_text, money_text
-from oms.state.exchange_state import ExchangeState
-from oms.trading.corporate_action_checks import (
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.accounts.corporate_action_entitlements import (
+    CASH_DECIMALS,
+    ActionKind,
+    ratio_text,
+)
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind, ExecutedSide
+from replicated_exchange.oms.events import OrderExecuted
+from replicated_exchange.oms.handlers import busts, corporate_action_rights, corporate_actions
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.operators.clearing import corrects_shares_of
+from replicated_exchange.oms.operators.declaration import UNITS_OF_A_LOOK, OperatorCommand, Sender
+from replicated_exchange.oms.operators.indices import counts_shares_of
+from replicated_exchange.oms.operators.payout_survey import after_survey, survey_payouts
+from replicated_exchange.oms.price import decimal_text, money_text
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.corporate_action_checks import (
     doubts_about,
     no_holders,
     problem_of_form,
     problem_of_terms,
 )
-from oms.trading.corporate_action_survey import count_holders
+from replicated_exchange.oms.trading.corporate_action_survey import count_holders
 
 
 def _action_text(

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from enum import Flag, auto
 from typing import Final, TypeAlias
 
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.events import Event
-from oms.operators.settings import Setting
-from oms.state.exchange_state import ExchangeState
-from oms.state.operator_tasks import Findings
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.operators.settings import Setting
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.operator_tasks import Findings
 
 Handler: TypeAlias = Callable[[ExchangeState, Command], list[Event]]
 Survey: TypeAlias = Callable[[ExchangeState, Command, Findings, int], tuple[Findings, int, bool]]

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from oms.accounts.corporate_action_entitlements import CASH_DECIMALS
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.handlers import dividends as handlers
-from oms.operators.declaration import WARNING, OperatorCommand
-from oms.price import decimal_text
-from oms.settlement_dates import date_text
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_DECIMALS
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.handlers import dividends as handlers
+from replicated_exchange.oms.operators.declaration import WARNING, OperatorCommand
+from replicated_exchange.oms.price import decimal_text
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 
 def _cash_text(cash: int) -> str:

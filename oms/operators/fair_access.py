@@ -5,15 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.events import Event, EventKind
-from oms.handlers.accounts import RefusedError, find
-from oms.operators.declaration import ByValues, OperatorCommand
-from oms.operators.settings import Field, Setting, options_text, row_settings, table_text
-from oms.state.exchange_state import ExchangeState
-from oms.state.fair_access import LONGEST_WAIT_MS, AccessRule
-from oms.trading.fair_access_delays import set_rule
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.handlers.accounts import RefusedError, find
+from replicated_exchange.oms.operators.declaration import ByValues, OperatorCommand
+from replicated_exchange.oms.operators.settings import (
+    Field,
+    Setting,
+    options_text,
+    row_settings,
+    table_text,
+)
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.fair_access import LONGEST_WAIT_MS, AccessRule
+from replicated_exchange.oms.trading.fair_access_delays import set_rule
 
 # Each change shifts an advantage from some members to others, so none is safer.
 _FIELDS: Final = (Field("delay_ms"), Field("batch_ms"))

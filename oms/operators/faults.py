@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.events import Event, EventKind
-from oms.faults import Fault, FaultName, fault_problem, fault_text
-from oms.handlers.accounts import RefusedError, find
-from oms.handlers.faults import check_fill, open_order
-from oms.operators.declaration import OperatorCommand
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.faults import Fault, FaultName, fault_problem, fault_text
+from replicated_exchange.oms.handlers.accounts import RefusedError, find
+from replicated_exchange.oms.handlers.faults import check_fill, open_order
+from replicated_exchange.oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 
 def _checked(state: ExchangeState, command: Command) -> Fault:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from oms.accounts.fee_rates import NAME_OF, Rate, RateRow
-from oms.audience import Audience
-from oms.commands import Command, CommandKind, SetFees
-from oms.handlers import fees
-from oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.accounts.fee_rates import NAME_OF, Rate, RateRow
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind, SetFees
+from replicated_exchange.oms.handlers import fees
+from replicated_exchange.oms.operators.declaration import OperatorCommand
 
 
 def _lines(

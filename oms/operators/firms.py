@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from oms.accounts.limits import Scope, Status
-from oms.accounts.statuses import Party
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.handlers import firms, members
-from oms.operators.declaration import OperatorCommand, Sender
-from oms.operators.settings import table_text
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.handlers import firms, members
+from replicated_exchange.oms.operators.declaration import OperatorCommand, Sender
+from replicated_exchange.oms.operators.settings import table_text
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 
 def _removal_text(names: Sequence[str] | int) -> str:

@@ -5,15 +5,20 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Sequence
 from typing import Any, Final
 
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.events import Event, EventKind
-from oms.handlers.accounts import RefusedError
-from oms.identifiers import DEFAULT_CURRENCY, NOTED_COMMANDS, ROWS_MAX, value_problem
-from oms.operators.declaration import OperatorCommand
-from oms.operators.settings import table_text
-from oms.settlement_dates import date_text, is_date
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.identifiers import (
+    DEFAULT_CURRENCY,
+    NOTED_COMMANDS,
+    ROWS_MAX,
+    value_problem,
+)
+from replicated_exchange.oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.operators.settings import table_text
+from replicated_exchange.oms.settlement_dates import date_text, is_date
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 DATES_MAX: Final = 100
 """Of one field of one instrument, firm or session."""

@@ -6,15 +6,15 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from oms.audience import Audience
-from oms.commands import AddIndex, ChangeIndex, Command, CommandKind
-from oms.events import Event
-from oms.events.indices import IndexCause, Weighting
-from oms.handlers.accounts import RefusedError, find
-from oms.operators.declaration import OperatorCommand
-from oms.price import BASIS_POINTS, HIGHEST_PRICE, format_price
-from oms.state.exchange_state import ExchangeState
-from oms.state.indices import (
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import AddIndex, ChangeIndex, Command, CommandKind
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.events.indices import IndexCause, Weighting
+from replicated_exchange.oms.handlers.accounts import RefusedError, find
+from replicated_exchange.oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.price import BASIS_POINTS, HIGHEST_PRICE, format_price
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.indices import (
     ALL_MEMBERS_MAX,
     HIGHEST_SHARES,
     INDICES_MAX,
@@ -24,10 +24,10 @@ from oms.state.indices import (
     Scale,
     divisor_for,
 )
-from oms.state.operator_tasks import Findings
-from oms.state.partition_summaries import Source
-from oms.trading.indices import index_set, level_of, set_members, value_of
-from oms.trading.partition_index_prices import ANSWER_NS, ask_for_prices
+from replicated_exchange.oms.state.operator_tasks import Findings
+from replicated_exchange.oms.state.partition_summaries import Source
+from replicated_exchange.oms.trading.indices import index_set, level_of, set_members, value_of
+from replicated_exchange.oms.trading.partition_index_prices import ANSWER_NS, ask_for_prices
 
 LONGEST_TITLE: Final = 80
 _NAME: Final = re.compile(r"[A-Z0-9][A-Z0-9._-]{0,7}")

@@ -6,13 +6,13 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
 
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.events.kyc import STATE_NAMES, DataChange, KycState
-from oms.handlers import kyc
-from oms.handlers.accounts import find
-from oms.operators.declaration import ByValues, OperatorCommand, Sender
-from oms.operators.settings import (
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events.kyc import STATE_NAMES, DataChange, KycState
+from replicated_exchange.oms.handlers import kyc
+from replicated_exchange.oms.handlers.accounts import find
+from replicated_exchange.oms.operators.declaration import ByValues, OperatorCommand, Sender
+from replicated_exchange.oms.operators.settings import (
     Field,
     Setting,
     higher_is_safer,
@@ -22,9 +22,9 @@ from oms.operators.settings import (
     settings_at,
     table_text,
 )
-from oms.state.exchange_state import ExchangeState
-from oms.state.kyc import ENDED_STATES, FINAL_STATES
-from oms.state.read_steps import Steps, Stepwise, found_in
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.kyc import ENDED_STATES, FINAL_STATES
+from replicated_exchange.oms.state.read_steps import Steps, Stepwise, found_in
 
 ACCOUNTS_PER_PAGE: Final = 500
 

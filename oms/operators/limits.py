@@ -5,16 +5,23 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from oms.accounts.limits import NO_LIMITS, BreachAction, Limits, Scope, Setter, Status
-from oms.accounts.quote_guard import QuoteRules
-from oms.accounts.statuses import Party
-from oms.audience import Audience
-from oms.commands import Command, CommandKind, SetLimits
-from oms.handlers import accounts
-from oms.handlers.accounts import RefusedError, find
-from oms.operators.accounts import account_of, ledger_of
-from oms.operators.declaration import ByValues, OperatorCommand, Sender
-from oms.operators.settings import (
+from replicated_exchange.oms.accounts.limits import (
+    NO_LIMITS,
+    BreachAction,
+    Limits,
+    Scope,
+    Setter,
+    Status,
+)
+from replicated_exchange.oms.accounts.quote_guard import QuoteRules
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind, SetLimits
+from replicated_exchange.oms.handlers import accounts
+from replicated_exchange.oms.handlers.accounts import RefusedError, find
+from replicated_exchange.oms.operators.accounts import account_of, ledger_of
+from replicated_exchange.oms.operators.declaration import ByValues, OperatorCommand, Sender
+from replicated_exchange.oms.operators.settings import (
     Field,
     Setting,
     higher_is_safer,
@@ -22,8 +29,8 @@ from oms.operators.settings import (
     options_text,
     settings_at,
 )
-from oms.price import format_exactly
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 _MILLISECOND_NS: Final = 1_000_000
 _SETTERS: Final = {int(each): each.name.lower().replace("_", "-") for each in Setter}

@@ -5,15 +5,24 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from oms.accounts.margin import AMOUNTS, DEFAULT_RATE_BPS, OF_THE_EXCHANGE, OwnMargin
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.handlers import margin
-from oms.handlers.accounts import find
-from oms.operators.accounts import ledger_of
-from oms.operators.declaration import ByValues, OperatorCommand
-from oms.operators.margin_effects import effect_lines, liquidates_at_once, survey_margins
-from oms.operators.settings import (
+from replicated_exchange.oms.accounts.margin import (
+    AMOUNTS,
+    DEFAULT_RATE_BPS,
+    OF_THE_EXCHANGE,
+    OwnMargin,
+)
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.handlers import margin
+from replicated_exchange.oms.handlers.accounts import find
+from replicated_exchange.oms.operators.accounts import ledger_of
+from replicated_exchange.oms.operators.declaration import ByValues, OperatorCommand
+from replicated_exchange.oms.operators.margin_effects import (
+    effect_lines,
+    liquidates_at_once,
+    survey_margins,
+)
+from replicated_exchange.oms.operators.settings import (
     Field,
     Setting,
     higher_is_safer,
@@ -23,8 +32,8 @@ from oms.operators.settings import (
     settings_at,
     table_text,
 )
-from oms.price import format_exactly
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 _RULES: Final = (
     Field("initial_bps", higher_is_safer),

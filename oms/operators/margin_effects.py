@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
-from oms.accounts.ledger import AccountState, Ledger, Position, Security
-from oms.accounts.limits import AccountType, clamped
-from oms.accounts.margin import MarginRules, Rates
-from oms.commands import Command, CommandKind
-from oms.handlers import margin
-from oms.handlers.accounts import NOT_COUNTED, RefusedError, find
-from oms.operators.declaration import EFFECT, UNITS_OF_A_LOOK
-from oms.price import format_cents, format_due
-from oms.state.exchange_state import ExchangeState
-from oms.state.operator_tasks import Findings
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position, Security
+from replicated_exchange.oms.accounts.limits import AccountType, clamped
+from replicated_exchange.oms.accounts.margin import MarginRules, Rates
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.handlers import margin
+from replicated_exchange.oms.handlers.accounts import NOT_COUNTED, RefusedError, find
+from replicated_exchange.oms.operators.declaration import EFFECT, UNITS_OF_A_LOOK
+from replicated_exchange.oms.price import format_cents, format_due
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.operator_tasks import Findings
 
 _ACCOUNTS_NAMED: Final = 5
 _MARGIN: Final = int(AccountType.MARGIN)

@@ -6,16 +6,16 @@ from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from oms.audience import Audience
-from oms.commands import Command, CommandKind, ResumeTrading, SetTradingState
-from oms.events import TradingState
-from oms.events.codes import DELISTING_REASON, EMERGENCY_REASON, HALT_REASON
-from oms.handlers import market, midnight
-from oms.handlers.accounts import RefusedError
-from oms.operators.declaration import OperatorCommand, Sender
-from oms.operators.outcomes import held_text
-from oms.state.exchange_state import ExchangeState
-from oms.state.price_protection_rules import (
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind, ResumeTrading, SetTradingState
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.events.codes import DELISTING_REASON, EMERGENCY_REASON, HALT_REASON
+from replicated_exchange.oms.handlers import market, midnight
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.operators.declaration import OperatorCommand, Sender
+from replicated_exchange.oms.operators.outcomes import held_text
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.price_protection_rules import (
     InstrumentProtection,
     ProtectionRules,
     protection_problems,

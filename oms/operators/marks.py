@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from oms.accounts.limits import HIGHEST_VALUE
-from oms.audience import Audience
-from oms.commands import Command, CommandKind, SetMark, SetPriceRules
-from oms.events import Event, EventKind
-from oms.handlers.accounts import RefusedError, find
-from oms.operators.accounts import ledger_of
-from oms.operators.declaration import ByValues, OperatorCommand
-from oms.operators.settings import (
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind, SetMark, SetPriceRules
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.handlers.accounts import RefusedError, find
+from replicated_exchange.oms.operators.accounts import ledger_of
+from replicated_exchange.oms.operators.declaration import ByValues, OperatorCommand
+from replicated_exchange.oms.operators.settings import (
     Field,
     Setting,
     lower_is_safer,
@@ -20,11 +20,11 @@ from oms.operators.settings import (
     options_text,
     settings_at,
 )
-from oms.price import BASIS_POINTS, HIGHEST_PRICE, format_exactly, format_price
-from oms.state.exchange_state import ExchangeState
-from oms.trading.margin_restatement import restate_positions
-from oms.trading.mark_quotes import QUOTE_S_MAX
-from oms.trading.marks import FAR_BPS
+from replicated_exchange.oms.price import BASIS_POINTS, HIGHEST_PRICE, format_exactly, format_price
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.margin_restatement import restate_positions
+from replicated_exchange.oms.trading.mark_quotes import QUOTE_S_MAX
+from replicated_exchange.oms.trading.marks import FAR_BPS
 
 # A lower value makes marks cheaper to move, and a higher one delays margin calls.
 _FIELDS: Final = (Field("min_value", never_safer, format_exactly),)

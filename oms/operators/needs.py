@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.accounts.limits import Scope
-from oms.commands import Command, ExecutedSide
-from oms.commands import CommandKind as Kind
-from oms.events.codes import DELISTING_REASON
-from oms.handlers.corporate_actions import terms_in
-from oms.state.exchange_state import ExchangeState
-from oms.state.operator_tasks import LedgerUse, Needs
+from replicated_exchange.oms.accounts.limits import Scope
+from replicated_exchange.oms.commands import Command, ExecutedSide
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.codes import DELISTING_REASON
+from replicated_exchange.oms.handlers.corporate_actions import terms_in
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.operator_tasks import LedgerUse, Needs
 
 _NONE, _SOME, _ALL = map(int, LedgerUse)
 _EVERY: Final = ("",)

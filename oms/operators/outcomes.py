@@ -7,8 +7,8 @@ from enum import StrEnum
 from itertools import islice
 from typing import Final, NamedTuple
 
-from oms.commands import Command
-from oms.events import (
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import (
     AccountMoved,
     BustRefusal,
     BustRefused,
@@ -24,10 +24,10 @@ from oms.events import (
     TaskProgressed,
     TradeBusted,
 )
-from oms.events.table import decode
-from oms.events.tasks import TaskStage
-from oms.linked_orders import Link
-from oms.trading.limit_change_effects import breach_in, move_lines
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.events.tasks import TaskStage
+from replicated_exchange.oms.linked_orders import Link
+from replicated_exchange.oms.trading.limit_change_effects import breach_in, move_lines
 
 _BUSTS_NAMED: Final = 10
 _TASK_PROGRESSED: Final = int(EventKind.TASK_PROGRESSED)

@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from oms.accounts.limits import HIGHEST_VALUE
-from oms.accounts.partition_limit_shares import HIGHEST_WEIGHT
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.events import Event
-from oms.handlers.accounts import RefusedError
-from oms.operators.accounts import account_of
-from oms.operators.declaration import OperatorCommand
-from oms.operators.settings import Field, Setting, never_safer, settings_at
-from oms.price import format_exactly, money_text
-from oms.state.exchange_state import ExchangeState
-from oms.state.partitions import Topic
-from oms.trading.partition_cash import ask_for_kept_cash
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
+from replicated_exchange.oms.accounts.partition_limit_shares import HIGHEST_WEIGHT
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.operators.accounts import account_of
+from replicated_exchange.oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.operators.settings import Field, Setting, never_safer, settings_at
+from replicated_exchange.oms.price import format_exactly, money_text
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partitions import Topic
+from replicated_exchange.oms.trading.partition_cash import ask_for_kept_cash
 
 KEEPS_MAX: Final = 1_000
 """The leader looks at each of them every few seconds."""

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from oms.accounts.limits import HIGHEST_VALUE
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.events import Event
-from oms.handlers.accounts import RefusedError
-from oms.operators.declaration import WARNING, ByValues, OperatorCommand
-from oms.operators.settings import Field, lower_limit_is_safer, settings_at
-from oms.price import format_exactly, money_text
-from oms.state.exchange_state import ExchangeState
-from oms.trading.payments import payment_in, reference_in, warnings_about
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.operators.declaration import WARNING, ByValues, OperatorCommand
+from replicated_exchange.oms.operators.settings import Field, lower_limit_is_safer, settings_at
+from replicated_exchange.oms.price import format_exactly, money_text
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.payments import payment_in, reference_in, warnings_about
 
 _LIMIT: Final = Field("limit", lower_limit_is_safer, format_exactly)
 

@@ -10,19 +10,19 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
-from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT
-from oms.accounts.ledger import AccountState, Ledger
-from oms.accounts.limits import HIGHEST_VALUE, AccountType
-from oms.commands import Command, CommandKind
-from oms.handlers.accounts import refuse_if
-from oms.handlers.bookings import halves_of
-from oms.price import format_amount, format_due, format_exactly
-from oms.state.exchange_state import ExchangeState
-from oms.state.operator_tasks import Findings
-from oms.state.partitions import Purpose, Standing
-from oms.trading.credit import surplus
-from oms.trading.partition_cash import standing_of
-from oms.trading.payments import refusal_by_reference
+from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_PER_UNIT
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, AccountType
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.handlers.accounts import refuse_if
+from replicated_exchange.oms.handlers.bookings import halves_of
+from replicated_exchange.oms.price import format_amount, format_due, format_exactly
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.operator_tasks import Findings
+from replicated_exchange.oms.state.partitions import Purpose, Standing
+from replicated_exchange.oms.trading.credit import surplus
+from replicated_exchange.oms.trading.partition_cash import standing_of
+from replicated_exchange.oms.trading.payments import refusal_by_reference
 
 _UNITS: Final = 20
 _ASKED: Final = ("asked",)

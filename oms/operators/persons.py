@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.commands import Command, CommandKind
-from oms.events.users import TO_OPERATIONS_PAGES
-from oms.handlers.accounts import RefusedError
-from oms.state.approvals import OPERATOR_ROLE, Proposal
-from oms.state.exchange_state import ExchangeState
-from oms.state.users import STAFF_ROLES
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.state.approvals import OPERATOR_ROLE, Proposal
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.users import STAFF_ROLES
 
 _NEW_LOGINS: Final = (CommandKind.SET_PASSWORD, CommandKind.LINK_USER)
 """The operator who chooses a provider's subject for a user could choose his or her own."""

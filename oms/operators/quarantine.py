@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.events import Event
-from oms.handlers.accounts import RefusedError
-from oms.operators.declaration import OperatorCommand
-from oms.state.exchange_state import ExchangeState
-from oms.state.quarantine import Quarantine
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.quarantine import Quarantine
 
 
 def _check(state: ExchangeState, command: Command) -> None:

@@ -6,17 +6,17 @@ from collections.abc import Callable, Iterable, Iterator
 from enum import StrEnum
 from typing import Any, Final
 
-from oms import commands as c
-from oms.accounts.limits import Scope
-from oms.accounts.statuses import Party
-from oms.commands import HOME, Command, CommandKind, ExecutedSide
-from oms.events import Event, EventKind, TradingState
-from oms.handlers.accounts import RefusedError
-from oms.operators.confirmations import CONFIRMING
-from oms.state.customers_idle import if_awake
-from oms.state.exchange_state import ExchangeState
-from oms.state.partitions import GIVEN, MARKET, Topic, stop_name
-from oms.trading.partition_cash import book_unbooked
+from replicated_exchange.oms import commands as c
+from replicated_exchange.oms.accounts.limits import Scope
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.commands import HOME, Command, CommandKind, ExecutedSide
+from replicated_exchange.oms.events import Event, EventKind, TradingState
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.operators.confirmations import CONFIRMING
+from replicated_exchange.oms.state.customers_idle import if_awake
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partitions import GIVEN, MARKET, Topic, stop_name
+from replicated_exchange.oms.trading.partition_cash import book_unbooked
 
 RESUMED: Final = 0
 LEVELS: Final[dict[int, int]] = {int(each): 1 + each for each in TradingState} | {

@@ -7,14 +7,14 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
-from oms.commands import Command, CommandKind
-from oms.events import Event, EventKind
-from oms.operators import persons
-from oms.operators.changes import detail_lines
-from oms.operators.outcomes import Outcome, Result, result_of, task_in
-from oms.operators.table import DECLARED, command_text
-from oms.state.exchange_state import ExchangeState
-from oms.state.quarantine import group_of
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.operators import persons
+from replicated_exchange.oms.operators.changes import detail_lines
+from replicated_exchange.oms.operators.outcomes import Outcome, Result, result_of, task_in
+from replicated_exchange.oms.operators.table import DECLARED, command_text
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.quarantine import group_of
 
 AND_MORE: Final = "and more"
 """The last of the details, if not all of them are kept."""

@@ -7,16 +7,20 @@ from collections.abc import Callable, Iterator, Sequence
 from operator import attrgetter
 from typing import Any, Final
 
-from oms.accounts.limits import HIGHEST_VALUE, AccountType
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.events import Event
-from oms.handlers import corporate_actions, reference_data
-from oms.handlers.accounts import RefusedError, find, set_securities
-from oms.operators.accounts import ledger_of, type_text
-from oms.operators.declaration import ByValues, OperatorCommand
-from oms.operators.margin_effects import effect_lines, liquidates_at_once, survey_margins
-from oms.operators.settings import (
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, AccountType
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.handlers import corporate_actions, reference_data
+from replicated_exchange.oms.handlers.accounts import RefusedError, find, set_securities
+from replicated_exchange.oms.operators.accounts import ledger_of, type_text
+from replicated_exchange.oms.operators.declaration import ByValues, OperatorCommand
+from replicated_exchange.oms.operators.margin_effects import (
+    effect_lines,
+    liquidates_at_once,
+    survey_margins,
+)
+from replicated_exchange.oms.operators.settings import (
     Field,
     Setting,
     higher_is_safer,
@@ -27,11 +31,16 @@ from oms.operators.settings import (
     row_settings,
     table_text,
 )
-from oms.price import format_exactly, money_text
-from oms.state.exchange_state import ExchangeState
-from oms.state.name_spellings import Spellings
-from oms.state.reference_data import Account, Instrument, account_problems, instrument_problems
-from oms.trading.payments import refusal_by_total
+from replicated_exchange.oms.price import format_exactly, money_text
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.name_spellings import Spellings
+from replicated_exchange.oms.state.reference_data import (
+    Account,
+    Instrument,
+    account_problems,
+    instrument_problems,
+)
+from replicated_exchange.oms.trading.payments import refusal_by_total
 
 _ORDER_LIMITS: Final = (
     Field("max_order_quantity", lower_is_safer),

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.events import Event, EventKind
-from oms.handlers.accounts import RefusedError
-from oms.operators.declaration import OperatorCommand
-from oms.state.approvals import OPERATOR_ROLE
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.state.approvals import OPERATOR_ROLE
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 _NOBODY: Final = "nobody"
 

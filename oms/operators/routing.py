@@ -6,27 +6,30 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
 
-from matching.types import BUY
-from oms.accounts.fee_rates import HIGHEST_PER_SHARE, HIGHEST_PER_VALUE, Rate
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.events import Event, EventKind
-from oms.events.routing import (
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.fee_rates import HIGHEST_PER_SHARE, HIGHEST_PER_VALUE, Rate
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events.routing import (
     LARGEST_ROUND_LOT,
     MOST_ROUND_LOTS,
     MOST_VENUES,
     OF_THE_ROUTER,
     VENUE_NAME,
 )
-from oms.handlers import routing_children as handlers
-from oms.handlers.accounts import RefusedError
-from oms.handlers.routing_fill_corrections import correct_fill, problem_of_correction
-from oms.operators.declaration import OperatorCommand
-from oms.price import format_price
-from oms.state.exchange_state import ExchangeState
-from oms.state.routing import Child, Venue
-from oms.state.venue_fills import Fill
-from oms.trading.routing_protection import follow_venues
+from replicated_exchange.oms.handlers import routing_children as handlers
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.handlers.routing_fill_corrections import (
+    correct_fill,
+    problem_of_correction,
+)
+from replicated_exchange.oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.routing import Child, Venue
+from replicated_exchange.oms.state.venue_fills import Fill
+from replicated_exchange.oms.trading.routing_protection import follow_venues
 
 ANSWER_MS: Final = range(100, 600_001)
 ROWS_PER_PAGE: Final = 500

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from oms.accounts.limits import LIMIT_COUNTS, AccountType, loosened
-from oms.accounts.statuses import Party
-from oms.commands import Command, CommandKind
-from oms.events import Event, EventKind
-from oms.events.users import UserRole
-from oms.handlers.accounts import RefusedError
-from oms.operators.declaration import Handler, OperatorCommand
-from oms.operators.limits import is_as_strict
-from oms.state.approvals import Proposal
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.accounts.limits import LIMIT_COUNTS, AccountType, loosened
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.operators.declaration import Handler, OperatorCommand
+from replicated_exchange.oms.operators.limits import is_as_strict
+from replicated_exchange.oms.state.approvals import Proposal
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 MAY_ADD_RISK: Final = (
     CommandKind.ADD_REFERENCE_DATA,

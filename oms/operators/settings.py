@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from oms.commands import Command, as_tuples
+from replicated_exchange.oms.commands import Command, as_tuples
 
 
 def never_safer(old: Any, new: Any) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from oms.accounts.limits import (
+from replicated_exchange.oms.accounts.limits import (
     NO_LIMITS,
     AccountType,
     Limits,
@@ -13,20 +13,25 @@ from oms.accounts.limits import (
     limit_problems,
     limit_text,
 )
-from oms.audience import Audience
-from oms.commands import AddInvitations, Command, CommandKind, as_tuples
-from oms.events import Event
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.handlers.accounts import HIGHEST_TRANSFER, RefusedError, ledger_of, refuse_if
-from oms.handlers.users import active_user
-from oms.local_time import time_text
-from oms.operators.accounts import type_text
-from oms.operators.declaration import WARNING, OperatorCommand
-from oms.operators.settings import table_text
-from oms.price import format_exactly
-from oms.state.exchange_state import ExchangeState
-from oms.state.reference_data import Account, account_problems
-from oms.state.signups import (
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import AddInvitations, Command, CommandKind, as_tuples
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.handlers.accounts import (
+    HIGHEST_TRANSFER,
+    RefusedError,
+    ledger_of,
+    refuse_if,
+)
+from replicated_exchange.oms.handlers.users import active_user
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.operators.accounts import type_text
+from replicated_exchange.oms.operators.declaration import WARNING, OperatorCommand
+from replicated_exchange.oms.operators.settings import table_text
+from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.reference_data import Account, account_problems
+from replicated_exchange.oms.state.signups import (
     DIGEST_BYTES,
     INVITATIONS_MAX,
     Invitation,
@@ -34,8 +39,8 @@ from oms.state.signups import (
     SignupRules,
     invitation_id,
 )
-from oms.state.users import LAST_KEY_END_S
-from oms.trading.payments import note_problem
+from replicated_exchange.oms.state.users import LAST_KEY_END_S
+from replicated_exchange.oms.trading.payments import note_problem
 
 INVITATIONS_TOGETHER: Final = 200
 """Codes in one command."""

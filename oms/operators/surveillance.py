@@ -8,12 +8,12 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from oms.audience import Audience
-from oms.commands import Command, CommandKind, NoteSurveillance
-from oms.events import Event, EventKind
-from oms.handlers.accounts import find, refuse_if
-from oms.operators.declaration import OperatorCommand, Sender
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind, NoteSurveillance
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.handlers.accounts import find, refuse_if
+from replicated_exchange.oms.operators.declaration import OperatorCommand, Sender
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 CLOSE: Final = "close"
 PARAMETER: Final = "parameter"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.operators import (
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.operators import (
     accounts,
     approvals,
     bookings,
@@ -37,8 +37,8 @@ from oms.operators import (
     surveillance,
     users,
 )
-from oms.operators.declaration import UNPRINTABLE, OperatorCommand, Sender
-from oms.operators.reach import REACHES
+from replicated_exchange.oms.operators.declaration import UNPRINTABLE, OperatorCommand, Sender
+from replicated_exchange.oms.operators.reach import REACHES
 
 _COMMANDS: Final[tuple[OperatorCommand, ...]] = (
     *accounts.COMMANDS,

@@ -15,23 +15,27 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
-from oms.commands import Command, CommandKind
-from oms.events import CancelReason, Event, EventKind
-from oms.events.tasks import TaskStage
-from oms.handlers.accounts import RefusedError
-from oms.operators.approvals import check_length, with_approval, without_approval
-from oms.operators.needs import needs_of
-from oms.operators.outcomes import result_of
-from oms.operators.table import DECLARED
-from oms.refusals import refusal_event, worded
-from oms.state.exchange_state import ExchangeState
-from oms.state.operator_tasks import TASKS_MAX, LedgerUse, Needs, Task
-from oms.state.partitions import Purpose
-from oms.state.work import OF_A_TASK, Cursor, JobKind
-from oms.trading.dividend_orders import is_adjusting
-from oms.trading.kill_switch import watch_limits
-from oms.trading.market_changes import market_is_changing
-from oms.trading.work import (
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import CancelReason, Event, EventKind
+from replicated_exchange.oms.events.tasks import TaskStage
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.operators.approvals import (
+    check_length,
+    with_approval,
+    without_approval,
+)
+from replicated_exchange.oms.operators.needs import needs_of
+from replicated_exchange.oms.operators.outcomes import result_of
+from replicated_exchange.oms.operators.table import DECLARED
+from replicated_exchange.oms.refusals import refusal_event, worded
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.operator_tasks import TASKS_MAX, LedgerUse, Needs, Task
+from replicated_exchange.oms.state.partitions import Purpose
+from replicated_exchange.oms.state.work import OF_A_TASK, Cursor, JobKind
+from replicated_exchange.oms.trading.dividend_orders import is_adjusting
+from replicated_exchange.oms.trading.kill_switch import watch_limits
+from replicated_exchange.oms.trading.market_changes import market_is_changing
+from replicated_exchange.oms.trading.work import (
     Piece,
     has_needs,
     queue_job,
@@ -40,7 +44,7 @@ from oms.trading.work import (
     spend,
     step_of,
 )
-from oms.version import Rules
+from replicated_exchange.oms.version import Rules
 
 _START_UNITS: Final = 1_000
 """The cost of carrying a command out, which may have many rows."""

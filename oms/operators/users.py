@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from oms.audience import Audience
-from oms.commands import Command, CommandKind
-from oms.events.users import UserRole
-from oms.handlers import logins, users
-from oms.handlers.accounts import RefusedError
-from oms.local_time import time_text
-from oms.operators import persons
-from oms.operators.declaration import OperatorCommand, Sender
-from oms.state.exchange_state import ExchangeState
-from oms.state.users import LAST_KEY_END_S, STAFF_ROLES
+from replicated_exchange.oms.audience import Audience
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.handlers import logins, users
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.operators import persons
+from replicated_exchange.oms.operators.declaration import OperatorCommand, Sender
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.users import LAST_KEY_END_S, STAFF_ROLES
 
 _ROLES: Final = {int(each): each.name.lower() for each in UserRole}
 _OF_ONE_PERSON: Final = frozenset(

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from oms.accounts.ledger import AccountState
-from oms.accounts.limits import stored
-from oms.commands import HOME
-from oms.events import Event
-from oms.partitions.topics import SOME_ACCOUNTS, Messages, Number, Total
-from oms.state.exchange_state import ExchangeState
-from oms.state.partitions import Link, Purpose, Standing, Topic, Want
-from oms.trading.credit import surplus
-from oms.trading.margin_calls import follow_calls_elsewhere
-from oms.trading.partition_cash import (
+from replicated_exchange.oms.accounts.ledger import AccountState
+from replicated_exchange.oms.accounts.limits import stored
+from replicated_exchange.oms.commands import HOME
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.partitions.topics import SOME_ACCOUNTS, Messages, Number, Total
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partitions import Link, Purpose, Standing, Topic, Want
+from replicated_exchange.oms.trading.credit import surplus
+from replicated_exchange.oms.trading.margin_calls import follow_calls_elsewhere
+from replicated_exchange.oms.trading.partition_cash import (
     book_again,
     end_request,
     give,
@@ -23,8 +23,8 @@ from oms.trading.partition_cash import (
     standing_of,
     wake_payout,
 )
-from oms.trading.partition_turnover import state_turnover
-from oms.trading.work import require
+from replicated_exchange.oms.trading.partition_turnover import state_turnover
+from replicated_exchange.oms.trading.work import require
 
 PAYOUT_ROUNDS: Final = 3
 """A payout asks again if the answers show that it needs more, and that a part has more."""

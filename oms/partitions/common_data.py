@@ -11,29 +11,29 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final, NamedTuple, TypeAlias
 
-from oms.accounts.fee_rates import RateRow, Schedule, row_problem
-from oms.accounts.fees import Fees
-from oms.accounts.ledger import Ledger
-from oms.accounts.limits import NO_LIMITS, AccountType, Limits, Scope, Setter
-from oms.accounts.margin import ONE_RATE, MarginRules, OwnMargin
-from oms.commands import Command, SetClearingRules
-from oms.commands import CommandKind as Kind
-from oms.events import Event, EventKind
-from oms.events.kyc import KycState
-from oms.handlers import accounts, kyc, members
-from oms.operators.turns import follow
-from oms.partitions.topics import SOME_ACCOUNTS, Messages, Number
-from oms.state.clearing import Member, Switches
-from oms.state.customers_idle import add_customer
-from oms.state.exchange_state import ExchangeState
-from oms.state.partitions import Topic
-from oms.state.reference_data import Account
-from oms.state.users import User
-from oms.trading.cancels import continue_cancels
-from oms.trading.fee_changes import changes_of, put_in_force
-from oms.trading.partition_cash import book_unbooked
-from oms.trading.records import define_accounts
-from oms.trading.work import require, spend
+from replicated_exchange.oms.accounts.fee_rates import RateRow, Schedule, row_problem
+from replicated_exchange.oms.accounts.fees import Fees
+from replicated_exchange.oms.accounts.ledger import Ledger
+from replicated_exchange.oms.accounts.limits import NO_LIMITS, AccountType, Limits, Scope, Setter
+from replicated_exchange.oms.accounts.margin import ONE_RATE, MarginRules, OwnMargin
+from replicated_exchange.oms.commands import Command, SetClearingRules
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events.kyc import KycState
+from replicated_exchange.oms.handlers import accounts, kyc, members
+from replicated_exchange.oms.operators.turns import follow
+from replicated_exchange.oms.partitions.topics import SOME_ACCOUNTS, Messages, Number
+from replicated_exchange.oms.state.clearing import Member, Switches
+from replicated_exchange.oms.state.customers_idle import add_customer
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partitions import Topic
+from replicated_exchange.oms.state.reference_data import Account
+from replicated_exchange.oms.state.users import User
+from replicated_exchange.oms.trading.cancels import continue_cancels
+from replicated_exchange.oms.trading.fee_changes import changes_of, put_in_force
+from replicated_exchange.oms.trading.partition_cash import book_unbooked
+from replicated_exchange.oms.trading.records import define_accounts
+from replicated_exchange.oms.trading.work import require, spend
 
 _TIERS_PER_UNIT: Final = 50
 

@@ -6,17 +6,21 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
-from oms.events import ChangeEnding, Event, EventKind
-from oms.operators.indices import counts_shares_of
-from oms.partitions.topics import Messages
-from oms.state.exchange_state import ExchangeState
-from oms.state.partition_summaries import Change, Request, Source, Valuation
-from oms.state.partitions import Topic
-from oms.trading.indices import correct_closes, follow_action, follow_delisting
-from oms.trading.partition_cash import wake_payout
-from oms.trading.partition_index_prices import change_request, members_of_all, state_prices
-from oms.trading.work import spend
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
+from replicated_exchange.oms.events import ChangeEnding, Event, EventKind
+from replicated_exchange.oms.operators.indices import counts_shares_of
+from replicated_exchange.oms.partitions.topics import Messages
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partition_summaries import Change, Request, Source, Valuation
+from replicated_exchange.oms.state.partitions import Topic
+from replicated_exchange.oms.trading.indices import correct_closes, follow_action, follow_delisting
+from replicated_exchange.oms.trading.partition_cash import wake_payout
+from replicated_exchange.oms.trading.partition_index_prices import (
+    change_request,
+    members_of_all,
+    state_prices,
+)
+from replicated_exchange.oms.trading.work import spend
 
 
 def _read_request(state: ExchangeState, target: int, name: str) -> Request:

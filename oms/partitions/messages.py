@@ -8,21 +8,21 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from oms.commands import HOME, PARTITIONS_MAX, Command
-from oms.events import OF_THE_RELAY, Event, TradingState
-from oms.handlers.accounts import RefusedError
-from oms.operators.reach import LEVELS, note_present_stops
-from oms.partitions.cash import CASH
-from oms.partitions.common_data import COMMON, common_names
-from oms.partitions.indices import INDICES
-from oms.partitions.stops import ACTIONS, LISTINGS, STOPS
-from oms.partitions.summaries import SUMMARIES, greet
-from oms.partitions.topics import Messages
-from oms.state.exchange_state import ExchangeState
-from oms.state.partitions import MARKET, Partitions, Peer, Topic, stop_name
-from oms.trading.kill_switch import watch_limits
-from oms.trading.margin_calls import follow_calls_elsewhere
-from oms.trading.work import NotNow, room_of_a_command, spend
+from replicated_exchange.oms.commands import HOME, PARTITIONS_MAX, Command
+from replicated_exchange.oms.events import OF_THE_RELAY, Event, TradingState
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.operators.reach import LEVELS, note_present_stops
+from replicated_exchange.oms.partitions.cash import CASH
+from replicated_exchange.oms.partitions.common_data import COMMON, common_names
+from replicated_exchange.oms.partitions.indices import INDICES
+from replicated_exchange.oms.partitions.stops import ACTIONS, LISTINGS, STOPS
+from replicated_exchange.oms.partitions.summaries import SUMMARIES, greet
+from replicated_exchange.oms.partitions.topics import Messages
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partitions import MARKET, Partitions, Peer, Topic, stop_name
+from replicated_exchange.oms.trading.kill_switch import watch_limits
+from replicated_exchange.oms.trading.margin_calls import follow_calls_elsewhere
+from replicated_exchange.oms.trading.work import NotNow, room_of_a_command, spend
 
 
 def _take_earlier_history(state: ExchangeState, source: int, name: str, _: None) -> list[Event]:

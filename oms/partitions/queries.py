@@ -5,11 +5,11 @@ from __future__ import annotations
 from itertools import chain, islice
 from typing import Any, Final
 
-from oms.partitions.common_data import common_names
-from oms.partitions.messages import TOPICS
-from oms.state.exchange_state import ExchangeState
-from oms.state.partitions import Link, Topic, wait_text
-from oms.trading.market_changes import market_is_changing
+from replicated_exchange.oms.partitions.common_data import common_names
+from replicated_exchange.oms.partitions.messages import TOPICS
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partitions import Link, Topic, wait_text
+from replicated_exchange.oms.trading.market_changes import market_is_changing
 
 ROWS_PER_PAGE: Final = 5_000
 _COMMON_PER_PAGE: Final = 100

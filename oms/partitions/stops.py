@@ -10,18 +10,18 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final, TypeAlias, cast
 
-from oms.accounts.limits import Scope, Status
-from oms.accounts.statuses import Party
-from oms.commands import HOME, Command, CommandKind
-from oms.events import Event, TradingState
-from oms.handlers.accounts import RefusedError
-from oms.operators.market import state_change
-from oms.operators.reach import HALT_LEVEL, LEVELS, party_of
-from oms.operators.turns import follow
-from oms.partitions.topics import Messages, Number
-from oms.state.exchange_state import ExchangeState
-from oms.state.partitions import GIVEN, MARKET, Topic
-from oms.trading.kill_switch import put_status
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.commands import HOME, Command, CommandKind
+from replicated_exchange.oms.events import Event, TradingState
+from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.operators.market import state_change
+from replicated_exchange.oms.operators.reach import HALT_LEVEL, LEVELS, party_of
+from replicated_exchange.oms.operators.turns import follow
+from replicated_exchange.oms.partitions.topics import Messages, Number
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partitions import GIVEN, MARKET, Topic
+from replicated_exchange.oms.trading.kill_switch import put_status
 
 _STATES: Final = {level: TradingState(state) for state, level in LEVELS.items()}
 _DAY_NS: Final = 86_400 * 10**9

@@ -8,23 +8,37 @@ from typing import Annotated, Any, Final, TypeAlias
 
 import msgspec
 
-from oms.accounts.limits import Scope
-from oms.accounts.partition_limit_shares import HIGHEST_WEIGHT
-from oms.commands import HOME
-from oms.events import Event, EventKind
-from oms.partitions.topics import Messages, Number
-from oms.state.exchange_state import ExchangeState
-from oms.state.partition_summaries import BreakerSum, Day, Payments, Totals, Trip, Turnover
-from oms.state.partitions import Topic
-from oms.state.price_protection_rules import SECOND_NS
-from oms.state.work import JobKind
-from oms.trading.market_change_stages import StageKind, stage, submit
-from oms.trading.partition_circuit_breakers import lacking_partitions, note_trip, trip_elsewhere
-from oms.trading.partition_limit_shares import share_with_new_partitions, use_weights
-from oms.trading.partition_limits import limited_parties, read_sums
-from oms.trading.partition_trading_day import END_DAY, common_day
-from oms.trading.partition_turnover import turnover_of
-from oms.trading.price_protection import BREAKER_HALTS, breaker_levels
+from replicated_exchange.oms.accounts.limits import Scope
+from replicated_exchange.oms.accounts.partition_limit_shares import HIGHEST_WEIGHT
+from replicated_exchange.oms.commands import HOME
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.partitions.topics import Messages, Number
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partition_summaries import (
+    BreakerSum,
+    Day,
+    Payments,
+    Totals,
+    Trip,
+    Turnover,
+)
+from replicated_exchange.oms.state.partitions import Topic
+from replicated_exchange.oms.state.price_protection_rules import SECOND_NS
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading.market_change_stages import StageKind, stage, submit
+from replicated_exchange.oms.trading.partition_circuit_breakers import (
+    lacking_partitions,
+    note_trip,
+    trip_elsewhere,
+)
+from replicated_exchange.oms.trading.partition_limit_shares import (
+    share_with_new_partitions,
+    use_weights,
+)
+from replicated_exchange.oms.trading.partition_limits import limited_parties, read_sums
+from replicated_exchange.oms.trading.partition_trading_day import END_DAY, common_day
+from replicated_exchange.oms.trading.partition_turnover import turnover_of
+from replicated_exchange.oms.trading.price_protection import BREAKER_HALTS, breaker_levels
 
 _FRESH_NS: Final = 5 * SECOND_NS
 _WARNS_AFTER_NS: Final = 10 * SECOND_NS

@@ -12,10 +12,10 @@ from typing import Annotated, Any, Final, Generic, TypeAlias, TypeVar
 
 import msgspec
 
-from oms.events import Event
-from oms.state.exchange_state import ExchangeState
-from oms.state.operator_tasks import LedgerUse, Needs
-from oms.state.partitions import Topic
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.operator_tasks import LedgerUse, Needs
+from replicated_exchange.oms.state.partitions import Topic
 
 T = TypeVar("T")
 

@@ -10,14 +10,20 @@ from collections.abc import Callable
 from operator import attrgetter
 from typing import Any, Final, cast
 
-from oms.commands import CHANNEL_BITS, HIGHEST_CHANNEL, Command, CommandKind, as_tuples
-from oms.events import Event
-from oms.state.exchange_state import ExchangeState
-from oms.state.names import NAMES_NO_ORDER, Names, number_name
-from oms.state.order_state import Order
-from oms.state.partitions import Attempt, CashLacking, Purpose, line_of
-from oms.state.sessions import Session
-from oms.trading.work import spend
+from replicated_exchange.oms.commands import (
+    CHANNEL_BITS,
+    HIGHEST_CHANNEL,
+    Command,
+    CommandKind,
+    as_tuples,
+)
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.names import NAMES_NO_ORDER, Names, number_name
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.partitions import Attempt, CashLacking, Purpose, line_of
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.trading.work import spend
 
 _MAY_WAIT: Final = frozenset(
     {

@@ -7,9 +7,9 @@ from functools import partial
 from itertools import chain, islice
 from typing import Any, Final
 
-from oms.accounts.ledger import AccountState, Ledger, Position
-from oms.accounts.limit_sums import DAY_LOSS, DaySums
-from oms.accounts.limits import (
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position
+from replicated_exchange.oms.accounts.limit_sums import DAY_LOSS, DaySums
+from replicated_exchange.oms.accounts.limits import (
     HIGHEST_VALUE,
     NO_LIMITS,
     AccountType,
@@ -19,17 +19,17 @@ from oms.accounts.limits import (
     Status,
     clamped,
 )
-from oms.accounts.statuses import Party
-from oms.audience import Audience, Confidential
-from oms.commands import CommandKind
-from oms.events.kyc import KycState
-from oms.price import BASIS_POINTS
-from oms.queries.margin import payout_facts, rate_facts
-from oms.state.exchange_state import ExchangeState
-from oms.state.read_steps import Steps, Stepwise, found_in, mapped
-from oms.state.reference_data import Account, Instrument
-from oms.trading.account_checks import available_to_buy
-from oms.trading.payouts import are_payouts_blocked
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.audience import Audience, Confidential
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events.kyc import KycState
+from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.oms.queries.margin import payout_facts, rate_facts
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.read_steps import Steps, Stepwise, found_in, mapped
+from replicated_exchange.oms.state.reference_data import Account, Instrument
+from replicated_exchange.oms.trading.account_checks import available_to_buy
+from replicated_exchange.oms.trading.payouts import are_payouts_blocked
 
 ACCOUNTS_PER_PAGE: Final = 500
 FOUND_PER_PAGE: Final = 100

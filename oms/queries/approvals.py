@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
 
-from oms.operators.changes import detail_lines
-from oms.operators.declaration import UNITS_OF_A_LOOK
-from oms.operators.reach import is_followed
-from oms.operators.table import DECLARED, audience_of, command_text
-from oms.state.approvals import LIFETIME_NS, Proposal
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.operators.changes import detail_lines
+from replicated_exchange.oms.operators.declaration import UNITS_OF_A_LOOK
+from replicated_exchange.oms.operators.reach import is_followed
+from replicated_exchange.oms.operators.table import DECLARED, audience_of, command_text
+from replicated_exchange.oms.state.approvals import LIFETIME_NS, Proposal
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 _LINES_LISTED: Final = 500
 """Lines of details in the whole list. Matching waits while the leader formats them."""

@@ -6,11 +6,11 @@ from heapq import nsmallest
 from itertools import islice
 from typing import Any, Final
 
-from oms.settlement_dates import DEFAULT_PENALTY_PPM
-from oms.state.exchange_state import ExchangeState
-from oms.state.receivables import REACHED
-from oms.trading.dates import current_date, may_run_ahead, next_run_date
-from oms.trading.settlement_fails import is_restricted
+from replicated_exchange.oms.settlement_dates import DEFAULT_PENALTY_PPM
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.receivables import REACHED
+from replicated_exchange.oms.trading.dates import current_date, may_run_ahead, next_run_date
+from replicated_exchange.oms.trading.settlement_fails import is_restricted
 
 ROWS_LISTED: Final = 2_000
 LEDGER_PATIENCE_S: Final = 5

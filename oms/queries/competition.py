@@ -6,13 +6,13 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
-from oms.commands import AddTeams, CommandKind
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.price import BASIS_POINTS
-from oms.state.competition import Standing
-from oms.state.exchange_state import ExchangeState
-from oms.state.work import JobKind
-from oms.trading.competition import standings_now
+from replicated_exchange.oms.commands import AddTeams, CommandKind
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.oms.state.competition import Standing
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading.competition import standings_now
 
 _CENT: Final = 100
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 DIVIDENDS_PER_PAGE: Final = 500
 _FIELDS: Final = "number", "symbol", "date", "cash", "record_date", "payment_date"

@@ -5,13 +5,13 @@ from __future__ import annotations
 from itertools import islice
 from typing import Any
 
-from oms.accounts.fee_rates import NAME_OF, Schedule
-from oms.accounts.fees import Fees
-from oms.accounts.ledger import AccountState
-from oms.accounts.limits import clamped
-from oms.queries.accounts import ACCOUNTS_PER_PAGE
-from oms.state.exchange_state import ExchangeState
-from oms.state.read_steps import Steps, Stepwise, mapped
+from replicated_exchange.oms.accounts.fee_rates import NAME_OF, Schedule
+from replicated_exchange.oms.accounts.fees import Fees
+from replicated_exchange.oms.accounts.ledger import AccountState
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.queries.accounts import ACCOUNTS_PER_PAGE
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.read_steps import Steps, Stepwise, mapped
 
 
 def fee_facts(state: ExchangeState, name: str) -> dict[str, Any]:

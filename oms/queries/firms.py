@@ -6,14 +6,22 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable
 from typing import Any, Final
 
-from oms.accounts.limit_sums import DaySums
-from oms.accounts.limits import NO_LIMITS, OF_FIRMS, Limits, Scope, Setter, Status, clamped
-from oms.accounts.statuses import Party
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.queries.accounts import account_row
-from oms.state.customers_idle import if_awake
-from oms.state.exchange_state import ExchangeState
-from oms.trading.margin_calls import call_facts
+from replicated_exchange.oms.accounts.limit_sums import DaySums
+from replicated_exchange.oms.accounts.limits import (
+    NO_LIMITS,
+    OF_FIRMS,
+    Limits,
+    Scope,
+    Setter,
+    Status,
+    clamped,
+)
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.queries.accounts import account_row
+from replicated_exchange.oms.state.customers_idle import if_awake
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.margin_calls import call_facts
 
 ACCOUNTS_PER_PAGE: Final = 100
 ACCOUNTS_ADDED_UP = 1_000

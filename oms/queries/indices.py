@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from oms.state.indices import divisor_text
+from replicated_exchange.oms.state.indices import divisor_text
 
 if TYPE_CHECKING:  # only a node needs the state, which takes long to load
-    from oms.state.exchange_state import ExchangeState
-    from oms.state.indices import Index
+    from replicated_exchange.oms.state.exchange_state import ExchangeState
+    from replicated_exchange.oms.state.indices import Index
 
 
 class IndexFacts(NamedTuple):

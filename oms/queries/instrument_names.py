@@ -13,7 +13,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:  # only a node needs the state, which takes long to load
-    from oms.state.exchange_state import ExchangeState
+    from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 QUERY: Final = "instrument_names"
 LISTINGS_PER_PAGE: Final = 500

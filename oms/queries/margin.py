@@ -6,13 +6,13 @@ from __future__ import annotations
 from itertools import islice
 from typing import Any, Final
 
-from oms.accounts.ledger import AccountState, Ledger
-from oms.accounts.limits import AccountType, clamped
-from oms.accounts.margin import OF_THE_EXCHANGE, OwnMargin
-from oms.accounts.margin_calls import CallReason, Calls
-from oms.state.exchange_state import ExchangeState
-from oms.trading.margin_calls import call_facts, credit_facts
-from oms.trading.marks import far_marks
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
+from replicated_exchange.oms.accounts.limits import AccountType, clamped
+from replicated_exchange.oms.accounts.margin import OF_THE_EXCHANGE, OwnMargin
+from replicated_exchange.oms.accounts.margin_calls import CallReason, Calls
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.margin_calls import call_facts, credit_facts
+from replicated_exchange.oms.trading.marks import far_marks
 
 CALLS_PER_PAGE: Final = 200
 

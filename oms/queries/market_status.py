@@ -5,15 +5,15 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from oms.events import AuctionIndicated, Event, TradingState
-from oms.state.exchange_state import ExchangeState
-from oms.state.read_steps import Steps, Stepwise, mapped
-from oms.state.trading_day import TradingDay
-from oms.state.trading_state import AUCTIONS, Listing
-from oms.state.work import JobKind
-from oms.trading.auction_orders import at_once
-from oms.trading.auctions import read_indication
-from oms.trading.market_change_stages import is_small
+from replicated_exchange.oms.events import AuctionIndicated, Event, TradingState
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.read_steps import Steps, Stepwise, mapped
+from replicated_exchange.oms.state.trading_day import TradingDay
+from replicated_exchange.oms.state.trading_state import AUCTIONS, Listing
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading.auction_orders import at_once
+from replicated_exchange.oms.trading.auctions import read_indication
+from replicated_exchange.oms.trading.market_change_stages import is_small
 
 
 @Stepwise

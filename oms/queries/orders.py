@@ -10,15 +10,15 @@ from collections.abc import Container, Iterable, Sequence
 from functools import partial
 from typing import Any, Final
 
-from oms.accounts.limits import Status
-from oms.handlers.accounts import no_such
-from oms.state.customers_idle import if_awake
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.read_steps import Steps, Stepwise, mapped
-from oms.state.sessions import Session
-from oms.state.users import web_session
-from oms.trading.reports import order_listed_to
+from replicated_exchange.oms.accounts.limits import Status
+from replicated_exchange.oms.handlers.accounts import no_such
+from replicated_exchange.oms.state.customers_idle import if_awake
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.read_steps import Steps, Stepwise, mapped
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.trading.reports import order_listed_to
 
 ORDERS_PER_PAGE: Final = 2_000
 NAMED_ORDERS_MAX: Final = 100

@@ -8,14 +8,14 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from oms.accounts.limits import Scope
-from oms.accounts.statuses import Party
-from oms.calendar import TradeDateFacts
-from oms.events.codes import TradingState
+from replicated_exchange.oms.accounts.limits import Scope
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.calendar import TradeDateFacts
+from replicated_exchange.oms.events.codes import TradingState
 
 if TYPE_CHECKING:  # only a node needs the state, which takes long to load
-    from oms.state.exchange_state import ExchangeState
-    from oms.state.trading_state import Listing
+    from replicated_exchange.oms.state.exchange_state import ExchangeState
+    from replicated_exchange.oms.state.trading_state import Listing
 
 LISTINGS_PER_ANSWER: Final = 500
 LOCATES_PER_ANSWER: Final = 2_000

@@ -5,10 +5,10 @@ from __future__ import annotations
 from itertools import islice
 from typing import Any, Final
 
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.handlers.signup import refusal_of_entry, refusal_of_person
-from oms.state.exchange_state import ExchangeState
-from oms.state.signups import SignupMode
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.handlers.signup import refusal_of_entry, refusal_of_person
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.signups import SignupMode
 
 INVITATIONS_PER_PAGE: Final = 500
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.events.users import UserRole
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 NAMES_PER_QUERY: Final = 500
 

@@ -7,15 +7,21 @@ from functools import partial
 from operator import attrgetter
 from typing import Any, Final
 
-from oms.operators import routing
-from oms.operators.fair_access import access_facts
-from oms.operators.identifiers import currency_on, identifiers_page
-from oms.operators.kyc import kyc_facts, kyc_page
-from oms.partitions.messages import messages_page, position_in
-from oms.partitions.queries import common_page, moved_page, part_facts, partition_facts, placed_page
-from oms.partitions.summaries import share_facts
-from oms.queries import instrument_names, orders
-from oms.queries.accounts import (
+from replicated_exchange.oms.operators import routing
+from replicated_exchange.oms.operators.fair_access import access_facts
+from replicated_exchange.oms.operators.identifiers import currency_on, identifiers_page
+from replicated_exchange.oms.operators.kyc import kyc_facts, kyc_page
+from replicated_exchange.oms.partitions.messages import messages_page, position_in
+from replicated_exchange.oms.partitions.queries import (
+    common_page,
+    moved_page,
+    part_facts,
+    partition_facts,
+    placed_page,
+)
+from replicated_exchange.oms.partitions.summaries import share_facts
+from replicated_exchange.oms.queries import instrument_names, orders
+from replicated_exchange.oms.queries.accounts import (
     account_facts,
     account_rows,
     accounts_page,
@@ -28,16 +34,24 @@ from oms.queries.accounts import (
     risk_facts,
     status_rows,
 )
-from oms.queries.approvals import one_proposal, proposal_facts
-from oms.queries.clearing import clearing_facts, takes_receivables, withheld_page
-from oms.queries.competition import competition_facts, round_facts, round_for_teams
-from oms.queries.dividends import dividends_page
-from oms.queries.fees import fee_accounts_page, fee_facts
-from oms.queries.firms import firm_facts
-from oms.queries.indices import composition_answer, levels_answer
-from oms.queries.margin import calls_page, margin_rules
-from oms.queries.market_status import day_and_sessions, market_status
-from oms.queries.public_facts import (
+from replicated_exchange.oms.queries.approvals import one_proposal, proposal_facts
+from replicated_exchange.oms.queries.clearing import (
+    clearing_facts,
+    takes_receivables,
+    withheld_page,
+)
+from replicated_exchange.oms.queries.competition import (
+    competition_facts,
+    round_facts,
+    round_for_teams,
+)
+from replicated_exchange.oms.queries.dividends import dividends_page
+from replicated_exchange.oms.queries.fees import fee_accounts_page, fee_facts
+from replicated_exchange.oms.queries.firms import firm_facts
+from replicated_exchange.oms.queries.indices import composition_answer, levels_answer
+from replicated_exchange.oms.queries.margin import calls_page, margin_rules
+from replicated_exchange.oms.queries.market_status import day_and_sessions, market_status
+from replicated_exchange.oms.queries.public_facts import (
     adjustments_of,
     hours,
     listings_page,
@@ -45,32 +59,36 @@ from oms.queries.public_facts import (
     stock_locates,
     trade_date_facts,
 )
-from oms.queries.signup import (
+from replicated_exchange.oms.queries.signup import (
     has_customers,
     invitations_page,
     signup_facts,
     signup_summary,
     user_at_address,
 )
-from oms.queries.standing import (
+from replicated_exchange.oms.queries.standing import (
     active_users,
     live_instruments,
     officers,
     session_accounts,
     web_gateways,
 )
-from oms.queries.users import (
+from replicated_exchange.oms.queries.users import (
     credentials_page,
     linked_users,
     named_users,
     shown_sessions,
     users_page,
 )
-from oms.state.replicated_configuration import configuration_of_rules_5, named_accounts, outline
-from oms.trading.corporate_action_checks import action_effect
-from oms.trading.entry_status import entry_status
-from oms.trading.marks import mark_facts
-from oms.trading.payments import payment_facts
+from replicated_exchange.oms.state.replicated_configuration import (
+    configuration_of_rules_5,
+    named_accounts,
+    outline,
+)
+from replicated_exchange.oms.trading.corporate_action_checks import action_effect
+from replicated_exchange.oms.trading.entry_status import entry_status
+from replicated_exchange.oms.trading.marks import mark_facts
+from replicated_exchange.oms.trading.payments import payment_facts
 
 QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "market": market_status,

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from oms.events import TradingState
+from replicated_exchange.oms.events import TradingState
 
 TRADING_SESSION: Final = "1"
 """The only TradingSessionID(336)."""

@@ -5,11 +5,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
-from oms.handlers.users import without_hashes
-from oms.state.exchange_state import ExchangeState
-from oms.state.read_steps import Steps, Stepwise, mapped
-from oms.state.users import User, web_session
+from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
+from replicated_exchange.oms.handlers.users import without_hashes
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.read_steps import Steps, Stepwise, mapped
+from replicated_exchange.oms.state.users import User, web_session
 
 USERS_PER_PAGE = 5_000
 

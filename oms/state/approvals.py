@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
-from oms.commands import Command, CommandKind, as_tuples
+from replicated_exchange.oms.commands import Command, CommandKind, as_tuples
 
 PROPOSALS_MAX: Final = 1_000
 LIFETIME_NS: Final = 86_400 * 1_000_000_000

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from oms.events import Event
-from oms.state.order_state import Order
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.state.order_state import Order
 
 _AUCTION, _SIDE, _RAISED, _REFILL = range(4)
 _OF_AUCTION: Final = ("price", "paired_qty", "is_beyond", "has_canceled", "traded_qty", "trades")

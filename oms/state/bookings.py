@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from sys import intern
 from typing import Any, Final, NamedTuple
 
-from oms.state.big_dict import BigDict
+from replicated_exchange.oms.state.big_dict import BigDict
 
 REVERSIBLE_KEPT = 10_000
 """The latest bookings by operators that can be reversed."""

@@ -13,11 +13,11 @@ from collections.abc import Hashable, Iterable, Iterator
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
-from matching.types import BUY, LASTING, SALES, SELL
-from oms.commands import ALL_GROUPS, as_tuples
-from oms.events import CancelReason, Event
-from oms.state.ex_dividend import ExDividend
-from oms.state.order_state import Order
+from replicated_exchange.matching.types import BUY, LASTING, SALES, SELL
+from replicated_exchange.oms.commands import ALL_GROUPS, as_tuples
+from replicated_exchange.oms.events import CancelReason, Event
+from replicated_exchange.oms.state.ex_dividend import ExDividend
+from replicated_exchange.oms.state.order_state import Order
 
 CANCELED_TOGETHER = 200
 """Most orders that mass cancels remove per timestamp, that is, per log entry."""

@@ -6,9 +6,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
-from oms.accounts.limits import clamped
-from oms.commands import as_tuples
-from oms.settlement_dates import DEFAULT_CYCLE, SATURDAY_AND_SUNDAY, Calendar
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.commands import as_tuples
+from replicated_exchange.oms.settlement_dates import DEFAULT_CYCLE, SATURDAY_AND_SUNDAY, Calendar
 
 REFERENCES_KEPT = 10_000
 """The latest commands that have moved money are recognized when they are repeated."""

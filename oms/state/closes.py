@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from oms.state.trading_state import Listing
+from replicated_exchange.oms.state.trading_state import Listing
 
 CLOSES_KEPT: Final = 3
 """Between two days, a bust reaches two closes, and needs the prices of the one before."""

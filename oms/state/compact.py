@@ -16,15 +16,15 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
-from oms.state.name_parts import NamesPart, unpack_names
-from oms.state.names import NAMES_NO_ORDER, Names, number_name
-from oms.state.open_orders import Window
-from oms.state.order_state import Order
-from oms.state.reference_data import Account
-from oms.state.sessions import Session
+from replicated_exchange.oms.state.name_parts import NamesPart, unpack_names
+from replicated_exchange.oms.state.names import NAMES_NO_ORDER, Names, number_name
+from replicated_exchange.oms.state.open_orders import Window
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.reference_data import Account
+from replicated_exchange.oms.state.sessions import Session
 
 if TYPE_CHECKING:
-    from native.core import Store
+    from replicated_exchange.native.core import Store
 
 _PIECE: Final = 256
 """Names or order_ids fetched at a time."""

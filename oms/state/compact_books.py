@@ -11,16 +11,25 @@ from itertools import groupby, pairwise, takewhile
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
-from matching.order_book import MatchNumbers, OrderBook
-from matching.order_pool import OrderPool
-from matching.self_trade_groups import GroupOfSide
-from matching.types import BUY, DAY, LIMIT, Executed, Side, TimeInForce, is_within, opposite_side
-from oms.state.compact import CompactOrders
-from oms.state.order_set import OrderSet
-from oms.state.order_state import Order, SpecialOrder
+from replicated_exchange.matching.order_book import MatchNumbers, OrderBook
+from replicated_exchange.matching.order_pool import OrderPool
+from replicated_exchange.matching.self_trade_groups import GroupOfSide
+from replicated_exchange.matching.types import (
+    BUY,
+    DAY,
+    LIMIT,
+    Executed,
+    Side,
+    TimeInForce,
+    is_within,
+    opposite_side,
+)
+from replicated_exchange.oms.state.compact import CompactOrders
+from replicated_exchange.oms.state.order_set import OrderSet
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder
 
 if TYPE_CHECKING:
-    from native.core import Store
+    from replicated_exchange.native.core import Store
 
 _FOK: Final = int(TimeInForce.FOK)
 _RESTING_TIMES: Final = (DAY, int(TimeInForce.GTC))

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from oms.commands import as_tuples
+from replicated_exchange.oms.commands import as_tuples
 
 TEAMS_MAX: Final = 2_000
 """The end of a round and a ranking read one sum of each team, in one step."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from oms.accounts.corporate_action_entitlements import ActionPrices, ActionTerms
-from oms.accounts.cost import Holding, forget_changes
-from oms.accounts.ledger import AccountState
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionPrices, ActionTerms
+from replicated_exchange.oms.accounts.cost import Holding, forget_changes
+from replicated_exchange.oms.accounts.ledger import AccountState
 
 
 @dataclass(slots=True, eq=False)

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple
 
-from oms.accounts.limits import Limits
-from oms.state.big_dict import BigDict
+from replicated_exchange.oms.accounts.limits import Limits
+from replicated_exchange.oms.state.big_dict import BigDict
 
 
 class Standing(NamedTuple):

@@ -12,14 +12,14 @@ from collections.abc import Callable, Container, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from oms.accounts.ledger import AccountState, Ledger, Position, SessionGuard
-from oms.accounts.limit_sums import DaySums
-from oms.accounts.limits import NO_LIMITS, Limits, Scope
-from oms.state.customers import Standing, idle_account
-from oms.state.exchange_state import ExchangeState
-from oms.state.names import Names
-from oms.state.sessions import Session
-from oms.state.users import web_session
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position, SessionGuard
+from replicated_exchange.oms.accounts.limit_sums import DaySums
+from replicated_exchange.oms.accounts.limits import NO_LIMITS, Limits, Scope
+from replicated_exchange.oms.state.customers import Standing, idle_account
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.names import Names
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.users import web_session
 
 K = TypeVar("K")
 V = TypeVar("V")

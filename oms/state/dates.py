@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
-from oms.calendar import ZoneChange
+from replicated_exchange.oms.calendar import ZoneChange
 
 _HEAD: Final = (0, 0, 0, False, "")
 

@@ -6,7 +6,7 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from oms.accounts.limits import stored
+from replicated_exchange.oms.accounts.limits import stored
 
 DIVIDENDS_KEPT = 10_000
 HOLDERS_KEPT = 500_000

@@ -5,9 +5,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from matching.types import BUY, LASTING, PEGGED, STOPS
-from oms.price import HIGHEST_PRICE
-from oms.state.order_state import Order, SpecialOrder
+from replicated_exchange.matching.types import BUY, LASTING, PEGGED, STOPS
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder
 
 
 class ExDividend(NamedTuple):

@@ -9,82 +9,95 @@ from dataclasses import dataclass, field
 from itertools import filterfalse, islice
 from typing import TYPE_CHECKING, Final
 
-import native
-from matching.instrument_books import InstrumentBooks
-from matching.minimum_quantity_orders import MinimumQuantityOrders
-from matching.order_book import BookSide, MatchNumbers, OrderBook, PriceLevel
-from matching.order_pool import OrderPool
-from matching.self_trade_groups import SelfTradeGroups
-from matching.stop_orders import StopOrders
-from matching.types import BUY, BookOrder
-from oms.accounts.fee_rates import Rate, Tariff
-from oms.accounts.fees import Fees
-from oms.accounts.ledger import AccountState, Ledger, Position, Security, SessionGuard
-from oms.accounts.limit_sums import DAY_LOSS, EVERY_ACCOUNT, GROSS_VALUE, NET_VALUE, DaySums, Meter
-from oms.accounts.limits import Limits
-from oms.accounts.margin import Rates
-from oms.accounts.statuses import Statuses
-from oms.events import CancelReason
-from oms.state.approvals import Proposals
-from oms.state.arrears import Arrears
-from oms.state.auctions import Auctions
-from oms.state.audit_trees import AuditTrees
-from oms.state.big_dict import BigDict
-from oms.state.bookings import Bookings
-from oms.state.cancels import Cancels
-from oms.state.clearing import Clearing
-from oms.state.closes import Closes
-from oms.state.compact import CompactSession
-from oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
-from oms.state.competition import Competition
-from oms.state.corporate_action_adjustments import Adjustments
-from oms.state.corporate_actions import RecentActions
-from oms.state.customers import Customers
-from oms.state.dates import Dates
-from oms.state.disks import ShortDisks
-from oms.state.dividends import Dividends
-from oms.state.expiries import Expiries
-from oms.state.fair_access import FairAccess, LockedHalts
-from oms.state.firm_actions import FirmActions
-from oms.state.halted_orders import Leaving
-from oms.state.identifiers import Identifiers
-from oms.state.indices import Indices
-from oms.state.kyc import Kyc
-from oms.state.kyc_findings import KycFindings
-from oms.state.linked_orders import OrderLists
-from oms.state.mark_rules import MarkRules
-from oms.state.name_spellings import Spellings
-from oms.state.names import NAMES_FREED, Names
-from oms.state.operator_tasks import Findings, Tasks
-from oms.state.order_set import OrderSet
-from oms.state.order_state import Order, SpecialOrder
-from oms.state.partition_summaries import Summaries
-from oms.state.partitions import Partitions, Topic
-from oms.state.payments import Payments
-from oms.state.price_protection import PriceProtection, Row
-from oms.state.price_protection_rules import NO_PROTECTION, ProtectionRules
-from oms.state.quarantine import Quarantine
-from oms.state.receivables import Receivables
-from oms.state.reference_data import Account, Instrument
-from oms.state.restores import Restores
-from oms.state.routing import Routing
-from oms.state.sessions import Session
-from oms.state.signups import Signups
-from oms.state.stop_losses import StopEdges
-from oms.state.trades import Trades
-from oms.state.trading_day import TradingDay
-from oms.state.trading_state import Containers, DayStatistics, Listing
-from oms.state.users import Users, web_session
-from oms.state.venue_fills import VenueFills
-from oms.state.waiting_commands import Waiter, Waiting
-from oms.state.watchlists import Watchlists
-from oms.state.work import JobKind, Work
-from oms.state.work_quotas import Debts
-from oms.terms import Terms
-from oms.version import CURRENT_RULES, Rules
+from replicated_exchange import native
+from replicated_exchange.matching.instrument_books import InstrumentBooks
+from replicated_exchange.matching.minimum_quantity_orders import MinimumQuantityOrders
+from replicated_exchange.matching.order_book import BookSide, MatchNumbers, OrderBook, PriceLevel
+from replicated_exchange.matching.order_pool import OrderPool
+from replicated_exchange.matching.self_trade_groups import SelfTradeGroups
+from replicated_exchange.matching.stop_orders import StopOrders
+from replicated_exchange.matching.types import BUY, BookOrder
+from replicated_exchange.oms.accounts.fee_rates import Rate, Tariff
+from replicated_exchange.oms.accounts.fees import Fees
+from replicated_exchange.oms.accounts.ledger import (
+    AccountState,
+    Ledger,
+    Position,
+    Security,
+    SessionGuard,
+)
+from replicated_exchange.oms.accounts.limit_sums import (
+    DAY_LOSS,
+    EVERY_ACCOUNT,
+    GROSS_VALUE,
+    NET_VALUE,
+    DaySums,
+    Meter,
+)
+from replicated_exchange.oms.accounts.limits import Limits
+from replicated_exchange.oms.accounts.margin import Rates
+from replicated_exchange.oms.accounts.statuses import Statuses
+from replicated_exchange.oms.events import CancelReason
+from replicated_exchange.oms.state.approvals import Proposals
+from replicated_exchange.oms.state.arrears import Arrears
+from replicated_exchange.oms.state.auctions import Auctions
+from replicated_exchange.oms.state.audit_trees import AuditTrees
+from replicated_exchange.oms.state.big_dict import BigDict
+from replicated_exchange.oms.state.bookings import Bookings
+from replicated_exchange.oms.state.cancels import Cancels
+from replicated_exchange.oms.state.clearing import Clearing
+from replicated_exchange.oms.state.closes import Closes
+from replicated_exchange.oms.state.compact import CompactSession
+from replicated_exchange.oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
+from replicated_exchange.oms.state.competition import Competition
+from replicated_exchange.oms.state.corporate_action_adjustments import Adjustments
+from replicated_exchange.oms.state.corporate_actions import RecentActions
+from replicated_exchange.oms.state.customers import Customers
+from replicated_exchange.oms.state.dates import Dates
+from replicated_exchange.oms.state.disks import ShortDisks
+from replicated_exchange.oms.state.dividends import Dividends
+from replicated_exchange.oms.state.expiries import Expiries
+from replicated_exchange.oms.state.fair_access import FairAccess, LockedHalts
+from replicated_exchange.oms.state.firm_actions import FirmActions
+from replicated_exchange.oms.state.halted_orders import Leaving
+from replicated_exchange.oms.state.identifiers import Identifiers
+from replicated_exchange.oms.state.indices import Indices
+from replicated_exchange.oms.state.kyc import Kyc
+from replicated_exchange.oms.state.kyc_findings import KycFindings
+from replicated_exchange.oms.state.linked_orders import OrderLists
+from replicated_exchange.oms.state.mark_rules import MarkRules
+from replicated_exchange.oms.state.name_spellings import Spellings
+from replicated_exchange.oms.state.names import NAMES_FREED, Names
+from replicated_exchange.oms.state.operator_tasks import Findings, Tasks
+from replicated_exchange.oms.state.order_set import OrderSet
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder
+from replicated_exchange.oms.state.partition_summaries import Summaries
+from replicated_exchange.oms.state.partitions import Partitions, Topic
+from replicated_exchange.oms.state.payments import Payments
+from replicated_exchange.oms.state.price_protection import PriceProtection, Row
+from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION, ProtectionRules
+from replicated_exchange.oms.state.quarantine import Quarantine
+from replicated_exchange.oms.state.receivables import Receivables
+from replicated_exchange.oms.state.reference_data import Account, Instrument
+from replicated_exchange.oms.state.restores import Restores
+from replicated_exchange.oms.state.routing import Routing
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.signups import Signups
+from replicated_exchange.oms.state.stop_losses import StopEdges
+from replicated_exchange.oms.state.trades import Trades
+from replicated_exchange.oms.state.trading_day import TradingDay
+from replicated_exchange.oms.state.trading_state import Containers, DayStatistics, Listing
+from replicated_exchange.oms.state.users import Users, web_session
+from replicated_exchange.oms.state.venue_fills import VenueFills
+from replicated_exchange.oms.state.waiting_commands import Waiter, Waiting
+from replicated_exchange.oms.state.watchlists import Watchlists
+from replicated_exchange.oms.state.work import JobKind, Work
+from replicated_exchange.oms.state.work_quotas import Debts
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.oms.version import CURRENT_RULES, Rules
 
 if TYPE_CHECKING:
-    from native.core import Store
+    from replicated_exchange.native.core import Store
 
 _MULTIPLIER: Final = 6_364_136_223_846_793_005
 _INCREMENT: Final = 1_442_695_040_888_963_407

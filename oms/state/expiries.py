@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from sortedcontainers import SortedList
 
-from oms.state.order_state import Order, SpecialOrder
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder
 
 
 class Expiries:

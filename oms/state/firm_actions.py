@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from oms.commands import Command, as_tuples
+from replicated_exchange.oms.commands import Command, as_tuples
 
 FIRM_ACTIONS_MAX = 1_000
 REASON_LENGTH_MAX: Final = 200

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from oms.state.cancels import Cancel
-from oms.state.trading_state import Listing
+from replicated_exchange.oms.state.cancels import Cancel
+from replicated_exchange.oms.state.trading_state import Listing
 
 
 class Leaving:

@@ -12,7 +12,7 @@ from enum import IntEnum
 from fractions import Fraction
 from typing import Any, Final, NamedTuple
 
-from oms.price import BASIS_POINTS
+from replicated_exchange.oms.price import BASIS_POINTS
 
 INDICES_MAX: Final = 50
 MEMBERS_MAX: Final = 1_000

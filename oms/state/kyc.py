@@ -6,10 +6,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from oms.accounts.limits import Status
-from oms.commands import as_tuples
-from oms.events.kyc import KycState
-from oms.state.big_dict import BigDict
+from replicated_exchange.oms.accounts.limits import Status
+from replicated_exchange.oms.commands import as_tuples
+from replicated_exchange.oms.events.kyc import KycState
+from replicated_exchange.oms.state.big_dict import BigDict
 
 _ACTIVE: Final = int(KycState.ACTIVE)
 _MAY_BE_PAID: Final = (KycState.ACTIVE, KycState.ACCOUNT_CLOSED)

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from oms.commands import Command, CommandKind
-from oms.events.kyc import KycState
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events.kyc import KycState
 
 KYC_FINDINGS_MAX: Final = 1_000
 PROVIDER: Final = "KYC provider"

@@ -6,7 +6,7 @@ from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from oms.events.linked_orders import ListMember
+from replicated_exchange.oms.events.linked_orders import ListMember
 
 ENDED_LISTS_KEPT = 1_000
 """Per session. The id of an older list stays used for the day, but the list cannot be queried."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable
 
-from oms.state.big_dict import BigDict
+from replicated_exchange.oms.state.big_dict import BigDict
 
 
 def _usual(key: str) -> tuple[str, ...]:

@@ -18,9 +18,9 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
-from oms.events import OrdStatus
-from oms.state.name_parts import NamesPart, pack_names, unpack_names
-from oms.state.order_state import Order
+from replicated_exchange.oms.events import OrdStatus
+from replicated_exchange.oms.state.name_parts import NamesPart, pack_names, unpack_names
+from replicated_exchange.oms.state.order_state import Order
 
 NAMES_NO_ORDER: Final = 0
 """The target of a used name that identifies no order: that of a cancel request, a rejected

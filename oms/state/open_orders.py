@@ -8,8 +8,8 @@ from itertools import compress, repeat
 from operator import and_, eq
 from typing import Final, NamedTuple
 
-from matching.types import BUY
-from oms.state.order_state import Order
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.state.order_state import Order
 
 _BLOCK: Final = 512
 """Most orders in one block. Removing an order moves at most this many entries."""

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from oms.commands import Command, as_tuples
-from oms.credentials import Swap, command_without_secrets
+from replicated_exchange.oms.commands import Command, as_tuples
+from replicated_exchange.oms.credentials import Swap, command_without_secrets
 
 TASKS_MAX: Final = 100
 RESULTS_KEPT: Final = 1_000

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import dropwhile
 
-from matching.order_book import OrderBook
-from matching.types import BUY
-from oms.state.order_state import Order, SpecialOrder
+from replicated_exchange.matching.order_book import OrderBook
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder
 
 
 class OrderSet:

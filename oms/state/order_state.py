@@ -7,12 +7,19 @@ from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any, Final
 
-from matching.stop_orders import Trail
-from matching.types import BUY, FOR_AUCTIONS, PEGGED, STOPS, BookOrder, TimeInForce
-from oms.accounts.ledger import Position
-from oms.events import CancelReason, OrdStatus
-from oms.linked_orders import Link, LinkRole
-from oms.terms import NO_TERMS, Instruction, Terms, as_terms
+from replicated_exchange.matching.stop_orders import Trail
+from replicated_exchange.matching.types import (
+    BUY,
+    FOR_AUCTIONS,
+    PEGGED,
+    STOPS,
+    BookOrder,
+    TimeInForce,
+)
+from replicated_exchange.oms.accounts.ledger import Position
+from replicated_exchange.oms.events import CancelReason, OrdStatus
+from replicated_exchange.oms.linked_orders import Link, LinkRole
+from replicated_exchange.oms.terms import NO_TERMS, Instruction, Terms, as_terms
 
 
 class ExecType(IntEnum):

@@ -9,10 +9,10 @@ from typing import Annotated, Any, Final, NamedTuple, TypeAlias, get_args, get_t
 
 import msgspec
 
-from oms.accounts.corporate_action_entitlements import ActionTerms
-from oms.accounts.partition_limit_shares import Share, Weights
-from oms.commands import HOME
-from oms.state.big_dict import BigDict
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionTerms
+from replicated_exchange.oms.accounts.partition_limit_shares import Share, Weights
+from replicated_exchange.oms.commands import HOME
+from replicated_exchange.oms.state.big_dict import BigDict
 
 CHANGES_KEPT: Final = 500
 

@@ -10,9 +10,9 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from sortedcontainers import SortedDict
 
-from oms.accounts.limits import Status, stored
-from oms.commands import HOME, PARTITIONS_MAX, as_tuples
-from oms.state.big_dict import BigDict
+from replicated_exchange.oms.accounts.limits import Status, stored
+from replicated_exchange.oms.commands import HOME, PARTITIONS_MAX, as_tuples
+from replicated_exchange.oms.state.big_dict import BigDict
 
 MARKET: Final = "market"
 """Among the names of stops: the trading state of all instruments."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from oms.accounts.limits import stored
+from replicated_exchange.oms.accounts.limits import stored
 
 REFERENCES_KEPT = 250_000
 """The latest references of payments are recognized when they are sent again."""

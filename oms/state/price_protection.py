@@ -12,8 +12,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import InitVar, dataclass, field
 from typing import Any, Final
 
-from oms.price import BASIS_POINTS, HIGHEST_PRICE
-from oms.state.price_protection_rules import SECOND_NS
+from replicated_exchange.oms.price import BASIS_POINTS, HIGHEST_PRICE
+from replicated_exchange.oms.state.price_protection_rules import SECOND_NS
 
 WINDOW_ROWS: Final = 30
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
-from oms.price import BASIS_POINTS
+from replicated_exchange.oms.price import BASIS_POINTS
 
 SECOND_NS: Final = 1_000_000_000
 _DAY_NS: Final = 86_400 * SECOND_NS

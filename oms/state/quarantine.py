@@ -12,10 +12,10 @@ from contextlib import suppress
 from hashlib import sha256
 from typing import Any, Final, NamedTuple
 
-from matching.types import OrderType
-from oms.commands import Command, CommandKind, as_tuples
-from oms.credentials import command_without_secrets
-from oms.submissions import FIELDS
+from replicated_exchange.matching.types import OrderType
+from replicated_exchange.oms.commands import Command, CommandKind, as_tuples
+from replicated_exchange.oms.credentials import command_without_secrets
+from replicated_exchange.oms.submissions import FIELDS
 
 WHOLE_GROUP: Final = b""
 

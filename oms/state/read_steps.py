@@ -11,7 +11,7 @@ from collections.abc import Callable, Generator, Iterable
 from itertools import islice
 from typing import Any, Final, Generic, ParamSpec, TypeAlias, TypeVar
 
-from oms.state.big_dict import BigDict
+from replicated_exchange.oms.state.big_dict import BigDict
 
 Arguments = ParamSpec("Arguments")
 Answer = TypeVar("Answer")

@@ -11,12 +11,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from oms.accounts.ledger import Ledger
-from oms.accounts.limits import clamped
-from oms.commands import as_tuples
-from oms.events import Event
-from oms.events.clearing import needs_confirmation
-from oms.state.clearing import DATES_KEPT, NEXT_RUN, SETTLED, UNNUMBERED
+from replicated_exchange.oms.accounts.ledger import Ledger
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.commands import as_tuples
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.events.clearing import needs_confirmation
+from replicated_exchange.oms.state.clearing import DATES_KEPT, NEXT_RUN, SETTLED, UNNUMBERED
 
 CASH: Final = ""
 """The asset of money. Every other asset is a symbol."""

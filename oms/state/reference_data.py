@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
-from oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.price import HIGHEST_PRICE
 
 
 class Instrument(NamedTuple):

@@ -8,15 +8,18 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from oms.commands.kinds import as_tuples
-from oms.state.price_protection_rules import InstrumentProtection, ProtectionRules
-from oms.state.read_steps import Steps, Stepwise, mapped
-from oms.state.reference_data import Account, Instrument, SessionDefinition
+from replicated_exchange.oms.commands.kinds import as_tuples
+from replicated_exchange.oms.state.price_protection_rules import (
+    InstrumentProtection,
+    ProtectionRules,
+)
+from replicated_exchange.oms.state.read_steps import Steps, Stepwise, mapped
+from replicated_exchange.oms.state.reference_data import Account, Instrument, SessionDefinition
 
 if TYPE_CHECKING:  # only a node needs the state, which takes long to load
-    from oms.state.exchange_state import ExchangeState
-    from oms.state.sessions import Session
-    from oms.state.trading_state import Listing
+    from replicated_exchange.oms.state.exchange_state import ExchangeState
+    from replicated_exchange.oms.state.sessions import Session
+    from replicated_exchange.oms.state.trading_state import Listing
 
 NAMES_PER_QUERY = 5_000
 Ask = Callable[..., Awaitable[Any]]

@@ -8,10 +8,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import astuple, dataclass, field
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from matching.types import BUY
-from oms.accounts.fee_rates import Rate
-from oms.commands import as_tuples
-from oms.events.routing import DEFAULT_ANSWER_MS
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.fee_rates import Rate
+from replicated_exchange.oms.commands import as_tuples
+from replicated_exchange.oms.events.routing import DEFAULT_ANSWER_MS
 
 QUOTES_LIVE_NS: Final = 2 * 10**9
 """A venue's prices count for this long after its last sign of life."""

@@ -7,13 +7,13 @@ from collections.abc import Iterator, MutableMapping
 from dataclasses import dataclass, field
 from typing import Final, Protocol, cast
 
-from oms.accounts.ledger import SessionGuard
-from oms.events import OrdStatus
-from oms.state.expiries import Expiries
-from oms.state.names import Names
-from oms.state.open_orders import OpenOrders, Window
-from oms.state.order_state import Order, SpecialOrder
-from oms.state.reference_data import Account
+from replicated_exchange.oms.accounts.ledger import SessionGuard
+from replicated_exchange.oms.events import OrdStatus
+from replicated_exchange.oms.state.expiries import Expiries
+from replicated_exchange.oms.state.names import Names
+from replicated_exchange.oms.state.open_orders import OpenOrders, Window
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder
+from replicated_exchange.oms.state.reference_data import Account
 
 CLOSED_ORDERS_KEPT = 1_000
 """Closed orders per session that QueryOrder can still describe. Older orders keep only their name

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum, StrEnum
 from typing import Any, Final, NamedTuple
 
-from oms.accounts.limits import NO_LIMITS, AccountType
-from oms.commands.kinds import as_tuples
-from oms.state.big_dict import BigDict
+from replicated_exchange.oms.accounts.limits import NO_LIMITS, AccountType
+from replicated_exchange.oms.commands.kinds import as_tuples
+from replicated_exchange.oms.state.big_dict import BigDict
 
 DIGEST_BYTES: Final = 16
 """Of an address and of an invitation code."""

@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from oms.events import Event, EventKind, OrderExecuted
+from replicated_exchange.oms.events import Event, EventKind, OrderExecuted
 
 EVENTS_KEPT = 40_000
 """Events of commands that traded: 10,000 trades, where one order fills another."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from oms.events.codes import TradingState
+from replicated_exchange.oms.events.codes import TradingState
 
 PHASES_MAX: Final = 100
 """Most phases in one day."""

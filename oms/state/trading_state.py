@@ -9,24 +9,24 @@ from functools import lru_cache
 from itertools import chain
 from typing import Final, NamedTuple, Protocol, TypeAlias
 
-from matching.instrument_books import FreeRange, InstrumentBooks
-from matching.order_book import OrderBook
-from matching.order_pool import OrderPool
-from matching.stop_orders import StopOrders
-from matching.types import BUY, SELL, Side, is_within
-from oms.events import RejectReason, TradingState
-from oms.price import BASIS_POINTS, HIGHEST_PRICE
-from oms.state.fair_access import Access
-from oms.state.order_set import OrderSet
-from oms.state.order_state import (
+from replicated_exchange.matching.instrument_books import FreeRange, InstrumentBooks
+from replicated_exchange.matching.order_book import OrderBook
+from replicated_exchange.matching.order_pool import OrderPool
+from replicated_exchange.matching.stop_orders import StopOrders
+from replicated_exchange.matching.types import BUY, SELL, Side, is_within
+from replicated_exchange.oms.events import RejectReason, TradingState
+from replicated_exchange.oms.price import BASIS_POINTS, HIGHEST_PRICE
+from replicated_exchange.oms.state.fair_access import Access
+from replicated_exchange.oms.state.order_set import OrderSet
+from replicated_exchange.oms.state.order_state import (
     DelayedOrders,
     LinkedOrder,
     Order,
     SpecialOrder,
     is_triggered_stop_loss,
 )
-from oms.state.price_protection import PriceProtection
-from oms.state.reference_data import Instrument
+from replicated_exchange.oms.state.price_protection import PriceProtection
+from replicated_exchange.oms.state.reference_data import Instrument
 
 ENTRY_REFUSED: Final[dict[int, RejectReason | None]] = {
     TradingState.CLOSED: RejectReason.MARKET_CLOSED,

@@ -7,11 +7,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
-from oms.commands.kinds import as_tuples
-from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
-from oms.state.big_dict import BigDict
-from oms.state.name_spellings import Spellings
-from oms.version import Rules
+from replicated_exchange.oms.commands.kinds import as_tuples
+from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
+from replicated_exchange.oms.state.big_dict import BigDict
+from replicated_exchange.oms.state.name_spellings import Spellings
+from replicated_exchange.oms.version import Rules
 
 KEYS_PER_USER_MAX: Final = 10
 LAST_KEY_END_S: Final = 7_258_118_400  # the year 2200

@@ -7,9 +7,15 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import astuple, dataclass, field
 from typing import Any, Final
 
-from oms.commands import Command, as_tuples
-from oms.events import Event, EventKind, ExecutionBusted, OrderExecutedAway, OrdStatus
-from oms.events.order_fields import OrderFields
+from replicated_exchange.oms.commands import Command, as_tuples
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    ExecutionBusted,
+    OrderExecutedAway,
+    OrdStatus,
+)
+from replicated_exchange.oms.events.order_fields import OrderFields
 
 FILLS_KEPT: Final = 100_000
 """With more fills in two trading days, the oldest ones are final earlier."""

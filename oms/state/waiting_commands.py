@@ -15,8 +15,8 @@ from heapq import heapify, heappop, heappush
 from itertools import takewhile
 from typing import Any, NamedTuple, TypeAlias
 
-from native.events import unpack
-from oms.commands import Command, as_tuples
+from replicated_exchange.native.events import unpack
+from replicated_exchange.oms.commands import Command, as_tuples
 
 WAITING_MAX = 200_000
 """Most commands that wait. The gateways stop reading from a session long before; beyond the limit,

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from enum import IntEnum
 from typing import Any, Final, TypeAlias
 
-from oms.commands.kinds import as_tuples
+from replicated_exchange.oms.commands.kinds import as_tuples
 
 UNITS_TOGETHER = 3_000
 """The budget of one timestamp, that is, of one log entry. A unit is about a microsecond of work.

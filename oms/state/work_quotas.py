@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
-from oms.state import work
-from oms.state.reference_data import Account
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.reference_data import Account
 
 _ENTRIES_PER_BUDGET: Final = 10
 _NS_PER_UNIT: Final = 20_000

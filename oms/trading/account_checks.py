@@ -9,26 +9,31 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.types import BUY, SELL
-from oms.accounts.ledger import AccountState, Position, SessionGuard
-from oms.accounts.limit_sums import DaySums
-from oms.accounts.limits import AccountType, Scope, Status
-from oms.accounts.statuses import Party
-from oms.events import RejectReason
-from oms.events.kyc import KycState
-from oms.price import BASIS_POINTS, format_amount
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.price_protection_rules import SECOND_NS
-from oms.state.sessions import Session
-from oms.state.trading_state import Listing
-from oms.trading.fees import late_text, refusal_of_fees
-from oms.trading.margin_checks import credit_of, loss_of_order, need_of, refusal_of_margin
-from oms.trading.partition_cash_shortfall import note_refusal
-from oms.trading.risk import Refusal, price_to_hold
-from oms.trading.settlement_fails import refusal_by_fail
-from oms.trading.settlement_late_cash import late_cash, late_for_purchase
-from oms.version import CURRENT_RULES, Rules
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.accounts.ledger import AccountState, Position, SessionGuard
+from replicated_exchange.oms.accounts.limit_sums import DaySums
+from replicated_exchange.oms.accounts.limits import AccountType, Scope, Status
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.events import RejectReason
+from replicated_exchange.oms.events.kyc import KycState
+from replicated_exchange.oms.price import BASIS_POINTS, format_amount
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.price_protection_rules import SECOND_NS
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.trading.fees import late_text, refusal_of_fees
+from replicated_exchange.oms.trading.margin_checks import (
+    credit_of,
+    loss_of_order,
+    need_of,
+    refusal_of_margin,
+)
+from replicated_exchange.oms.trading.partition_cash_shortfall import note_refusal
+from replicated_exchange.oms.trading.risk import Refusal, price_to_hold
+from replicated_exchange.oms.trading.settlement_fails import refusal_by_fail
+from replicated_exchange.oms.trading.settlement_late_cash import late_cash, late_for_purchase
+from replicated_exchange.oms.version import CURRENT_RULES, Rules
 
 _CASH: Final = int(AccountType.CASH)
 _MARGIN: Final = int(AccountType.MARGIN)

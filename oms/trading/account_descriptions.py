@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from oms.accounts.ledger import Position
-from oms.accounts.limits import clamped
-from oms.events import Event, EventKind
-from oms.state.exchange_state import ExchangeState
-from oms.state.users import web_session
+from replicated_exchange.oms.accounts.ledger import Position
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.users import web_session
 
 _POSITIONS_PER_EVENT: Final = 500
 

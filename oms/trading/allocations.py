@@ -7,17 +7,17 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import TypeAlias
 
-from matching.types import BUY
-from oms.accounts.cost import Holding
-from oms.accounts.ledger import Position
-from oms.commands import ExecutedSide
-from oms.events import BookingReason, Event, EventKind
-from oms.state.clearing import Allocation
-from oms.state.exchange_state import ExchangeState
-from oms.trading.account_descriptions import report_positions
-from oms.trading.bookings import book, book_like_a_trade
-from oms.trading.bust_reversal import Reversal, allocation_of, shares_of_today
-from oms.trading.settlement_cash import note_allocation, note_bust
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.cost import Holding
+from replicated_exchange.oms.accounts.ledger import Position
+from replicated_exchange.oms.commands import ExecutedSide
+from replicated_exchange.oms.events import BookingReason, Event, EventKind
+from replicated_exchange.oms.state.clearing import Allocation
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.account_descriptions import report_positions
+from replicated_exchange.oms.trading.bookings import book, book_like_a_trade
+from replicated_exchange.oms.trading.bust_reversal import Reversal, allocation_of, shares_of_today
+from replicated_exchange.oms.trading.settlement_cash import note_allocation, note_bust
 
 Rows: TypeAlias = tuple[tuple[str, int, int], ...]
 

@@ -15,14 +15,14 @@ from itertools import chain, groupby, islice
 from operator import itemgetter
 from typing import Final, TypeAlias, TypeVar
 
-from matching.auction import AuctionResult, search_auction_price
-from matching.order_book import OrderBook
-from matching.order_pool import OrderPool
-from matching.types import BUY, PEGGED, SELL
-from oms.state.auctions import AuctionSide
-from oms.state.order_state import Order
-from oms.state.trading_state import Listing
-from oms.trading.market_change_stages import Reader, drain
+from replicated_exchange.matching.auction import AuctionResult, search_auction_price
+from replicated_exchange.matching.order_book import OrderBook
+from replicated_exchange.matching.order_pool import OrderPool
+from replicated_exchange.matching.types import BUY, PEGGED, SELL
+from replicated_exchange.oms.state.auctions import AuctionSide
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.trading.market_change_stages import Reader, drain
 
 SORTED_TOGETHER = 100
 """The orders of a longer price level are sorted in runs of this length, which are then merged."""

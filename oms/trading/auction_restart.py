@@ -10,14 +10,14 @@ from __future__ import annotations
 from itertools import dropwhile
 from typing import Final
 
-from oms.events import CancelReason, Event, TradingState
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.trading_state import TRADING, Listing
-from oms.state.work import JobKind
-from oms.trading.auctions import end_early, uncross
-from oms.trading.market_change_stages import StageKind as Kind
-from oms.trading.market_change_stages import StageRun, stage
+from replicated_exchange.oms.events import CancelReason, Event, TradingState
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.trading_state import TRADING, Listing
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading.auctions import end_early, uncross
+from replicated_exchange.oms.trading.market_change_stages import StageKind as Kind
+from replicated_exchange.oms.trading.market_change_stages import StageRun, stage
 
 _JOB: Final = int(JobKind.CHANGE_INSTRUMENT)
 _BEFORE: Final = (Kind.HOLD, Kind.FOLLOW_PHASE, Kind.REOPEN, Kind.GIVE_WAY, Kind.CHECK_COLLAR)

@@ -13,17 +13,22 @@ from copy import copy
 from functools import partial
 from typing import Final
 
-from matching.auction import AuctionResult
-from matching.types import BUY, FOR_AUCTIONS, SELL, WITHOUT_LIMIT, TimeInForce
-from oms.events import CancelReason, Event, EventKind, Liquidity, TradingState
-from oms.state.auctions import Auction, AuctionSide
-from oms.state.order_state import LinkedOrder, Order, SpecialOrder
-from oms.state.trading_state import COLLECTING, TRADING, Listing
-from oms.trading import reports, stop_losses
-from oms.trading.auction_orders import at_once, displayed_qty, read_result, read_side
-from oms.trading.exit_sizes import Closings, has_exits, is_exit
-from oms.trading.holds import hold_for_auction, is_held_again
-from oms.trading.market_change_stages import (
+from replicated_exchange.matching.auction import AuctionResult
+from replicated_exchange.matching.types import BUY, FOR_AUCTIONS, SELL, WITHOUT_LIMIT, TimeInForce
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, Liquidity, TradingState
+from replicated_exchange.oms.state.auctions import Auction, AuctionSide
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder
+from replicated_exchange.oms.state.trading_state import COLLECTING, TRADING, Listing
+from replicated_exchange.oms.trading import reports, stop_losses
+from replicated_exchange.oms.trading.auction_orders import (
+    at_once,
+    displayed_qty,
+    read_result,
+    read_side,
+)
+from replicated_exchange.oms.trading.exit_sizes import Closings, has_exits, is_exit
+from replicated_exchange.oms.trading.holds import hold_for_auction, is_held_again
+from replicated_exchange.oms.trading.market_change_stages import (
     Reader,
     Stage,
     StageKind,
@@ -33,9 +38,9 @@ from oms.trading.market_change_stages import (
     stage,
     stage_of,
 )
-from oms.trading.marks import note_auction, note_trade
-from oms.trading.special_trading import SpecialTrading
-from oms.trading.work import CANCEL_UNITS
+from replicated_exchange.oms.trading.marks import note_auction, note_trade
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.trading.work import CANCEL_UNITS
 
 INDICATION_INTERVAL_NS = 1_000_000_000
 """Minimum interval between auction indications."""

@@ -9,16 +9,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.accounts.cost import cost_after
-from oms.accounts.ledger import AccountState, Position, Security
-from oms.accounts.limits import clamped
-from oms.events import BookingReason, Event, EventKind
-from oms.state.bookings import Reversible
-from oms.state.exchange_state import ExchangeState
-from oms.state.users import web_session
-from oms.trading.partition_turnover import ask_for_turnover
-from oms.trading.payments import count_booking
-from oms.trading.settlement_receivables import note_booking
+from replicated_exchange.oms.accounts.cost import cost_after
+from replicated_exchange.oms.accounts.ledger import AccountState, Position, Security
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.events import BookingReason, Event, EventKind
+from replicated_exchange.oms.state.bookings import Reversible
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.trading.partition_turnover import ask_for_turnover
+from replicated_exchange.oms.trading.payments import count_booking
+from replicated_exchange.oms.trading.settlement_receivables import note_booking
 
 _NOT_AT_THE_MARK: Final = (
     BookingReason.SPLIT,

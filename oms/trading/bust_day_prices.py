@@ -6,7 +6,7 @@ import sys
 from collections.abc import Container, Iterable
 from typing import Final, NamedTuple
 
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 TRADE_UNITS: Final = 4
 

@@ -6,17 +6,17 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, TypeAlias
 
-from oms.accounts.ledger import Ledger
-from oms.commands import EarlierTrade, ExecutedSide
-from oms.events import Event, OrderExecuted
-from oms.price import HIGHEST_PRICE
-from oms.state.closes import CLOSES_KEPT, Close, Prices
-from oms.state.exchange_state import ExchangeState
-from oms.state.trading_state import Listing, average_price
-from oms.trading.corporate_action_checks import price_after
-from oms.trading.indices import closes_at_marks, follow_bust, steps_with
-from oms.trading.margin_restatement import restate_positions
-from oms.trading.marks import state_closing_prices
+from replicated_exchange.oms.accounts.ledger import Ledger
+from replicated_exchange.oms.commands import EarlierTrade, ExecutedSide
+from replicated_exchange.oms.events import Event, OrderExecuted
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.closes import CLOSES_KEPT, Close, Prices
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.trading_state import Listing, average_price
+from replicated_exchange.oms.trading.corporate_action_checks import price_after
+from replicated_exchange.oms.trading.indices import closes_at_marks, follow_bust, steps_with
+from replicated_exchange.oms.trading.margin_restatement import restate_positions
+from replicated_exchange.oms.trading.marks import state_closing_prices
 
 _Side: TypeAlias = ExecutedSide | OrderExecuted
 _Moment: TypeAlias = tuple[int, Prices]

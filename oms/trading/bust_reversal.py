@@ -11,19 +11,19 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 
-from matching.types import BUY
-from oms.accounts.corporate_action_entitlements import entitlement, gain
-from oms.accounts.cost import Holding, cost_after
-from oms.accounts.ledger import AccountState, Ledger, Position
-from oms.commands import ExecutedSide
-from oms.events import BookingReason, BustRefusal, Event
-from oms.settlement_dates import dividend_note
-from oms.state.clearing import Allocation
-from oms.state.corporate_actions import AppliedAction
-from oms.state.exchange_state import ExchangeState
-from oms.trading import settlement_receivables
-from oms.trading.bookings import book
-from oms.trading.settlement_cash import note_bust, note_entitlement
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.corporate_action_entitlements import entitlement, gain
+from replicated_exchange.oms.accounts.cost import Holding, cost_after
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position
+from replicated_exchange.oms.commands import ExecutedSide
+from replicated_exchange.oms.events import BookingReason, BustRefusal, Event
+from replicated_exchange.oms.settlement_dates import dividend_note
+from replicated_exchange.oms.state.clearing import Allocation
+from replicated_exchange.oms.state.corporate_actions import AppliedAction
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading import settlement_receivables
+from replicated_exchange.oms.trading.bookings import book
+from replicated_exchange.oms.trading.settlement_cash import note_bust, note_entitlement
 
 
 def refusal_of_reversal(state: ExchangeState, sides: list[ExecutedSide]) -> BustRefusal | None:

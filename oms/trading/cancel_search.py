@@ -11,14 +11,14 @@ from itertools import islice
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from matching.types import BUY, SELL
-from oms.state import cancels
-from oms.state.cancels import Cancel
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order, SpecialOrder
-from oms.state.sessions import VISITS_PER_UNIT, Session
-from oms.state.trading_state import TRADING, Listing
-from oms.trading.fair_access_commitments import awaited_by_change
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.state import cancels
+from replicated_exchange.oms.state.cancels import Cancel
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder
+from replicated_exchange.oms.state.sessions import VISITS_PER_UNIT, Session
+from replicated_exchange.oms.state.trading_state import TRADING, Listing
+from replicated_exchange.oms.trading.fair_access_commitments import awaited_by_change
 
 _order_id: Final = attrgetter("order_id")
 

@@ -10,20 +10,25 @@ from collections.abc import Iterable
 from operator import attrgetter
 from typing import Any, Final
 
-from oms.events import CancelReason, Event, EventKind, RejectReason
-from oms.state import cancels
-from oms.state.cancels import Cancel
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.sessions import Session
-from oms.state.work import JobKind
-from oms.trading import reports
-from oms.trading.cancel_search import Part, all_orders_of, next_part, next_part_of_rules_4
-from oms.trading.end_of_day import end_trading_day
-from oms.trading.exit_sizes import is_tied
-from oms.trading.linked_orders import count_with_lists, keeps_exits
-from oms.trading.special_trading import SpecialTrading
-from oms.trading.work import CANCEL_UNITS, finish_instrument, spend
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, RejectReason
+from replicated_exchange.oms.state import cancels
+from replicated_exchange.oms.state.cancels import Cancel
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.cancel_search import (
+    Part,
+    all_orders_of,
+    next_part,
+    next_part_of_rules_4,
+)
+from replicated_exchange.oms.trading.end_of_day import end_trading_day
+from replicated_exchange.oms.trading.exit_sizes import is_tied
+from replicated_exchange.oms.trading.linked_orders import count_with_lists, keeps_exits
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.trading.work import CANCEL_UNITS, finish_instrument, spend
 
 _SESSION_CLOSED: Final = int(EventKind.SESSION_CLOSED)
 _CANCELED: Final = 5

@@ -12,17 +12,17 @@ from enum import IntEnum
 from itertools import islice
 from typing import Final
 
-from oms.accounts.ledger import AccountState, Ledger
-from oms.accounts.limits import Scope, Status, clamped
-from oms.accounts.statuses import Party
-from oms.events import BookingReason, Event
-from oms.state.competition import Standing
-from oms.state.exchange_state import ExchangeState
-from oms.state.work import Cursor, JobKind
-from oms.trading.account_descriptions import report_positions
-from oms.trading.bookings import book
-from oms.trading.kill_switch import put_status
-from oms.trading.work import Piece, begin_job, room_left, spend, step_of
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
+from replicated_exchange.oms.accounts.limits import Scope, Status, clamped
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.events import BookingReason, Event
+from replicated_exchange.oms.state.competition import Standing
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading.account_descriptions import report_positions
+from replicated_exchange.oms.trading.bookings import book
+from replicated_exchange.oms.trading.kill_switch import put_status
+from replicated_exchange.oms.trading.work import Piece, begin_job, room_left, spend, step_of
 
 _UNTIL_THE_NEXT_ROUND: Final = 2**63 - 1
 _STATUS_UNITS: Final = 40

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from oms.accounts.corporate_action_entitlements import (
+from replicated_exchange.oms.accounts.corporate_action_entitlements import (
     CASH_PER_UNIT,
     ActionKind,
     ActionPrices,
@@ -16,14 +16,14 @@ from oms.accounts.corporate_action_entitlements import (
     exact_payout,
     payout,
 )
-from oms.accounts.limits import HIGHEST_VALUE, Scope, Status, clamped
-from oms.accounts.statuses import Party
-from oms.price import HIGHEST_PRICE, format_price
-from oms.state import work
-from oms.state.exchange_state import ExchangeState
-from oms.state.trading_state import CLOSED_STATES, Listing
-from oms.trading.corporate_action_survey import Holders, Totals, count_holders
-from oms.trading.payments import refusal_by_bounds
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, Scope, Status, clamped
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.price import HIGHEST_PRICE, format_price
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.trading_state import CLOSED_STATES, Listing
+from replicated_exchange.oms.trading.corporate_action_survey import Holders, Totals, count_holders
+from replicated_exchange.oms.trading.payments import refusal_by_bounds
 
 HIGHEST_RATIO_TERM: Final = 10**13
 """The maximum on either side of a ratio: 10,000 with nine decimals."""

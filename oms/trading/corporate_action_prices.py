@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from oms.accounts.ledger import Security
-from oms.accounts.limits import Scope, Status
-from oms.accounts.statuses import Party
-from oms.events import Event, TradingState
-from oms.state.closes import Prices
-from oms.state.exchange_state import ExchangeState
-from oms.state.routing import are_distinct
-from oms.state.trading_state import Listing
-from oms.trading.kill_switch import put_status
+from replicated_exchange.oms.accounts.ledger import Security
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.events import Event, TradingState
+from replicated_exchange.oms.state.closes import Prices
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.routing import are_distinct
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.trading.kill_switch import put_status
 
 
 def change_prices(state: ExchangeState, listing: Listing, changed: Callable[[int], int]) -> None:

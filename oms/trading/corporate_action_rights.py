@@ -9,17 +9,17 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT
-from oms.accounts.cost import cost_after, share
-from oms.accounts.ledger import Ledger, Position
-from oms.accounts.limits import stored
-from oms.events import BookingReason, Event
-from oms.state.exchange_state import ExchangeState
-from oms.state.work import Cursor, JobKind
-from oms.trading.account_descriptions import report_positions
-from oms.trading.bookings import book
-from oms.trading.margin_restatement import ACCOUNTS_PER_UNIT
-from oms.trading.work import Piece, room_of_a_command, spend, start_job, step_of
+from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_PER_UNIT
+from replicated_exchange.oms.accounts.cost import cost_after, share
+from replicated_exchange.oms.accounts.ledger import Ledger, Position
+from replicated_exchange.oms.accounts.limits import stored
+from replicated_exchange.oms.events import BookingReason, Event
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading.account_descriptions import report_positions
+from replicated_exchange.oms.trading.bookings import book
+from replicated_exchange.oms.trading.margin_restatement import ACCOUNTS_PER_UNIT
+from replicated_exchange.oms.trading.work import Piece, room_of_a_command, spend, start_job, step_of
 
 _DELIVERY_UNITS: Final = 30
 _EVENT_UNITS: Final = 8

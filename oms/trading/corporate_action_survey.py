@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from oms.accounts.corporate_action_entitlements import (
+from replicated_exchange.oms.accounts.corporate_action_entitlements import (
     ActionKind,
     ActionPrices,
     ActionTerms,
     entitlement,
 )
-from oms.accounts.limits import stored
-from oms.state.exchange_state import ExchangeState
-from oms.state.operator_tasks import Findings
-from oms.trading.payments import lacks_room
+from replicated_exchange.oms.accounts.limits import stored
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.operator_tasks import Findings
+from replicated_exchange.oms.trading.payments import lacks_room
 
 _HOLDER_UNITS: Final = 5
 _ACCOUNTS_PER_UNIT: Final = 3

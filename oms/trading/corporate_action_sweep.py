@@ -11,33 +11,40 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from oms.accounts.corporate_action_entitlements import (
+from replicated_exchange.oms.accounts.corporate_action_entitlements import (
     ActionKind,
     ActionPrices,
     ActionTerms,
     entitlement,
     payout,
 )
-from oms.accounts.cost import Holding, cost_after, share
-from oms.accounts.ledger import AccountState, Ledger, Position, Security
-from oms.accounts.limits import HIGHEST_VALUE, clamped
-from oms.events import BookingReason, CancelReason, Event
-from oms.price import HIGHEST_PRICE
-from oms.state.corporate_actions import AppliedAction
-from oms.state.ex_dividend import ExDividend
-from oms.state.exchange_state import ExchangeState
-from oms.state.work import Cursor, JobKind
-from oms.trading import settlement_cash, settlement_receivables
-from oms.trading.account_descriptions import report_positions
-from oms.trading.bookings import book
-from oms.trading.cancels import cancel_for_everybody
-from oms.trading.corporate_action_checks import price_after
-from oms.trading.corporate_action_prices import end_instrument
-from oms.trading.dividend_orders import adjust_orders, cancel_other_orders
-from oms.trading.dividends import correct_some, keep_dividend
-from oms.trading.margin_restatement import ACCOUNTS_PER_UNIT
-from oms.trading.margin_revaluation import CALL_UNITS, position_units
-from oms.trading.work import Piece, room_of_a_command, spend, start_job, step_of, take_turn
+from replicated_exchange.oms.accounts.cost import Holding, cost_after, share
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position, Security
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, clamped
+from replicated_exchange.oms.events import BookingReason, CancelReason, Event
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.corporate_actions import AppliedAction
+from replicated_exchange.oms.state.ex_dividend import ExDividend
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading import settlement_cash, settlement_receivables
+from replicated_exchange.oms.trading.account_descriptions import report_positions
+from replicated_exchange.oms.trading.bookings import book
+from replicated_exchange.oms.trading.cancels import cancel_for_everybody
+from replicated_exchange.oms.trading.corporate_action_checks import price_after
+from replicated_exchange.oms.trading.corporate_action_prices import end_instrument
+from replicated_exchange.oms.trading.dividend_orders import adjust_orders, cancel_other_orders
+from replicated_exchange.oms.trading.dividends import correct_some, keep_dividend
+from replicated_exchange.oms.trading.margin_restatement import ACCOUNTS_PER_UNIT
+from replicated_exchange.oms.trading.margin_revaluation import CALL_UNITS, position_units
+from replicated_exchange.oms.trading.work import (
+    Piece,
+    room_of_a_command,
+    spend,
+    start_job,
+    step_of,
+    take_turn,
+)
 
 _REASONS: Final[dict[int, BookingReason]] = {
     ActionKind.SPLIT: BookingReason.SPLIT,

@@ -6,17 +6,24 @@ from __future__ import annotations
 from itertools import chain
 from typing import Final
 
-from oms.accounts.cost import share
-from oms.accounts.ledger import AccountState, Ledger, Position
-from oms.accounts.limits import AccountType
-from oms.price import BASIS_POINTS, format_amount, format_due, format_exactly
-from oms.state.exchange_state import ExchangeState
-from oms.trading.account_checks import available_cash, available_to_buy
-from oms.trading.margin_checks import credit_of
-from oms.trading.payout_values import credit_beyond_cost, value_of, worth_of
-from oms.trading.settlement_pending import refusal_of_cash, refusal_of_shares, unsettled_cash
-from oms.trading.settlement_receivables import credit_of_awaited_shares, follows_ledger
-from oms.version import Rules
+from replicated_exchange.oms.accounts.cost import share
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.price import BASIS_POINTS, format_amount, format_due, format_exactly
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.account_checks import available_cash, available_to_buy
+from replicated_exchange.oms.trading.margin_checks import credit_of
+from replicated_exchange.oms.trading.payout_values import credit_beyond_cost, value_of, worth_of
+from replicated_exchange.oms.trading.settlement_pending import (
+    refusal_of_cash,
+    refusal_of_shares,
+    unsettled_cash,
+)
+from replicated_exchange.oms.trading.settlement_receivables import (
+    credit_of_awaited_shares,
+    follows_ledger,
+)
+from replicated_exchange.oms.version import Rules
 
 _CASH: Final = int(AccountType.CASH)
 _MARGIN: Final = int(AccountType.MARGIN)

@@ -5,9 +5,15 @@ from __future__ import annotations
 from datetime import UTC
 from typing import Final
 
-from oms.local_time import local_date
-from oms.settlement_dates import MOST_DAYS_AHEAD, as_number, date_text, is_date, plus_days
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.local_time import local_date
+from replicated_exchange.oms.settlement_dates import (
+    MOST_DAYS_AHEAD,
+    as_number,
+    date_text,
+    is_date,
+    plus_days,
+)
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 _DAY_NS: Final = 86_400 * 10**9
 

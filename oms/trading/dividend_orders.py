@@ -10,17 +10,17 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from matching.stop_orders import WHOLE_TRAIL
-from matching.types import BUY, is_within, opposite_side
-from oms.events import AdjustmentCause, CancelReason, Event
-from oms.state.ex_dividend import ExDividend, prices_to_move
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import LinkedOrder, Order, SpecialOrder
-from oms.state.trading_state import Listing
-from oms.state.work import JobKind
-from oms.trading import reports
-from oms.trading.cancels import cancel_for_everybody
-from oms.trading.market_change_stages import (
+from replicated_exchange.matching.stop_orders import WHOLE_TRAIL
+from replicated_exchange.matching.types import BUY, is_within, opposite_side
+from replicated_exchange.oms.events import AdjustmentCause, CancelReason, Event
+from replicated_exchange.oms.state.ex_dividend import ExDividend, prices_to_move
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.cancels import cancel_for_everybody
+from replicated_exchange.oms.trading.market_change_stages import (
     StageKind,
     StageRun,
     Stages,
@@ -29,8 +29,8 @@ from oms.trading.market_change_stages import (
     stage_of,
     submit_for,
 )
-from oms.trading.special_trading import SpecialTrading
-from oms.trading.turn_rules import start_trailing
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.trading.turn_rules import start_trailing
 
 _ORDER_UNITS: Final = 20
 

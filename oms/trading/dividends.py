@@ -5,21 +5,25 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.accounts.corporate_action_entitlements import CASH_DECIMALS, CASH_PER_UNIT, ActionKind
-from oms.accounts.cost import share
-from oms.accounts.ledger import AccountState
-from oms.events import BookingReason, Event
-from oms.price import decimal_text
-from oms.settlement_dates import as_date, date_text
-from oms.state.corporate_actions import AppliedAction
-from oms.state.dividends import Dividend
-from oms.state.exchange_state import ExchangeState
-from oms.state.work import Cursor
-from oms.trading.bookings import book
-from oms.trading.dates import current_date
-from oms.trading.margin_restatement import ACCOUNTS_PER_UNIT
-from oms.trading.margin_revaluation import CALL_UNITS, position_units
-from oms.trading.work import Piece, spend
+from replicated_exchange.oms.accounts.corporate_action_entitlements import (
+    CASH_DECIMALS,
+    CASH_PER_UNIT,
+    ActionKind,
+)
+from replicated_exchange.oms.accounts.cost import share
+from replicated_exchange.oms.accounts.ledger import AccountState
+from replicated_exchange.oms.events import BookingReason, Event
+from replicated_exchange.oms.price import decimal_text
+from replicated_exchange.oms.settlement_dates import as_date, date_text
+from replicated_exchange.oms.state.corporate_actions import AppliedAction
+from replicated_exchange.oms.state.dividends import Dividend
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.work import Cursor
+from replicated_exchange.oms.trading.bookings import book
+from replicated_exchange.oms.trading.dates import current_date
+from replicated_exchange.oms.trading.margin_restatement import ACCOUNTS_PER_UNIT
+from replicated_exchange.oms.trading.margin_revaluation import CALL_UNITS, position_units
+from replicated_exchange.oms.trading.work import Piece, spend
 
 PLAUSIBLE_DAYS: Final = 120
 """From today to a record date, and from there to the payment."""

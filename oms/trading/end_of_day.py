@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.events import Event, EventKind, SystemEventCode
-from oms.state.exchange_state import ExchangeState
-from oms.state.work import Cursor, JobKind
-from oms.trading import reports
-from oms.trading.bust_past_prices import record_close
-from oms.trading.dates import trading_date
-from oms.trading.indices import record_index_closes
-from oms.trading.margin_revaluation import close_some_accounts
-from oms.trading.market_change_stages import (
+from replicated_exchange.oms.events import Event, EventKind, SystemEventCode
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.bust_past_prices import record_close
+from replicated_exchange.oms.trading.dates import trading_date
+from replicated_exchange.oms.trading.indices import record_index_closes
+from replicated_exchange.oms.trading.margin_revaluation import close_some_accounts
+from replicated_exchange.oms.trading.market_change_stages import (
     StageKind,
     StageRun,
     Stages,
@@ -21,8 +21,8 @@ from oms.trading.market_change_stages import (
     stage_of,
     submit,
 )
-from oms.trading.records import state_closing
-from oms.trading.work import Piece, start_job, step_of, take_turn
+from replicated_exchange.oms.trading.records import state_closing
+from replicated_exchange.oms.trading.work import Piece, start_job, step_of, take_turn
 
 _ENDING_JOBS: Final = (JobKind.END_DAY, JobKind.CLOSE_ACCOUNTS, JobKind.STATE_CLOSING)
 _INSTRUMENT_UNITS: Final = 8

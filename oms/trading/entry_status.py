@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from oms.accounts.limits import Scope, Status
-from oms.accounts.statuses import Party
-from oms.events import TradingState
-from oms.events.kyc import KycState
-from oms.state.exchange_state import ExchangeState
-from oms.trading.settlement_fails import is_restricted
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.events.kyc import KycState
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.settlement_fails import is_restricted
 
 
 def entry_status(state: ExchangeState, session_name: str, symbol: str) -> dict[str, Any]:

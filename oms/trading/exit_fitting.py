@@ -9,15 +9,22 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.types import BUY, SELL
-from oms.accounts.ledger import AccountState, Position
-from oms.events import Event
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import LinkedOrder
-from oms.state.work import Cursor, JobKind
-from oms.trading.exit_sizes import without_exits
-from oms.trading.special_trading import SpecialTrading
-from oms.trading.work import CANCEL_UNITS, Piece, queue_job, room_left, spend, step_of
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.accounts.ledger import AccountState, Position
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import LinkedOrder
+from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading.exit_sizes import without_exits
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.trading.work import (
+    CANCEL_UNITS,
+    Piece,
+    queue_job,
+    room_left,
+    spend,
+    step_of,
+)
 
 _LIST_UNITS: Final = 3 * CANCEL_UNITS
 _FEW_LISTS: Final = 4

@@ -12,14 +12,14 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Final, TypeGuard
 
-from matching.types import BUY, Side
-from oms.accounts.ledger import Position
-from oms.accounts.limits import AccountType
-from oms.linked_orders import LinkRole
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import LinkedOrder, Order
-from oms.trading.account_checks import refusal_of_more
-from oms.trading.margin_checks import loss_of_order, refusal_of_margin
+from replicated_exchange.matching.types import BUY, Side
+from replicated_exchange.oms.accounts.ledger import Position
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.linked_orders import LinkRole
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order
+from replicated_exchange.oms.trading.account_checks import refusal_of_more
+from replicated_exchange.oms.trading.margin_checks import loss_of_order, refusal_of_margin
 
 _RIVALS_TOGETHER: Final = 32
 

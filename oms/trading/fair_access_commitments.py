@@ -12,16 +12,16 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Final
 
-from matching.types import BUY
-from oms.accounts.statuses import Party
-from oms.events import Event, EventKind
-from oms.linked_orders import LinkRole
-from oms.state.exchange_state import ExchangeState
-from oms.state.fair_access import Access, WaitKind
-from oms.state.order_state import LinkedOrder, Order
-from oms.state.sessions import Session
-from oms.state.trading_state import Listing
-from oms.trading.linked_orders import others_of
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.linked_orders import LinkRole
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.fair_access import Access, WaitKind
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.trading.linked_orders import others_of
 
 _ANY_TIME: Final = 2**64
 

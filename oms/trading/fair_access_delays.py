@@ -6,19 +6,25 @@ when a wait is over. See docs/reference/fair-access.md.
 
 from __future__ import annotations
 
-from matching.types import BUY, TimeInForce, is_within, opposite_side
-from oms.events import CancelReason
-from oms.linked_orders import LinkRole
-from oms.state import fair_access
-from oms.state.exchange_state import ExchangeState
-from oms.state.fair_access import AccessRule, Ticket, WaitKind, line_of
-from oms.state.order_state import LinkedOrder, Order, SpecialOrder, is_liquidation, terms_of
-from oms.state.trading_state import TRADING, Listing
-from oms.terms import Instruction
-from oms.trading import routing_protection, stop_losses, terms_checks
-from oms.trading.holds import hold_for_turn
-from oms.trading.routing import may_route, tighter
-from oms.trading.turn_rules import (
+from replicated_exchange.matching.types import BUY, TimeInForce, is_within, opposite_side
+from replicated_exchange.oms.events import CancelReason
+from replicated_exchange.oms.linked_orders import LinkRole
+from replicated_exchange.oms.state import fair_access
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.fair_access import AccessRule, Ticket, WaitKind, line_of
+from replicated_exchange.oms.state.order_state import (
+    LinkedOrder,
+    Order,
+    SpecialOrder,
+    is_liquidation,
+    terms_of,
+)
+from replicated_exchange.oms.state.trading_state import TRADING, Listing
+from replicated_exchange.oms.terms import Instruction
+from replicated_exchange.oms.trading import routing_protection, stop_losses, terms_checks
+from replicated_exchange.oms.trading.holds import hold_for_turn
+from replicated_exchange.oms.trading.routing import may_route, tighter
+from replicated_exchange.oms.trading.turn_rules import (
     edge_of_band,
     may_rest,
     may_wait_for_an_auction,

@@ -8,18 +8,18 @@ from itertools import islice
 from operator import attrgetter
 from typing import Any, Final
 
-from matching.types import BUY
-from oms.accounts.fee_rates import STANDARD, Schedule
-from oms.accounts.ledger import AccountState
-from oms.accounts.limits import AccountType, stored
-from oms.events import CancelReason, Event, EventKind
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.partitions import Topic
-from oms.state.work import Cursor, JobKind
-from oms.trading.cancels import cancel_open_orders
-from oms.trading.margin_restatement import ACCOUNTS_PER_UNIT
-from oms.trading.work import CANCEL_UNITS, Piece, begin_job, spend, step_of
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.fee_rates import STANDARD, Schedule
+from replicated_exchange.oms.accounts.ledger import AccountState
+from replicated_exchange.oms.accounts.limits import AccountType, stored
+from replicated_exchange.oms.events import CancelReason, Event, EventKind
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.partitions import Topic
+from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading.cancels import cancel_open_orders
+from replicated_exchange.oms.trading.margin_restatement import ACCOUNTS_PER_UNIT
+from replicated_exchange.oms.trading.work import CANCEL_UNITS, Piece, begin_job, spend, step_of
 
 TIERS_PER_EVENT: Final = 500
 

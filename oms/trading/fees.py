@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.accounts.ledger import AccountState
-from oms.events import Event, OrderExecuted, RejectReason
-from oms.price import format_exactly, format_price
-from oms.state.order_state import Order
-from oms.trading.reports import with_fee
-from oms.trading.risk import Refusal
+from replicated_exchange.oms.accounts.ledger import AccountState
+from replicated_exchange.oms.events import Event, OrderExecuted, RejectReason
+from replicated_exchange.oms.price import format_exactly, format_price
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.trading.reports import with_fee
+from replicated_exchange.oms.trading.risk import Refusal
 
 _LAST_QTY: Final = OrderExecuted._fields.index("last_qty")
 _LAST_PRICE: Final = OrderExecuted._fields.index("last_price")

@@ -11,18 +11,18 @@ from bisect import bisect_left
 from functools import partial
 from typing import Final
 
-from matching.types import BUY, MARKET, PEGGED, WITHOUT_LIMIT, OrderType
-from oms.accounts.ledger import AccountState
-from oms.accounts.limits import AccountType
-from oms.events import CancelReason, RejectReason
-from oms.price import HIGHEST_PRICE
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order, is_liquidation, limit_of
-from oms.state.trading_state import Listing, price_band
-from oms.trading.account_checks import refusal_of_more
-from oms.trading.exit_sizes import needs_no_cover
-from oms.trading.margin_checks import refusal_of_margin
-from oms.version import Rules
+from replicated_exchange.matching.types import BUY, MARKET, PEGGED, WITHOUT_LIMIT, OrderType
+from replicated_exchange.oms.accounts.ledger import AccountState
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.events import CancelReason, RejectReason
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order, is_liquidation, limit_of
+from replicated_exchange.oms.state.trading_state import Listing, price_band
+from replicated_exchange.oms.trading.account_checks import refusal_of_more
+from replicated_exchange.oms.trading.exit_sizes import needs_no_cover
+from replicated_exchange.oms.trading.margin_checks import refusal_of_margin
+from replicated_exchange.oms.version import Rules
 
 _BUYING_POWER: Final = int(CancelReason.BUYING_POWER)
 _RISK_LIMIT: Final = int(CancelReason.RISK_LIMIT)

@@ -9,11 +9,15 @@ from collections.abc import Callable, Iterator, Mapping
 from fractions import Fraction
 from typing import Final
 
-from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind, ActionTerms
-from oms.events import Event, EventKind
-from oms.events.indices import IndexCause, Weighting
-from oms.state.exchange_state import ExchangeState
-from oms.state.indices import (
+from replicated_exchange.oms.accounts.corporate_action_entitlements import (
+    CASH_PER_UNIT,
+    ActionKind,
+    ActionTerms,
+)
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events.indices import IndexCause, Weighting
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.indices import (
     HIGHEST_SHARES,
     STEPS_KEPT,
     Constituent,
@@ -23,7 +27,7 @@ from oms.state.indices import (
     StepKind,
     divisor_text,
 )
-from oms.state.partition_summaries import Change, Prices, Request
+from replicated_exchange.oms.state.partition_summaries import Change, Prices, Request
 
 SPECIAL_DIVIDEND_PARTS: Final = 4
 """A dividend of a quarter of the price or more returns capital, and lowers no index."""

@@ -13,20 +13,20 @@ from itertools import compress
 from operator import attrgetter
 from typing import Final
 
-from oms.accounts.ledger import AccountState, Ledger
-from oms.accounts.limit_sums import CHECKED_AFTERWARDS, DAY_LOSS, DaySums
-from oms.accounts.limits import BreachAction, Scope, Status, clamped
-from oms.accounts.statuses import Party
-from oms.events import Event, EventKind
-from oms.state.customers_idle import if_awake
-from oms.state.exchange_state import ExchangeState
-from oms.state.partitions import stop_name
-from oms.state.sessions import Session
-from oms.trading.cancels import continue_cancels, queue_halts
-from oms.trading.exit_fitting import fit_exits
-from oms.trading.fair_access_commitments import report_breach
-from oms.trading.margin_calls import count_prices, review
-from oms.trading.margin_restatement import restate_positions
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
+from replicated_exchange.oms.accounts.limit_sums import CHECKED_AFTERWARDS, DAY_LOSS, DaySums
+from replicated_exchange.oms.accounts.limits import BreachAction, Scope, Status, clamped
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.state.customers_idle import if_awake
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partitions import stop_name
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.trading.cancels import continue_cancels, queue_halts
+from replicated_exchange.oms.trading.exit_fitting import fit_exits
+from replicated_exchange.oms.trading.fair_access_commitments import report_breach
+from replicated_exchange.oms.trading.margin_calls import count_prices, review
+from replicated_exchange.oms.trading.margin_restatement import restate_positions
 
 _STATUS_SET: Final = int(EventKind.STATUS_SET)
 _STATUS_OF: Final = {

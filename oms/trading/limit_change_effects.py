@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from oms.accounts.limits import Status
-from oms.accounts.statuses import Party
-from oms.events import AccountMoved, Event, EventKind, LimitsSet, StatusSet
+from replicated_exchange.oms.accounts.limits import Status
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.events import AccountMoved, Event, EventKind, LimitsSet, StatusSet
 
 
 class Breach(NamedTuple):

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from oms.accounts.limit_sums import EVERY_ACCOUNT, DaySums
-from oms.state.exchange_state import ExchangeState
-from oms.state.work import Cursor, JobKind
-from oms.trading.work import Piece, begin_job, spend, step_of
+from replicated_exchange.oms.accounts.limit_sums import EVERY_ACCOUNT, DaySums
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading.work import Piece, begin_job, spend, step_of
 
 
 def follow_loss_limit(state: ExchangeState, firm: DaySums) -> None:

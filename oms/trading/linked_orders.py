@@ -10,21 +10,21 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from matching.types import BUY, DAY, LIMIT, SALES, SELL, STOPS, TimeInForce
-from oms.accounts.ledger import Position
-from oms.events import CancelReason, Event, EventKind, RejectReason
-from oms.events.linked_orders import ListMember, ListOccasion
-from oms.linked_orders import LinkRole, OrderClass
-from oms.price import format_price
-from oms.state.exchange_state import ExchangeState
-from oms.state.linked_orders import OrderList
-from oms.state.order_state import LinkedOrder, Order, limit_of, terms_of
-from oms.state.trading_state import Listing
-from oms.terms import NO_TERMS, Terms
-from oms.trading.account_checks import refusal_of_funds
-from oms.trading.exit_sizes import closable, needs_no_cover, without_exits
-from oms.trading.risk import Refusal
-from oms.trading.work import spend
+from replicated_exchange.matching.types import BUY, DAY, LIMIT, SALES, SELL, STOPS, TimeInForce
+from replicated_exchange.oms.accounts.ledger import Position
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, RejectReason
+from replicated_exchange.oms.events.linked_orders import ListMember, ListOccasion
+from replicated_exchange.oms.linked_orders import LinkRole, OrderClass
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.linked_orders import OrderList
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order, limit_of, terms_of
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.terms import NO_TERMS, Terms
+from replicated_exchange.oms.trading.account_checks import refusal_of_funds
+from replicated_exchange.oms.trading.exit_sizes import closable, needs_no_cover, without_exits
+from replicated_exchange.oms.trading.risk import Refusal
+from replicated_exchange.oms.trading.work import spend
 
 _TIMES: Final = (DAY, int(TimeInForce.GTC))
 

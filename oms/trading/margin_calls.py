@@ -11,31 +11,34 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
 
-from matching.types import BUY
-from oms.accounts.ledger import AccountState, Ledger
-from oms.accounts.limits import AccountType, clamped
-from oms.accounts.margin_calls import Call, CallReason
-from oms.events import CancelReason, Event, EventKind
-from oms.price import BASIS_POINTS
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.partitions import Purpose, Topic
-from oms.state.price_protection_rules import SECOND_NS
-from oms.state.signups import BLOCK_NOTE
-from oms.state.work import Cursor, JobKind
-from oms.trading.cancels import cancel_open_orders
-from oms.trading.credit import (
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
+from replicated_exchange.oms.accounts.limits import AccountType, clamped
+from replicated_exchange.oms.accounts.margin_calls import Call, CallReason
+from replicated_exchange.oms.events import CancelReason, Event, EventKind
+from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.partitions import Purpose, Topic
+from replicated_exchange.oms.state.price_protection_rules import SECOND_NS
+from replicated_exchange.oms.state.signups import BLOCK_NOTE
+from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading.cancels import cancel_open_orders
+from replicated_exchange.oms.trading.credit import (
     buying_power,
     settled_part,
     surplus,
     withdrawable,
     worth_at_the_close,
 )
-from oms.trading.exit_sizes import is_tied, without_exits
-from oms.trading.partition_cash_shortfall import ask_for_margin, lack_of_margin
-from oms.trading.settlement_late_cash import late_for_open_purchases, unpaid_debt
-from oms.trading.settlement_pending import unsettled_cash
-from oms.trading.work import CANCEL_UNITS, Piece, spend, start_job, step_of
+from replicated_exchange.oms.trading.exit_sizes import is_tied, without_exits
+from replicated_exchange.oms.trading.partition_cash_shortfall import ask_for_margin, lack_of_margin
+from replicated_exchange.oms.trading.settlement_late_cash import (
+    late_for_open_purchases,
+    unpaid_debt,
+)
+from replicated_exchange.oms.trading.settlement_pending import unsettled_cash
+from replicated_exchange.oms.trading.work import CANCEL_UNITS, Piece, spend, start_job, step_of
 
 ENDS_AT_PERCENT: Final = 110
 """The equity at which a call ends, in percent of the maintenance margin. Without this distance a

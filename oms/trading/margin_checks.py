@@ -7,15 +7,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.types import BUY
-from oms.accounts.ledger import AccountState, Position
-from oms.accounts.limits import AccountType
-from oms.events import RejectReason
-from oms.price import BASIS_POINTS, format_amount
-from oms.state.order_state import Order, limit_of, terms_of
-from oms.state.trading_state import COLLECTING, Listing
-from oms.trading.risk import Refusal
-from oms.version import Rules
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.ledger import AccountState, Position
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.events import RejectReason
+from replicated_exchange.oms.price import BASIS_POINTS, format_amount
+from replicated_exchange.oms.state.order_state import Order, limit_of, terms_of
+from replicated_exchange.oms.state.trading_state import COLLECTING, Listing
+from replicated_exchange.oms.trading.risk import Refusal
+from replicated_exchange.oms.version import Rules
 
 _MARGIN: Final = int(AccountType.MARGIN)
 

@@ -9,28 +9,33 @@ from __future__ import annotations
 from itertools import count
 from typing import Final, NamedTuple
 
-from matching.types import BUY, LIMIT, SELL, TimeInForce, is_within
-from oms.accounts.ledger import AccountState, Ledger, Position
-from oms.accounts.limits import AccountType, Status
-from oms.accounts.margin_calls import CallReason
-from oms.events import CancelReason, Event, EventKind
-from oms.price import BASIS_POINTS
-from oms.state.exchange_state import ExchangeState
-from oms.state.fair_access import WaitKind
-from oms.state.order_state import LIQUIDATION_GROUP, LIQUIDATION_PREFIX, Order, is_liquidation
-from oms.state.price_protection_rules import SECOND_NS
-from oms.state.routing import Child
-from oms.state.sessions import Session
-from oms.state.trading_state import TRADING, Listing, price_band
-from oms.state.work import Cursor, JobKind
-from oms.trading.cancels import start_cancel
-from oms.trading.exit_sizes import has_only_exits, is_tied
-from oms.trading.mark_quotes import without_confirmation
-from oms.trading.routing import has_protected_offer
-from oms.trading.settlement_fails import has_come
-from oms.trading.settlement_late_cash import unpaid_debt
-from oms.trading.special_trading import SpecialTrading
-from oms.trading.work import Piece, spend, start_job, step_of
+from replicated_exchange.matching.types import BUY, LIMIT, SELL, TimeInForce, is_within
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position
+from replicated_exchange.oms.accounts.limits import AccountType, Status
+from replicated_exchange.oms.accounts.margin_calls import CallReason
+from replicated_exchange.oms.events import CancelReason, Event, EventKind
+from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.fair_access import WaitKind
+from replicated_exchange.oms.state.order_state import (
+    LIQUIDATION_GROUP,
+    LIQUIDATION_PREFIX,
+    Order,
+    is_liquidation,
+)
+from replicated_exchange.oms.state.price_protection_rules import SECOND_NS
+from replicated_exchange.oms.state.routing import Child
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.trading_state import TRADING, Listing, price_band
+from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading.cancels import start_cancel
+from replicated_exchange.oms.trading.exit_sizes import has_only_exits, is_tied
+from replicated_exchange.oms.trading.mark_quotes import without_confirmation
+from replicated_exchange.oms.trading.routing import has_protected_offer
+from replicated_exchange.oms.trading.settlement_fails import has_come
+from replicated_exchange.oms.trading.settlement_late_cash import unpaid_debt
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.trading.work import Piece, spend, start_job, step_of
 
 ORDERS_PER_ROUND: Final = 5
 """Most orders for one account in one round."""

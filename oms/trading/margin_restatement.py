@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from oms.accounts.ledger import AccountState
-from oms.state.exchange_state import ExchangeState
-from oms.state.work import Cursor, JobKind
-from oms.trading.margin_revaluation import CALL_UNITS, position_units
-from oms.trading.work import Piece, begin_job, spend, step_of
+from replicated_exchange.oms.accounts.ledger import AccountState
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading.margin_revaluation import CALL_UNITS, position_units
+from replicated_exchange.oms.trading.work import Piece, begin_job, spend, step_of
 
 ACCOUNTS_PER_UNIT: Final = 2
 """So many accounts in which a sweep finds nothing to do cost one unit."""

@@ -13,15 +13,15 @@ from itertools import chain, islice
 from operator import attrgetter
 from typing import Final
 
-from oms.accounts.ledger import AccountState, Ledger, Position, Security
-from oms.accounts.limits import AccountType
-from oms.events import Event
-from oms.local_time import local_date
-from oms.settlement_dates import as_number
-from oms.state.exchange_state import ExchangeState
-from oms.state.work import Cursor, JobKind
-from oms.trading.partition_cash_shortfall import ask_for_margin
-from oms.trading.work import Piece, room_left, spend, start_job, step_of
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position, Security
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.local_time import local_date
+from replicated_exchange.oms.settlement_dates import as_number
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading.partition_cash_shortfall import ask_for_margin
+from replicated_exchange.oms.trading.work import Piece, room_left, spend, start_job, step_of
 
 POSITIONS_TOGETHER: Final = 5_000
 """Rules 4 take no further instrument after so many positions in one tick."""

@@ -13,11 +13,25 @@ from contextlib import contextmanager
 from itertools import islice
 from typing import Final
 
-from matching.types import BUY, SELL
-from oms.price import BASIS_POINTS
-from oms.state.exchange_state import ExchangeState
-from oms.state.trading_state import ANY_PRICE, NO_OFFER, TRADING, Listing, Move, Quote
-from oms.trading.market_change_stages import StageKind, StageRun, Stages, next_of, stage, stage_of
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.trading_state import (
+    ANY_PRICE,
+    NO_OFFER,
+    TRADING,
+    Listing,
+    Move,
+    Quote,
+)
+from replicated_exchange.oms.trading.market_change_stages import (
+    StageKind,
+    StageRun,
+    Stages,
+    next_of,
+    stage,
+    stage_of,
+)
 
 QUOTE_S_MAX: Final = 60
 STEP_BPS: Final = 200

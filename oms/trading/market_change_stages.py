@@ -20,14 +20,14 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final, TypeAlias, TypeVar
 
-from oms.events import Event
-from oms.state import work
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.trading_state import Listing
-from oms.state.work import OF_THE_MARKET, Cursor, JobKind
-from oms.trading.special_trading import SpecialTrading
-from oms.trading.work import (
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.state.work import OF_THE_MARKET, Cursor, JobKind
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.trading.work import (
     Piece,
     queue_job,
     queue_jobs,

@@ -9,14 +9,25 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from oms.events import CancelReason, EventKind, SystemEventCode, TradingState
-from oms.state.exchange_state import ExchangeState
-from oms.state.trading_state import CLOSED_STATES, NO_ENTRY, TRADING, DayStatistics, Listing
-from oms.state.work import OF_AN_INSTRUMENT, JobKind
-from oms.trading import reports
-from oms.trading.cancels import expire, expire_in_parts, finish_cancels, start_cancel
-from oms.trading.end_of_day import day_is_ending
-from oms.trading.market_change_stages import (
+from replicated_exchange.oms.events import CancelReason, EventKind, SystemEventCode, TradingState
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.trading_state import (
+    CLOSED_STATES,
+    NO_ENTRY,
+    TRADING,
+    DayStatistics,
+    Listing,
+)
+from replicated_exchange.oms.state.work import OF_AN_INSTRUMENT, JobKind
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.cancels import (
+    expire,
+    expire_in_parts,
+    finish_cancels,
+    start_cancel,
+)
+from replicated_exchange.oms.trading.end_of_day import day_is_ending
+from replicated_exchange.oms.trading.market_change_stages import (
     Stage,
     StageKind,
     StageRun,
@@ -25,16 +36,16 @@ from oms.trading.market_change_stages import (
     stage,
     stage_of,
 )
-from oms.trading.phases import (
+from replicated_exchange.oms.trading.phases import (
     awaited_cancels,
     change_state,
     change_state_by_clock,
     lets_orders_trade,
 )
-from oms.trading.price_protection import end_pause, start_market_hours
-from oms.trading.records import finish_closing_balances, note_closing_date
-from oms.trading.start_of_day import DAY_START
-from oms.trading.work import finish_job
+from replicated_exchange.oms.trading.price_protection import end_pause, start_market_hours
+from replicated_exchange.oms.trading.records import finish_closing_balances, note_closing_date
+from replicated_exchange.oms.trading.start_of_day import DAY_START
+from replicated_exchange.oms.trading.work import finish_job
 
 _CLOSED: Final = int(TradingState.CLOSED)
 _QUEUEING: Final = (JobKind.SETTLE, JobKind.CHANGE_INSTRUMENT)

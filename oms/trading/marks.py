@@ -12,13 +12,13 @@ from collections.abc import Iterable
 from heapq import nlargest
 from typing import Any, Final
 
-from matching.types import BUY
-from oms.events import Event, EventKind
-from oms.price import BASIS_POINTS
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.trading_state import TRADING, Listing
-from oms.trading.routing_protection import quoted_prices
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.trading_state import TRADING, Listing
+from replicated_exchange.oms.trading.routing_protection import quoted_prices
 
 INSTRUMENTS_LISTED: Final = 100
 """Most instruments in the answer of `mark_facts`."""

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from matching.types import BUY
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.trading.risk import Check, check_round_lot
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.trading.risk import Check, check_round_lot
 
 
 def checks_for(

@@ -10,22 +10,25 @@ from collections.abc import Iterator
 from itertools import chain, islice
 from typing import Final
 
-from oms.accounts.ledger import AccountState
-from oms.accounts.limits import HIGHEST_VALUE, AccountType, clamped
-from oms.events import BookingReason, Event
-from oms.state import work
-from oms.state.exchange_state import ExchangeState
-from oms.state.partitions import Link, Purpose, Standing, Topic, line_of
-from oms.state.work import JobKind
-from oms.trading.account_checks import available_cash, available_to_buy
-from oms.trading.bookings import book
-from oms.trading.credit import surplus, withdrawable
-from oms.trading.margin_calls import amount_of_call, review
-from oms.trading.margin_checks import credit_of
-from oms.trading.partition_cash_shortfall import ask_for_margin, credit_of_limits
-from oms.trading.payout_values import worth_of
-from oms.trading.payouts import refusal_by_block
-from oms.trading.work import queue_job, spend
+from replicated_exchange.oms.accounts.ledger import AccountState
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, AccountType, clamped
+from replicated_exchange.oms.events import BookingReason, Event
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partitions import Link, Purpose, Standing, Topic, line_of
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading.account_checks import available_cash, available_to_buy
+from replicated_exchange.oms.trading.bookings import book
+from replicated_exchange.oms.trading.credit import surplus, withdrawable
+from replicated_exchange.oms.trading.margin_calls import amount_of_call, review
+from replicated_exchange.oms.trading.margin_checks import credit_of
+from replicated_exchange.oms.trading.partition_cash_shortfall import (
+    ask_for_margin,
+    credit_of_limits,
+)
+from replicated_exchange.oms.trading.payout_values import worth_of
+from replicated_exchange.oms.trading.payouts import refusal_by_block
+from replicated_exchange.oms.trading.work import queue_job, spend
 
 ASKS_EVERY_NS: Final = 2 * 10**9
 """How often a part asks again for a call, or for the cash that it keeps."""

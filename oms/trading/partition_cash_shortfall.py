@@ -5,16 +5,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.types import BUY
-from oms.accounts.ledger import AccountState, Position
-from oms.accounts.limits import AccountType
-from oms.events import RejectReason
-from oms.price import BASIS_POINTS
-from oms.state.exchange_state import ExchangeState
-from oms.state.partitions import Purpose
-from oms.trading.margin_checks import credit_of
-from oms.trading.risk import Refusal
-from oms.trading.settlement_late_cash import late_for_purchase
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.ledger import AccountState, Position
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.events import RejectReason
+from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partitions import Purpose
+from replicated_exchange.oms.trading.margin_checks import credit_of
+from replicated_exchange.oms.trading.risk import Refusal
+from replicated_exchange.oms.trading.settlement_late_cash import late_for_purchase
 
 _CURED_BY_CASH: Final = (
     *(RejectReason.BUYING_POWER, RejectReason.CONCENTRATION_LIMIT, RejectReason.SECTOR_LIMIT),

@@ -6,11 +6,11 @@ A trip names its end, so each partition reopens by its own clock.
 
 from __future__ import annotations
 
-from oms.commands import HOME
-from oms.state.exchange_state import ExchangeState
-from oms.state.partition_summaries import Trip
-from oms.state.partitions import MARKET, Topic
-from oms.trading.partition_trading_day import common_day
+from replicated_exchange.oms.commands import HOME
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partition_summaries import Trip
+from replicated_exchange.oms.state.partitions import MARKET, Topic
+from replicated_exchange.oms.trading.partition_trading_day import common_day
 
 
 def lacking_partitions(state: ExchangeState) -> list[int]:

@@ -9,11 +9,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from oms.commands import HOME
-from oms.state.exchange_state import ExchangeState
-from oms.state.partition_summaries import CHANGES_KEPT, Request, Source, Valuation
-from oms.state.partitions import Topic
-from oms.trading.partition_cash import wake_payout
+from replicated_exchange.oms.commands import HOME
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partition_summaries import (
+    CHANGES_KEPT,
+    Request,
+    Source,
+    Valuation,
+)
+from replicated_exchange.oms.state.partitions import Topic
+from replicated_exchange.oms.trading.partition_cash import wake_payout
 
 REPEATS_NS: Final = 3 * 10**9 // 2
 """During market hours, a partition states unchanged prices again with the first tick after this."""

@@ -5,10 +5,10 @@ Each partition takes new proportions at its own start of a day, and states those
 
 from __future__ import annotations
 
-from oms.accounts.partition_limit_shares import Share, Weights
-from oms.commands import HOME
-from oms.state.exchange_state import ExchangeState
-from oms.state.partitions import Topic
+from replicated_exchange.oms.accounts.partition_limit_shares import Share, Weights
+from replicated_exchange.oms.commands import HOME
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partitions import Topic
 
 
 def use_weights(state: ExchangeState, number: int, weights: Weights) -> None:

@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from oms.accounts.ledger import AccountState, Ledger
-from oms.accounts.limit_sums import DAY_LOSS, NET_VALUE, DaySums, Meter
-from oms.accounts.limits import clamped
-from oms.events import Event, EventKind
-from oms.state.exchange_state import ExchangeState
-from oms.state.partition_summaries import Day, Readings, Totals
-from oms.state.partitions import Topic
-from oms.trading.kill_switch import act_on_breach
+from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
+from replicated_exchange.oms.accounts.limit_sums import DAY_LOSS, NET_VALUE, DaySums, Meter
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partition_summaries import Day, Readings, Totals
+from replicated_exchange.oms.state.partitions import Topic
+from replicated_exchange.oms.trading.kill_switch import act_on_breach
 
 _NOTHING: Final = Totals()
 _UNREAD: Final = Readings()

@@ -8,12 +8,19 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.accounts.ledger import AccountState
-from oms.accounts.limits import AccountType
-from oms.state.exchange_state import ExchangeState
-from oms.state.price_protection_rules import SECOND_NS
-from oms.trading.market_change_stages import StageKind, StageRun, Stages, next_of, stage, stage_of
-from oms.trading.partition_cash_shortfall import ask_for_margin, lack_of_margin
+from replicated_exchange.oms.accounts.ledger import AccountState
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.price_protection_rules import SECOND_NS
+from replicated_exchange.oms.trading.market_change_stages import (
+    StageKind,
+    StageRun,
+    Stages,
+    next_of,
+    stage,
+    stage_of,
+)
+from replicated_exchange.oms.trading.partition_cash_shortfall import ask_for_margin, lack_of_margin
 
 _VISITS_PER_S: Final = 5_000
 _VISITS_PER_REQUEST: Final = 25

@@ -4,20 +4,27 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.state.exchange_state import ExchangeState
-from oms.state.partition_summaries import BreakerSum
-from oms.state.partitions import Topic
-from oms.state.price_protection_rules import SECOND_NS
-from oms.trading.market_change_stages import StageKind, StageRun, Stages, next_of, stage, stage_of
-from oms.trading.partition_index_prices import (
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partition_summaries import BreakerSum
+from replicated_exchange.oms.state.partitions import Topic
+from replicated_exchange.oms.state.price_protection_rules import SECOND_NS
+from replicated_exchange.oms.trading.market_change_stages import (
+    StageKind,
+    StageRun,
+    Stages,
+    next_of,
+    stage,
+    stage_of,
+)
+from replicated_exchange.oms.trading.partition_index_prices import (
     due_valuation,
     sources_need_a_tick,
     state_prices,
     watch_sources,
 )
-from oms.trading.partition_limits import has_news, limited_parties, state_totals
-from oms.trading.partition_trading_day import common_day
-from oms.trading.price_protection import breaker_levels, index_sums
+from replicated_exchange.oms.trading.partition_limits import has_news, limited_parties, state_totals
+from replicated_exchange.oms.trading.partition_trading_day import common_day
+from replicated_exchange.oms.trading.price_protection import breaker_levels, index_sums
 
 SUMMARY: Final = stage(StageKind.SUMMARIZE)
 ACCOUNTS_PER_S: Final = 5_000

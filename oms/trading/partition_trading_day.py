@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.commands import CommandKind
-from oms.state.exchange_state import ExchangeState
-from oms.state.partition_summaries import Day
-from oms.state.work import JobKind
-from oms.trading.end_of_day import day_is_ending
-from oms.trading.market_change_stages import StageKind, stage
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partition_summaries import Day
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading.end_of_day import day_is_ending
+from replicated_exchange.oms.trading.market_change_stages import StageKind, stage
 
 END_DAY: Final = CommandKind.END_DAY.name
 _LONGEST_DATE_NS: Final = 25 * 3_600 * 10**9

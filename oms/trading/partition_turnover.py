@@ -6,13 +6,13 @@ states it only at these two moments, and a trade causes no message.
 
 from __future__ import annotations
 
-from oms.accounts.ledger import AccountState
-from oms.accounts.limits import clamped
-from oms.commands import HOME
-from oms.state.customers_idle import if_awake
-from oms.state.exchange_state import ExchangeState
-from oms.state.partition_summaries import Payments, Turnover
-from oms.state.partitions import Topic
+from replicated_exchange.oms.accounts.ledger import AccountState
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.commands import HOME
+from replicated_exchange.oms.state.customers_idle import if_awake
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partition_summaries import Payments, Turnover
+from replicated_exchange.oms.state.partitions import Topic
 
 
 def keep_turnover(state: ExchangeState, account: AccountState) -> None:

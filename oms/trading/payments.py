@@ -8,11 +8,11 @@ import json
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
-from oms.accounts.ledger import AccountState
-from oms.accounts.limits import HIGHEST_VALUE, outgrows
-from oms.commands import Command, CommandKind
-from oms.price import format_exactly
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.accounts.ledger import AccountState
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, outgrows
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 LONGEST_NOTE: Final = 80
 NOTHING_NEW: Final = "nothing new was booked"

@@ -4,7 +4,7 @@ short one at the highest. See "Withdrawals" in docs/reference/margin.md."""
 
 from __future__ import annotations
 
-from oms.accounts.ledger import AccountState, Position
+from replicated_exchange.oms.accounts.ledger import AccountState, Position
 
 
 def _for_credit(position: Position) -> int:

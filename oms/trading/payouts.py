@@ -7,11 +7,11 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
-from oms.accounts.ledger import AccountState, Position
-from oms.accounts.limits import AccountType
-from oms.price import format_amount, format_due
-from oms.state.exchange_state import ExchangeState
-from oms.trading.credit import refusal_of_payout, refusal_of_removal
+from replicated_exchange.oms.accounts.ledger import AccountState, Position
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.price import format_amount, format_due
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.credit import refusal_of_payout, refusal_of_removal
 
 _CASH: Final = int(AccountType.CASH)
 

@@ -12,17 +12,23 @@ from functools import partial
 from operator import attrgetter
 from typing import Final
 
-from matching.types import BUY, SELL
-from oms.events import CancelReason, EventKind, TradingState
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import LinkedOrder, Order
-from oms.state.price_protection import PriceProtection, luld_band
-from oms.state.trading_state import COLLECTING, TRADING, Listing
-from oms.trading import reports, routing_price_moves, stop_losses
-from oms.trading.auction_orders import read_result
-from oms.trading.auctions import collar, is_beyond_collar, is_over, stages_for_the_close, uncross
-from oms.trading.cancels import finish_cancels
-from oms.trading.market_change_stages import (
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.events import CancelReason, EventKind, TradingState
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order
+from replicated_exchange.oms.state.price_protection import PriceProtection, luld_band
+from replicated_exchange.oms.state.trading_state import COLLECTING, TRADING, Listing
+from replicated_exchange.oms.trading import reports, routing_price_moves, stop_losses
+from replicated_exchange.oms.trading.auction_orders import read_result
+from replicated_exchange.oms.trading.auctions import (
+    collar,
+    is_beyond_collar,
+    is_over,
+    stages_for_the_close,
+    uncross,
+)
+from replicated_exchange.oms.trading.cancels import finish_cancels
+from replicated_exchange.oms.trading.market_change_stages import (
     SMALL_BOOKS,
     StageKind,
     StageRun,
@@ -31,8 +37,8 @@ from oms.trading.market_change_stages import (
     stage,
     stage_of,
 )
-from oms.trading.special_trading import SpecialTrading
-from oms.trading.work import CANCEL_UNITS
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.trading.work import CANCEL_UNITS
 
 CANCELS_AWAITED_NS: Final = 3_000_000_000
 """The longest wait of an auction for the mass cancels of sessions. Otherwise a member could delay

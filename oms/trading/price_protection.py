@@ -11,19 +11,30 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Any, Final
 
-from matching.types import Side
-from oms.events import CancelReason, Event, EventKind, TradingState
-from oms.price import BASIS_POINTS
-from oms.state.exchange_state import ExchangeState
-from oms.state.price_protection import WINDOW_ROWS, PriceProtection
-from oms.state.price_protection_rules import ProtectionRules
-from oms.state.trading_state import CLOSED_STATES, NO_ENTRY, TRADING, Listing
-from oms.state.work import JobKind
-from oms.trading import reports, routing_price_moves, stop_losses
-from oms.trading.auctions import collar
-from oms.trading.market_change_stages import StageKind, StageRun, Stages, next_of, stage, stage_of
-from oms.trading.partition_circuit_breakers import note_trip, trip_elsewhere, with_other_partitions
-from oms.trading.phases import (
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, TradingState
+from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.price_protection import WINDOW_ROWS, PriceProtection
+from replicated_exchange.oms.state.price_protection_rules import ProtectionRules
+from replicated_exchange.oms.state.trading_state import CLOSED_STATES, NO_ENTRY, TRADING, Listing
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading import reports, routing_price_moves, stop_losses
+from replicated_exchange.oms.trading.auctions import collar
+from replicated_exchange.oms.trading.market_change_stages import (
+    StageKind,
+    StageRun,
+    Stages,
+    next_of,
+    stage,
+    stage_of,
+)
+from replicated_exchange.oms.trading.partition_circuit_breakers import (
+    note_trip,
+    trip_elsewhere,
+    with_other_partitions,
+)
+from replicated_exchange.oms.trading.phases import (
     SETTLE,
     awaited_cancels,
     band_at,
@@ -32,9 +43,9 @@ from oms.trading.phases import (
     report_band,
     set_band,
 )
-from oms.trading.special.changes import VOLATILITY_HALT
-from oms.trading.special_trading import SpecialTrading
-from oms.version import CURRENT_RULES, Rules
+from replicated_exchange.oms.trading.special.changes import VOLATILITY_HALT
+from replicated_exchange.oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.version import CURRENT_RULES, Rules
 
 LIMIT_STATE_PAUSE: Final = "LUDP"
 SITE_LOST: Final = "O1"

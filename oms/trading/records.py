@@ -7,19 +7,23 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final
 
-from oms.accounts.ledger import AccountState
-from oms.accounts.limits import clamped
-from oms.accounts.margin_calls import CallReason
-from oms.commands import Command, CommandKind, LocateShares, StateOpening
-from oms.events import Event, EventKind, Occasion
-from oms.settlement_dates import DEFAULT_CYCLE, DEFAULT_PENALTY_PPM, SATURDAY_AND_SUNDAY
-from oms.state.clearing import Clearing
-from oms.state.exchange_state import ExchangeState
-from oms.state.work import Cursor, JobKind
-from oms.trading import settlement_cash, settlement_receivables
-from oms.trading.dates import trading_date
-from oms.trading.marks import state_closing_prices
-from oms.trading.work import Piece, finish_job, spend, start_job, step_of
+from replicated_exchange.oms.accounts.ledger import AccountState
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.accounts.margin_calls import CallReason
+from replicated_exchange.oms.commands import Command, CommandKind, LocateShares, StateOpening
+from replicated_exchange.oms.events import Event, EventKind, Occasion
+from replicated_exchange.oms.settlement_dates import (
+    DEFAULT_CYCLE,
+    DEFAULT_PENALTY_PPM,
+    SATURDAY_AND_SUNDAY,
+)
+from replicated_exchange.oms.state.clearing import Clearing
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading import settlement_cash, settlement_receivables
+from replicated_exchange.oms.trading.dates import trading_date
+from replicated_exchange.oms.trading.marks import state_closing_prices
+from replicated_exchange.oms.trading.work import Piece, finish_job, spend, start_job, step_of
 
 ROWS_PER_EVENT = 200
 """Accounts, sessions or positions in one event: about 10 kB."""

@@ -10,15 +10,21 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from matching.types import BUY, SELL
-from oms.events import BEFORE_TERMS, Event, EventKind, OrdStatus, SystemEventCode
-from oms.events.table import EVENT_TYPES
-from oms.linked_orders import Link
-from oms.state.order_state import LinkedOrder, Order, SpecialOrder, limit_of
-from oms.state.trading_state import Listing
-from oms.terms import Terms
-from oms.trading.risk import Refusal
-from oms.version import Rules
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.events import (
+    BEFORE_TERMS,
+    Event,
+    EventKind,
+    OrdStatus,
+    SystemEventCode,
+)
+from replicated_exchange.oms.events.table import EVENT_TYPES
+from replicated_exchange.oms.linked_orders import Link
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder, limit_of
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.oms.trading.risk import Refusal
+from replicated_exchange.oms.version import Rules
 
 _ACCEPTED: Final = int(EventKind.ORDER_ACCEPTED)
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.events import Event, EventKind
-from oms.state.exchange_state import PARTITION_NUMBERS, ExchangeState
-from oms.state.users import STEP_S, STEPS_OF_DRIFT
-from oms.trading.settlement_receivables import note_restore
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.state.exchange_state import PARTITION_NUMBERS, ExchangeState
+from replicated_exchange.oms.state.users import STEP_S, STEPS_OF_DRIFT
+from replicated_exchange.oms.trading.settlement_receivables import note_restore
 
 ORDERS_PER_MS: Final = 200
 """The compiled core has 48 bits for an order's offset from the base, which last until 2069."""

@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, TypeAlias, TypeGuard
 
-from matching.stop_orders import trail_distance
-from matching.types import (
+from replicated_exchange.matching.stop_orders import trail_distance
+from replicated_exchange.matching.types import (
     BUY,
     FOR_AUCTIONS,
     LIMIT,
@@ -24,12 +24,12 @@ from matching.types import (
     Side,
     TimeInForce,
 )
-from oms.events import RejectReason
-from oms.price import HIGHEST_PRICE
-from oms.state.order_state import Order, SpecialOrder, limit_of, terms_of
-from oms.state.reference_data import Account
-from oms.state.trading_state import COLLECTING, ENTRY_REFUSED, TRADING, Listing
-from oms.version import Rules
+from replicated_exchange.oms.events import RejectReason
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder, limit_of, terms_of
+from replicated_exchange.oms.state.reference_data import Account
+from replicated_exchange.oms.state.trading_state import COLLECTING, ENTRY_REFUSED, TRADING, Listing
+from replicated_exchange.oms.version import Rules
 
 Refusal: TypeAlias = tuple[RejectReason, int | str, int | str]
 """(reason, value found, value allowed). RejectReason documents the values. The limit is "" if the

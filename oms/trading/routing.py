@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from matching.instrument_books import BookEvent
-from matching.types import (
+from replicated_exchange.matching.instrument_books import BookEvent
+from replicated_exchange.matching.types import (
     BUY,
     LIMIT,
     MARKET,
@@ -21,8 +21,8 @@ from matching.types import (
     TimeInForce,
     is_within,
 )
-from oms.accounts.fee_rates import MILLION, ONE, Rate
-from oms.events import (
+from replicated_exchange.oms.accounts.fee_rates import MILLION, ONE, Rate
+from replicated_exchange.oms.events import (
     CancelReason,
     CancelRejectedResponseTo,
     Event,
@@ -30,9 +30,9 @@ from oms.events import (
     Liquidity,
     RejectReason,
 )
-from oms.events.routing import OF_THE_ROUTER
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import (
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import (
     AUTO_ROUTED_GROUP,
     LinkedOrder,
     Order,
@@ -41,13 +41,13 @@ from oms.state.order_state import (
     is_triggered_stop_loss,
     terms_of,
 )
-from oms.state.routing import NO_QUOTE, Child, Parent, Venue
-from oms.state.trading_state import Listing
-from oms.state.users import web_session
-from oms.terms import Instruction
-from oms.trading import reports
-from oms.trading.holds import hold_again
-from oms.trading.risk import Refusal
+from replicated_exchange.oms.state.routing import NO_QUOTE, Child, Parent, Venue
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.terms import Instruction
+from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading.holds import hold_again
+from replicated_exchange.oms.trading.risk import Refusal
 
 CHILDREN_PER_ORDER: Final = 32
 """An order trades only here after so many children that were not filled. Under rules 5, all

@@ -12,14 +12,14 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final
 
-from matching.types import BUY, SELL, is_better
-from oms.events import Event
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import LinkedOrder, Order
-from oms.state.trading_state import TRADING, Listing, price_band
-from oms.trading import routing, routing_protection, stop_losses
-from oms.trading.fair_access_commitments import awaited_by_change
-from oms.trading.market_change_stages import (
+from replicated_exchange.matching.types import BUY, SELL, is_better
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order
+from replicated_exchange.oms.state.trading_state import TRADING, Listing, price_band
+from replicated_exchange.oms.trading import routing, routing_protection, stop_losses
+from replicated_exchange.oms.trading.fair_access_commitments import awaited_by_change
+from replicated_exchange.oms.trading.market_change_stages import (
     StageKind,
     StageRun,
     Stages,
@@ -27,7 +27,7 @@ from oms.trading.market_change_stages import (
     stage_of,
     submit_for,
 )
-from oms.trading.work import spend
+from replicated_exchange.oms.trading.work import spend
 
 _EXAMINED_MAX: Final = 200
 """Of the displayed orders of one side that a protected price has reached."""

@@ -9,18 +9,25 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final, TypeAlias
 
-from matching.types import BUY, SELL, TimeInForce, is_better, is_within, opposite_side
-from oms.events import Event
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order, terms_of
-from oms.state.routing import NO_QUOTE
-from oms.state.trading_state import TRADING, Listing
-from oms.state.work import JobKind
-from oms.state.work_progress import BestPrices, Progress
-from oms.terms import Instruction
-from oms.trading.routing import NO_ODD_LOTS
-from oms.trading.turn_rules import price_of_peg
-from oms.trading.work import start_job
+from replicated_exchange.matching.types import (
+    BUY,
+    SELL,
+    TimeInForce,
+    is_better,
+    is_within,
+    opposite_side,
+)
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order, terms_of
+from replicated_exchange.oms.state.routing import NO_QUOTE
+from replicated_exchange.oms.state.trading_state import TRADING, Listing
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.state.work_progress import BestPrices, Progress
+from replicated_exchange.oms.terms import Instruction
+from replicated_exchange.oms.trading.routing import NO_ODD_LOTS
+from replicated_exchange.oms.trading.turn_rules import price_of_peg
+from replicated_exchange.oms.trading.work import start_job
 
 _SWEEP: Final = int(Instruction.INTERMARKET_SWEEP)
 _ALL_OR_NONE: Final = int(Instruction.ALL_OR_NONE)

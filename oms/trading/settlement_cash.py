@@ -14,15 +14,15 @@ from functools import cache
 from itertools import accumulate
 from typing import Final
 
-from oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
-from oms.accounts.cost import trades_after
-from oms.accounts.ledger import AccountState, Position
-from oms.accounts.limits import AccountType, clamped
-from oms.settlement_dates import LONGEST_CYCLE
-from oms.state.clearing import DATES_KEPT, NEXT_RUN, SETTLED
-from oms.state.corporate_actions import AppliedAction
-from oms.state.exchange_state import ExchangeState
-from oms.trading.dates import current_date
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
+from replicated_exchange.oms.accounts.cost import trades_after
+from replicated_exchange.oms.accounts.ledger import AccountState, Position
+from replicated_exchange.oms.accounts.limits import AccountType, clamped
+from replicated_exchange.oms.settlement_dates import LONGEST_CYCLE
+from replicated_exchange.oms.state.clearing import DATES_KEPT, NEXT_RUN, SETTLED
+from replicated_exchange.oms.state.corporate_actions import AppliedAction
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.dates import current_date
 
 _ROWS_PER_UNIT: Final = 8
 _ACCOUNT_UNITS: Final = 8

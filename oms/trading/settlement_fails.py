@@ -5,18 +5,18 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.types import BUY
-from oms.accounts.ledger import AccountState
-from oms.accounts.limits import HIGHEST_VALUE
-from oms.commands import Command
-from oms.events import Event, EventKind, RejectReason
-from oms.events.clearing import OF_THE_LEDGER
-from oms.settlement_dates import date_text, is_date
-from oms.state.clearing import Fail
-from oms.state.exchange_state import ExchangeState
-from oms.trading.dates import current_date
-from oms.trading.risk import Refusal
-from oms.trading.settlement_cash import short_position
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.ledger import AccountState
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import Event, EventKind, RejectReason
+from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
+from replicated_exchange.oms.settlement_dates import date_text, is_date
+from replicated_exchange.oms.state.clearing import Fail
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.dates import current_date
+from replicated_exchange.oms.trading.risk import Refusal
+from replicated_exchange.oms.trading.settlement_cash import short_position
 
 FAILS_TOGETHER: Final = 5_000
 """Most rows of one StateFails."""

@@ -11,14 +11,14 @@ from collections import Counter
 from collections.abc import Iterable
 from itertools import accumulate
 
-from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT
-from oms.accounts.cost import share
-from oms.accounts.ledger import AccountState, Position
-from oms.state.exchange_state import ExchangeState
-from oms.state.receivables import BORROWED, CASH, OTHER, STATED, UNDATED
-from oms.trading.dates import current_date
-from oms.trading.settlement_cash import settlement_dates
-from oms.trading.settlement_receivables import follows_ledger, open_amounts
+from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_PER_UNIT
+from replicated_exchange.oms.accounts.cost import share
+from replicated_exchange.oms.accounts.ledger import AccountState, Position
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.receivables import BORROWED, CASH, OTHER, STATED, UNDATED
+from replicated_exchange.oms.trading.dates import current_date
+from replicated_exchange.oms.trading.settlement_cash import settlement_dates
+from replicated_exchange.oms.trading.settlement_receivables import follows_ledger, open_amounts
 
 
 def late_cash(state: ExchangeState, account: AccountState, symbols: Iterable[str] = ()) -> int:

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from collections import Counter
 
-from oms.accounts.ledger import AccountState, Position
-from oms.price import format_exactly
-from oms.settlement_dates import date_text
-from oms.state.clearing import NEXT_RUN, SETTLED
-from oms.state.exchange_state import ExchangeState
-from oms.state.receivables import CASH, REACHED
-from oms.trading import settlement_cash
-from oms.trading.settlement_receivables import awaited, follows_ledger
+from replicated_exchange.oms.accounts.ledger import AccountState, Position
+from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.oms.state.clearing import NEXT_RUN, SETTLED
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.receivables import CASH, REACHED
+from replicated_exchange.oms.trading import settlement_cash
+from replicated_exchange.oms.trading.settlement_receivables import awaited, follows_ledger
 
 
 def unsettled_cash(state: ExchangeState, account: AccountState) -> int:

@@ -12,17 +12,21 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind, ActionTerms
-from oms.accounts.ledger import AccountState, Position
-from oms.accounts.limits import clamped
-from oms.commands import Command
-from oms.events import BookingReason, Event
-from oms.events.clearing import OF_THE_LEDGER, is_from_outside
-from oms.settlement_dates import MOST_DAYS_AHEAD, plus_days
-from oms.state.clearing import NEXT_RUN, SETTLED, UNNUMBERED
-from oms.state.corporate_actions import AppliedAction
-from oms.state.exchange_state import ExchangeState
-from oms.state.receivables import (
+from replicated_exchange.oms.accounts.corporate_action_entitlements import (
+    CASH_PER_UNIT,
+    ActionKind,
+    ActionTerms,
+)
+from replicated_exchange.oms.accounts.ledger import AccountState, Position
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import BookingReason, Event
+from replicated_exchange.oms.events.clearing import OF_THE_LEDGER, is_from_outside
+from replicated_exchange.oms.settlement_dates import MOST_DAYS_AHEAD, plus_days
+from replicated_exchange.oms.state.clearing import NEXT_RUN, SETTLED, UNNUMBERED
+from replicated_exchange.oms.state.corporate_actions import AppliedAction
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.receivables import (
     BORROWED,
     CASH,
     OTHER,
@@ -33,9 +37,13 @@ from oms.state.receivables import (
     Confirmation,
     Receivables,
 )
-from oms.state.work import JobKind
-from oms.trading.dates import current_date
-from oms.trading.settlement_cash import dates_of_the_day, settlement_dates, shares_of_the_day
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading.dates import current_date
+from replicated_exchange.oms.trading.settlement_cash import (
+    dates_of_the_day,
+    settlement_dates,
+    shares_of_the_day,
+)
 
 _AMOUNTS_PER_UNIT: Final = 2
 

@@ -15,24 +15,45 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, TypeAlias
 
-from matching.types import PEGGED, OrderType, TimeInForce
-from oms.compiled import few_pegs
-from oms.events import AdjustmentCause, CancelReason, Event, EventKind, TradingState
-from oms.state import work
-from oms.state.exchange_state import ExchangeState
-from oms.state.fair_access import Ticket
-from oms.state.order_state import LinkedOrder, Order, SpecialOrder, limit_of, with_first_terms
-from oms.state.trading_state import COLLECTING, TRADING
-from oms.state.work import Cursor, JobKind
-from oms.state.work_progress import Progress
-from oms.terms import Terms
-from oms.trading import fair_access_delays, reports, routing_protection, stop_losses
-from oms.trading.risk import price_to_hold
-from oms.trading.special.changes import PROBE
-from oms.trading.special.pegs import Pegs
-from oms.trading.special.units import COUNT_UNITS, TURN_UNITS, room_of_a_command
-from oms.trading.turn_rules import best_price_within_the_band, only_reduces, start_trailing
-from oms.trading.work import CANCEL_UNITS, Piece, queue_job, spend, step_of
+from replicated_exchange.matching.types import PEGGED, OrderType, TimeInForce
+from replicated_exchange.oms.compiled import few_pegs
+from replicated_exchange.oms.events import (
+    AdjustmentCause,
+    CancelReason,
+    Event,
+    EventKind,
+    TradingState,
+)
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.fair_access import Ticket
+from replicated_exchange.oms.state.order_state import (
+    LinkedOrder,
+    Order,
+    SpecialOrder,
+    limit_of,
+    with_first_terms,
+)
+from replicated_exchange.oms.state.trading_state import COLLECTING, TRADING
+from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.state.work_progress import Progress
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.oms.trading import (
+    fair_access_delays,
+    reports,
+    routing_protection,
+    stop_losses,
+)
+from replicated_exchange.oms.trading.risk import price_to_hold
+from replicated_exchange.oms.trading.special.changes import PROBE
+from replicated_exchange.oms.trading.special.pegs import Pegs
+from replicated_exchange.oms.trading.special.units import COUNT_UNITS, TURN_UNITS, room_of_a_command
+from replicated_exchange.oms.trading.turn_rules import (
+    best_price_within_the_band,
+    only_reduces,
+    start_trailing,
+)
+from replicated_exchange.oms.trading.work import CANCEL_UNITS, Piece, queue_job, spend, step_of
 
 _PEG_ROUNDS_MAX: Final = 8
 """Most repricing rounds of an instrument's pegged orders per command. Their own trades, and the

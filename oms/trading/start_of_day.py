@@ -11,17 +11,24 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from matching.types import BUY, SELL
-from oms.events import Event, EventKind, SystemEventCode
-from oms.state.customers_idle import ledger_of_customers, let_rest
-from oms.state.exchange_state import ExchangeState
-from oms.state.work import OF_A_TASK, JobKind
-from oms.trading import reports, settlement_cash
-from oms.trading.fee_changes import start_fee_day
-from oms.trading.market_change_stages import StageKind, StageRun, Stages, next_of, stage, stage_of
-from oms.trading.partition_limit_shares import use_next_weights
-from oms.trading.partition_turnover import keep_turnover
-from oms.trading.price_protection import restrict_short_sales
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.events import Event, EventKind, SystemEventCode
+from replicated_exchange.oms.state.customers_idle import ledger_of_customers, let_rest
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.work import OF_A_TASK, JobKind
+from replicated_exchange.oms.trading import reports, settlement_cash
+from replicated_exchange.oms.trading.fee_changes import start_fee_day
+from replicated_exchange.oms.trading.market_change_stages import (
+    StageKind,
+    StageRun,
+    Stages,
+    next_of,
+    stage,
+    stage_of,
+)
+from replicated_exchange.oms.trading.partition_limit_shares import use_next_weights
+from replicated_exchange.oms.trading.partition_turnover import keep_turnover
+from replicated_exchange.oms.trading.price_protection import restrict_short_sales
 
 DAY_START: Final = (
     stage(StageKind.RESET_SESSIONS, 0),

@@ -14,16 +14,16 @@ from collections.abc import Container
 from itertools import islice
 from typing import Final
 
-from matching.types import BUY, SELL, is_within, opposite_side
-from oms.events import CancelReason
-from oms.linked_orders import LinkRole
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import LinkedOrder, Order, is_triggered_stop_loss
-from oms.state.stop_losses import Reach
-from oms.state.trading_state import TRADING, Listing, price_band
-from oms.state.work_progress import MatchProgress
-from oms.trading.routing import has_protected_offer, tighter
-from oms.version import Rules
+from replicated_exchange.matching.types import BUY, SELL, is_within, opposite_side
+from replicated_exchange.oms.events import CancelReason
+from replicated_exchange.oms.linked_orders import LinkRole
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order, is_triggered_stop_loss
+from replicated_exchange.oms.state.stop_losses import Reach
+from replicated_exchange.oms.state.trading_state import TRADING, Listing, price_band
+from replicated_exchange.oms.state.work_progress import MatchProgress
+from replicated_exchange.oms.trading.routing import has_protected_offer, tighter
+from replicated_exchange.oms.version import Rules
 
 _SIDES: Final = (BUY, SELL)
 _BANDS_OF_REACH: Final = 3

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.stop_orders import WHOLE_TRAIL, trail_distance
-from matching.types import (
+from replicated_exchange.matching.stop_orders import WHOLE_TRAIL, trail_distance
+from replicated_exchange.matching.types import (
     MARKET,
     PEGGED,
     STOPS,
@@ -21,14 +21,14 @@ from matching.types import (
     Side,
     TimeInForce,
 )
-from oms.events import RejectReason, TradingState
-from oms.price import HIGHEST_PRICE
-from oms.state.fair_access import WaitKind
-from oms.state.order_state import Order, SpecialOrder, is_delayed, terms_of
-from oms.state.trading_state import COLLECTING, Listing
-from oms.terms import Instruction
-from oms.trading.risk import Refusal
-from oms.version import Rules
+from replicated_exchange.oms.events import RejectReason, TradingState
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.fair_access import WaitKind
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder, is_delayed, terms_of
+from replicated_exchange.oms.state.trading_state import COLLECTING, Listing
+from replicated_exchange.oms.terms import Instruction
+from replicated_exchange.oms.trading.risk import Refusal
+from replicated_exchange.oms.version import Rules
 
 _DISPLAYS_MAX: Final = 20
 """An iceberg displays at least 1/20 of its quantity. Each refresh causes work for all participants,

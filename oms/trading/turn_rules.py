@@ -5,13 +5,21 @@ Pure functions of an order and its listing.
 
 from __future__ import annotations
 
-from matching.stop_orders import trail_distance
-from matching.types import BUY, WAITING, WITHOUT_LIMIT, OrderType, PegType, TimeInForce, is_within
-from oms.events import CancelReason
-from oms.state.order_state import Order, SpecialOrder, limit_of
-from oms.state.trading_state import Listing
-from oms.terms import Terms
-from oms.version import Rules
+from replicated_exchange.matching.stop_orders import trail_distance
+from replicated_exchange.matching.types import (
+    BUY,
+    WAITING,
+    WITHOUT_LIMIT,
+    OrderType,
+    PegType,
+    TimeInForce,
+    is_within,
+)
+from replicated_exchange.oms.events import CancelReason
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder, limit_of
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.oms.version import Rules
 
 
 def worst_price(order: Order, listing: Listing) -> int:

@@ -21,12 +21,12 @@ import sys
 from collections.abc import Callable, Iterable
 from typing import Final, TypeAlias
 
-from oms.events import Event
-from oms.state import work
-from oms.state.exchange_state import ExchangeState
-from oms.state.operator_tasks import LedgerUse, Needs
-from oms.state.trading_state import Listing
-from oms.state.work import OF_AN_INSTRUMENT, Cursor, JobKind
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.operator_tasks import LedgerUse, Needs
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.state.work import OF_AN_INSTRUMENT, Cursor, JobKind
 
 Piece: TypeAlias = tuple[list[Event], Cursor | None]
 Step: TypeAlias = Callable[[ExchangeState, str, Cursor, int], Piece]

@@ -6,11 +6,17 @@ from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
-from cluster.replica import Action
-from oms.commands import CommandKind
-from oms.events import Event, EventKind, LoanRefused, OperatorActed, TaskProgressed
-from oms.events.tasks import TaskStage
-from oms.operators.records import Record
+from replicated_exchange.cluster.replica import Action
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    LoanRefused,
+    OperatorActed,
+    TaskProgressed,
+)
+from replicated_exchange.oms.events.tasks import TaskStage
+from replicated_exchange.oms.operators.records import Record
 
 STARTING_KINDS: Final = frozenset(
     {EventKind.OPERATOR_ACTED, EventKind.TASK_PROGRESSED, EventKind.LOAN_REFUSED}

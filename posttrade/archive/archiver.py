@@ -17,21 +17,27 @@ from datetime import tzinfo
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
-from cluster.codec import LogFacts, Standing
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.gaps import Gap, Gaps
-from cluster.machine import system
-from cluster.machine.folders import make_folder
-from cluster.replica import Action
-from cluster.retention.client import ArchiveClient, Holding, NodeFailure
-from cluster.retention.keeper import Archived
-from cluster.server.small_files import write_file
-from oms.calendar import Calendar
-from oms.settlement_dates import date_text
-from posttrade.archive.actions import with_details
-from posttrade.archive.draft import Draft, add_checksums, completed, discard, upload
-from posttrade.archive.history import Span, cut_back, history
-from posttrade.archive.manifest import (
+from replicated_exchange.cluster.codec import LogFacts, Standing
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.gaps import Gap, Gaps
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.retention.client import ArchiveClient, Holding, NodeFailure
+from replicated_exchange.cluster.retention.keeper import Archived
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.posttrade.archive.actions import with_details
+from replicated_exchange.posttrade.archive.draft import (
+    Draft,
+    add_checksums,
+    completed,
+    discard,
+    upload,
+)
+from replicated_exchange.posttrade.archive.history import Span, cut_back, history
+from replicated_exchange.posttrade.archive.manifest import (
     ACTIONS,
     COMMANDS,
     EVENTS,
@@ -40,11 +46,11 @@ from posttrade.archive.manifest import (
     SNAPSHOT,
     Manifest,
 )
-from posttrade.archive.reading import Archive
-from posttrade.consumer import Unavailable
-from posttrade.dates import changes_at, with_changes
-from posttrade.follower import FIRST_WAIT_S, LONGEST_WAIT_S
-from posttrade.restore_confirmation import LaterEvents, Takeover
+from replicated_exchange.posttrade.archive.reading import Archive
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.dates import changes_at, with_changes
+from replicated_exchange.posttrade.follower import FIRST_WAIT_S, LONGEST_WAIT_S
+from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
 
 Supplement: TypeAlias = Callable[[int, int], Awaitable[dict[str, bytes]]]
 """Returns further files for the part with this first and last event. It may raise Unavailable."""

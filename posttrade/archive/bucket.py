@@ -17,11 +17,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from cluster.machine import system
-from cluster.machine.extras import missing_extra
-from cluster.server.plain_text import plain
-from posttrade.archive.storage import Conflict, missing, sha256_of
-from posttrade.consumer import OutOfReach, Unavailable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.extras import missing_extra
+from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.posttrade.archive.storage import Conflict, missing, sha256_of
+from replicated_exchange.posttrade.consumer import OutOfReach, Unavailable
 
 _MISSING: Final = ("NoSuchKey", "NoSuchVersion")
 _TAKEN: Final = "PreconditionFailed"

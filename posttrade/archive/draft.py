@@ -16,17 +16,23 @@ from typing import Any, BinaryIO, Final
 
 import zstandard
 
-from cluster.codec import embedded, frame, unpack
-from cluster.machine import system
-from cluster.machine.folders import make_folder
-from cluster.server.small_files import write_file
-from cluster.storage.event_store import Record
-from native.events import kinds_in
-from oms.calendar import Calendar
-from oms.events import Event, EventKind, Occasion, StatementEnded, TradeDateStarted
-from oms.settlement_dates import date_text
-from posttrade.archive.actions import STARTING_KINDS, Actions
-from posttrade.archive.manifest import (
+from replicated_exchange.cluster.codec import embedded, frame, unpack
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.storage.event_store import Record
+from replicated_exchange.native.events import kinds_in
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    Occasion,
+    StatementEnded,
+    TradeDateStarted,
+)
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.posttrade.archive.actions import STARTING_KINDS, Actions
+from replicated_exchange.posttrade.archive.manifest import (
     EVENTS,
     Damaged,
     Manifest,
@@ -36,9 +42,9 @@ from posttrade.archive.manifest import (
     file_key,
     manifest_key,
 )
-from posttrade.archive.reading import Cipher
-from posttrade.archive.storage import Storage, sha256_of
-from posttrade.dates import DATE_STARTED, with_changes
+from replicated_exchange.posttrade.archive.reading import Cipher
+from replicated_exchange.posttrade.archive.storage import Storage, sha256_of
+from replicated_exchange.posttrade.dates import DATE_STARTED, with_changes
 
 _BUFFER_BYTES: Final = 128 << 10
 _COMPLETE: Final = "manifest.json"

@@ -12,8 +12,8 @@ from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
 
-from cluster.gaps import Gaps
-from posttrade.archive.manifest import Manifest
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.posttrade.archive.manifest import Manifest
 
 
 class Span(NamedTuple):

@@ -16,8 +16,8 @@ import re
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from cluster.gaps import Gap, Gaps
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.gaps import Gap, Gaps
+from replicated_exchange.posttrade.consumer import Unavailable
 
 FORMAT_VERSION: Final = 1
 MANIFESTS: Final = "manifests/"

@@ -10,16 +10,23 @@ from typing import Any, BinaryIO, Final, Protocol
 
 import zstandard
 
-from cluster.codec import MAX_FRAME_BYTES, CodecError, FrameReader, Position, Refusal, unpack
-from cluster.errors import ClientRefused
-from cluster.gaps import Gaps
-from cluster.machine import system
-from cluster.reader import ReadBatch
-from cluster.replica import Action
-from cluster.service import Event
-from posttrade.archive.actions import Numbered
-from posttrade.archive.history import Day, Span, days_of, history
-from posttrade.archive.manifest import (
+from replicated_exchange.cluster.codec import (
+    MAX_FRAME_BYTES,
+    CodecError,
+    FrameReader,
+    Position,
+    Refusal,
+    unpack,
+)
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import ReadBatch
+from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.service import Event
+from replicated_exchange.posttrade.archive.actions import Numbered
+from replicated_exchange.posttrade.archive.history import Day, Span, days_of, history
+from replicated_exchange.posttrade.archive.manifest import (
     ACTIONS,
     EVENTS,
     MANIFESTS,
@@ -30,8 +37,8 @@ from posttrade.archive.manifest import (
     manifest_key,
     number_in,
 )
-from posttrade.archive.storage import Storage, sha256_of
-from posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.archive.storage import Storage, sha256_of
+from replicated_exchange.posttrade.consumer import Unavailable
 
 _CHUNK_BYTES: Final = 256 << 10
 _THREADS: Final = 16

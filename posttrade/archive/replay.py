@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from cluster.codec import CodecError, decode_batch
-from cluster.interface import AppliedBatch
-from cluster.replica import Replica
-from cluster.service import Service
-from cluster.snapshots.rebuild import Rebuilt
-from cluster.snapshots.store import SnapshotError, decode_snapshot, restore
-from posttrade.archive.manifest import COMMANDS, SNAPSHOT, Damaged, Manifest
-from posttrade.archive.reading import Archive
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.codec import CodecError, decode_batch
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.service import Service
+from replicated_exchange.cluster.snapshots.rebuild import Rebuilt
+from replicated_exchange.cluster.snapshots.store import SnapshotError, decode_snapshot, restore
+from replicated_exchange.posttrade.archive.manifest import COMMANDS, SNAPSHOT, Damaged, Manifest
+from replicated_exchange.posttrade.archive.reading import Archive
+from replicated_exchange.posttrade.consumer import Unavailable
 
 NEVER = 1 << 63
 

@@ -7,16 +7,16 @@ from collections.abc import AsyncGenerator, Callable, Collection, Iterator, Sequ
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Final
 
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.reader import EventReader, Position, ReadBatch
-from posttrade.archive.history import history
-from posttrade.consumer import Unavailable
-from posttrade.same_history import is_foreign, is_of_a_copy, of_a_copy
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.reader import EventReader, Position, ReadBatch
+from replicated_exchange.posttrade.archive.history import history
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.same_history import is_foreign, is_of_a_copy, of_a_copy
 
 if TYPE_CHECKING:
-    from posttrade.archive.manifest import Manifest
-    from posttrade.archive.reading import Archive
+    from replicated_exchange.posttrade.archive.manifest import Manifest
+    from replicated_exchange.posttrade.archive.reading import Archive
 
 _PIECE_EVENTS: Final = 2_000
 

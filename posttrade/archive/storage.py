@@ -10,10 +10,10 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Final, Protocol
 
-from cluster.machine import system
-from cluster.storage.disk import RealDisk
-from posttrade.archive.manifest import Damaged
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.posttrade.archive.manifest import Damaged
+from replicated_exchange.posttrade.consumer import Unavailable
 
 _DISK: Final = RealDisk()
 _READ_ONLY: Final = 0o440

@@ -7,11 +7,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import pairwise, zip_longest
 
-from cluster.codec import pack, unpack
-from cluster.service import Service
-from cluster.snapshots.rebuild import Rebuilt
-from posttrade.archive import replay
-from posttrade.archive.manifest import (
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.cluster.service import Service
+from replicated_exchange.cluster.snapshots.rebuild import Rebuilt
+from replicated_exchange.posttrade.archive import replay
+from replicated_exchange.posttrade.archive.manifest import (
     CHECKSUMS,
     DAYS,
     EVENTS,
@@ -22,7 +22,7 @@ from posttrade.archive.manifest import (
     manifest_key,
     number_in,
 )
-from posttrade.archive.reading import Archive
+from replicated_exchange.posttrade.archive.reading import Archive
 
 
 @dataclass

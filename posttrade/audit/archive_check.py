@@ -11,12 +11,12 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from cluster.node_plans import VOTERS_MIN
-from posttrade.audit.archived import ArchivedPart, Stretch, runs, stretches_of
-from posttrade.audit.leaves import Tree
-from posttrade.audit.merkle import HASH_BYTES, TILE_WIDTH, Edge, Tile
-from posttrade.audit.notes import Checkpoint, Invalid, Key
-from posttrade.consumer import OutOfReach, Unavailable
+from replicated_exchange.cluster.node_plans import VOTERS_MIN
+from replicated_exchange.posttrade.audit.archived import ArchivedPart, Stretch, runs, stretches_of
+from replicated_exchange.posttrade.audit.leaves import Tree
+from replicated_exchange.posttrade.audit.merkle import HASH_BYTES, TILE_WIDTH, Edge, Tile
+from replicated_exchange.posttrade.audit.notes import Checkpoint, Invalid, Key
+from replicated_exchange.posttrade.consumer import OutOfReach, Unavailable
 
 
 class Findings(NamedTuple):

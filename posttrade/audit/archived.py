@@ -17,14 +17,20 @@ from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from typing import Final, NamedTuple, TypeAlias
 
-from cluster.codec import pack
-from cluster.machine import system
-from oms.events import Event
-from posttrade.audit.leaves import Tree
-from posttrade.audit.merkle import HASH_BYTES, TILE_HEIGHT, TILE_WIDTH, Tile, tile_of
-from posttrade.audit.notes import Checkpoint, Invalid, Key
-from posttrade.audit.witnesses import NotKept, Witnesses
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.oms.events import Event
+from replicated_exchange.posttrade.audit.leaves import Tree
+from replicated_exchange.posttrade.audit.merkle import (
+    HASH_BYTES,
+    TILE_HEIGHT,
+    TILE_WIDTH,
+    Tile,
+    tile_of,
+)
+from replicated_exchange.posttrade.audit.notes import Checkpoint, Invalid, Key
+from replicated_exchange.posttrade.audit.witnesses import NotKept, Witnesses
+from replicated_exchange.posttrade.consumer import Unavailable
 
 FOLDER: Final = "audit/"
 _DESCRIPTION: Final = "/tree.json"

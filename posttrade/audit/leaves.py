@@ -12,11 +12,11 @@ from collections.abc import Iterable, Sequence
 from hashlib import sha256
 from typing import Final, NamedTuple
 
-import native
-from cluster.codec import event_heads, split_array, unpack
-from oms.events import Event
-from oms.events.table import Category, kinds_of
-from posttrade.audit.merkle import leaf_hash
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import event_heads, split_array, unpack
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.events.table import Category, kinds_of
+from replicated_exchange.posttrade.audit.merkle import leaf_hash
 
 SALT_KEY_BYTES: Final = 32
 _SALT_BYTES: Final = 16

@@ -11,7 +11,7 @@ from functools import cache
 from hashlib import sha256
 from typing import Final, NamedTuple, TypeAlias
 
-import native
+from replicated_exchange import native
 
 HASH_BYTES: Final = 32
 TILE_HEIGHT: Final = 8

@@ -15,8 +15,8 @@ from typing import Final, NamedTuple
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
-from cluster.machine import system
-from posttrade.audit.merkle import HASH_BYTES
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.posttrade.audit.merkle import HASH_BYTES
 
 _ED25519: Final = b"\1"
 _KEY_BYTES: Final = 32

@@ -17,12 +17,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from cluster.machine import system
-from cluster.machine.folders import make_folder
-from cluster.server.small_files import write_file
-from cluster.storage.event_store import Record, stored_records
-from posttrade.audit.leaves import Tree
-from posttrade.audit.merkle import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.storage.event_store import Record, stored_records
+from replicated_exchange.posttrade.audit.leaves import Tree
+from replicated_exchange.posttrade.audit.merkle import (
     HASH_BYTES,
     TILE_WIDTH,
     Edge,
@@ -31,7 +31,7 @@ from posttrade.audit.merkle import (
     edge_tiles,
     is_consistent,
 )
-from posttrade.audit.notes import Checkpoint, Invalid, PrivateKey
+from replicated_exchange.posttrade.audit.notes import Checkpoint, Invalid, PrivateKey
 
 _LATEST: Final = "checkpoint"
 _SINCE: Final = "since"

@@ -9,8 +9,8 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from posttrade.audit.merkle import HASH_BYTES, is_consistent, is_included
-from posttrade.audit.notes import Checkpoint, Invalid, from_base64, to_base64
+from replicated_exchange.posttrade.audit.merkle import HASH_BYTES, is_consistent, is_included
+from replicated_exchange.posttrade.audit.notes import Checkpoint, Invalid, from_base64, to_base64
 
 FILE_BYTES_MAX: Final = 32 << 20
 _FORMAT: Final = "c2sp.org/tlog-proof@v1"

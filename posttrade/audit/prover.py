@@ -6,13 +6,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from posttrade.audit.archived import ArchivedPart, stretch_with
-from posttrade.audit.leaves import Tree
-from posttrade.audit.merkle import Tile, TiledTree
-from posttrade.audit.notes import Checkpoint, Invalid
-from posttrade.audit.proofs import Consistency, Inclusion
-from posttrade.audit.witnesses import NotKept, Witnesses
-from posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.audit.archived import ArchivedPart, stretch_with
+from replicated_exchange.posttrade.audit.leaves import Tree
+from replicated_exchange.posttrade.audit.merkle import Tile, TiledTree
+from replicated_exchange.posttrade.audit.notes import Checkpoint, Invalid
+from replicated_exchange.posttrade.audit.proofs import Consistency, Inclusion
+from replicated_exchange.posttrade.audit.witnesses import NotKept, Witnesses
+from replicated_exchange.posttrade.consumer import Unavailable
 
 
 class _Lost(NotKept):

@@ -20,11 +20,11 @@ from functools import partial
 from ssl import SSLContext
 from typing import Any, Final, NamedTuple
 
-from cluster.directory import note_members, voters_among
-from cluster.errors import Unreachable
-from cluster.machine import system
-from cluster.settings import Address
-from cluster.tools import admin
+from replicated_exchange.cluster.directory import note_members, voters_among
+from replicated_exchange.cluster.errors import Unreachable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.tools import admin
 
 _FIRST_POLL_S: Final = 0.005
 _LONGEST_POLL_S: Final = 0.2

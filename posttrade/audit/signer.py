@@ -3,7 +3,7 @@
 It is a process of its own with a low priority, which the node starts when it first needs it
 (signing_node.py). It answers one request at a time, and ends with the node.
 
-    python -m posttrade.audit.signer       its stdin is the socket of the node
+    python -m replicated_exchange.posttrade.audit.signer       its stdin is the socket of the node
 """
 
 from __future__ import annotations
@@ -18,19 +18,30 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
-from cluster.access import EDGE_QUERY
-from cluster.codec import pack, unpack
-from cluster.machine import system
-from cluster.server.small_files import PRIVATE, is_missing_or_empty, write_file
-from cluster.server.tls import TlsError, client_context
-from cluster.settings import Address, TlsSettings
-from cluster.storage.day_files import DayFileError
-from posttrade.audit.leaves import Tree
-from posttrade.audit.merkle import TILE_WIDTH, Edge, Tile, edge_tiles
-from posttrade.audit.notes import PrivateKey
-from posttrade.audit.own_tree import Contradicted, Lacking, OwnTree
-from posttrade.audit.questions import Answer, NodeClient, State, reasons, results
-from posttrade.audit.signer_link import LENGTH_BYTES, Progress, Situation, framed
+from replicated_exchange.cluster.access import EDGE_QUERY
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.small_files import PRIVATE, is_missing_or_empty, write_file
+from replicated_exchange.cluster.server.tls import TlsError, client_context
+from replicated_exchange.cluster.settings import Address, TlsSettings
+from replicated_exchange.cluster.storage.day_files import DayFileError
+from replicated_exchange.posttrade.audit.leaves import Tree
+from replicated_exchange.posttrade.audit.merkle import TILE_WIDTH, Edge, Tile, edge_tiles
+from replicated_exchange.posttrade.audit.notes import PrivateKey
+from replicated_exchange.posttrade.audit.own_tree import Contradicted, Lacking, OwnTree
+from replicated_exchange.posttrade.audit.questions import (
+    Answer,
+    NodeClient,
+    State,
+    reasons,
+    results,
+)
+from replicated_exchange.posttrade.audit.signer_link import (
+    LENGTH_BYTES,
+    Progress,
+    Situation,
+    framed,
+)
 
 SLICE_S: Final = 2.0
 """The longest time that one request hashes, so that other requests get their turn."""

@@ -7,13 +7,13 @@ import socket
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from cluster.codec import pack, unpack
-from cluster.machine import system
-from cluster.member_view import configured_membership
-from cluster.membership import with_addresses
-from cluster.settings import NodeSettings
-from posttrade.audit.leaves import Tree
-from posttrade.audit.questions import Answer, State
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.member_view import configured_membership
+from replicated_exchange.cluster.membership import with_addresses
+from replicated_exchange.cluster.settings import NodeSettings
+from replicated_exchange.posttrade.audit.leaves import Tree
+from replicated_exchange.posttrade.audit.questions import Answer, State
 
 LENGTH_BYTES: Final = 4
 
@@ -75,7 +75,9 @@ class SignerLink:
         ours, theirs = socket.socketpair()
         with theirs:
             self._streams = await asyncio.open_unix_connection(sock=ours)
-            self._process = system.start_helper("posttrade.audit.signer", theirs)
+            self._process = system.start_helper(
+                "replicated_exchange.posttrade.audit.signer", theirs
+            )
         self._streams[1].write(self._greeting)
         return self._streams
 

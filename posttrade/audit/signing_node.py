@@ -8,19 +8,19 @@ import logging
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.access import EDGE_QUERY, TREE_QUERY
-from cluster.machine import system
-from cluster.node.node import Node
-from cluster.server.failures import report_failure
-from cluster.settings import NodeSettings
-from cluster.snapshots.node_storage import NodeFolders
-from cluster.status import Condition
-from cluster.waits import wait_at_most
-from oms.commands import CommandKind, StartAuditTree
-from posttrade.audit.leaves import SALT_KEY_BYTES, Tree, trees_of
-from posttrade.audit.merkle import TILE_WIDTH
-from posttrade.audit.questions import Answer, State
-from posttrade.audit.signer_link import Progress, SignerLink, Situation
+from replicated_exchange.cluster.access import EDGE_QUERY, TREE_QUERY
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.node.node import Node
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.settings import NodeSettings
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders
+from replicated_exchange.cluster.status import Condition
+from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.oms.commands import CommandKind, StartAuditTree
+from replicated_exchange.posttrade.audit.leaves import SALT_KEY_BYTES, Tree, trees_of
+from replicated_exchange.posttrade.audit.merkle import TILE_WIDTH
+from replicated_exchange.posttrade.audit.questions import Answer, State
+from replicated_exchange.posttrade.audit.signer_link import Progress, SignerLink, Situation
 
 _LOOK_EVERY_S: Final = 1.0
 _AGAIN_S: Final = 5.0

@@ -6,13 +6,19 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from cluster.access import TREE_QUERY
-from cluster.errors import no_node_answers
-from posttrade.audit.leaves import Tree
-from posttrade.audit.merkle import Tile
-from posttrade.audit.notes import Checkpoint, Key
-from posttrade.audit.questions import Answer, NodeClient, State, reasons, results
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.access import TREE_QUERY
+from replicated_exchange.cluster.errors import no_node_answers
+from replicated_exchange.posttrade.audit.leaves import Tree
+from replicated_exchange.posttrade.audit.merkle import Tile
+from replicated_exchange.posttrade.audit.notes import Checkpoint, Key
+from replicated_exchange.posttrade.audit.questions import (
+    Answer,
+    NodeClient,
+    State,
+    reasons,
+    results,
+)
+from replicated_exchange.posttrade.consumer import Unavailable
 
 PATIENCE_S: Final = 60.0
 

@@ -9,11 +9,11 @@ import msgspec
 from crc32c import crc32c
 from msgspec.structs import replace
 
-from cluster.codec import pack, unpack
-from cluster.gaps import Gap
-from cluster.reader import Position, ReadBatch
-from oms.events import EventKind
-from posttrade.bus.records import FirstSide
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.posttrade.bus.records import FirstSide
 
 SPANS_KEPT: Final = 24
 _VERSION: Final = 1

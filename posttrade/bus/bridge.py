@@ -8,21 +8,21 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from cluster.gaps import Gap, Gaps
-from cluster.machine import system
-from cluster.machine.extras import missing_extra
-from cluster.reader import Position, ReadBatch
-from posttrade.bus.bookmark import Bookmark, Restore, decode, encode
-from posttrade.bus.formats import Topic
-from posttrade.bus.nodes import History, Nodes
-from posttrade.bus.records import KINDS, Record, Recorder, skipped
-from posttrade.bus.settings import BusSettings
-from posttrade.consumer import Consumer, Unavailable
-from posttrade.fence import Fence
-from posttrade.restore_confirmation import LaterEvents, Takeover
+from replicated_exchange.cluster.gaps import Gap, Gaps
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.extras import missing_extra
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.posttrade.bus.bookmark import Bookmark, Restore, decode, encode
+from replicated_exchange.posttrade.bus.formats import Topic
+from replicated_exchange.posttrade.bus.nodes import History, Nodes
+from replicated_exchange.posttrade.bus.records import KINDS, Record, Recorder, skipped
+from replicated_exchange.posttrade.bus.settings import BusSettings
+from replicated_exchange.posttrade.consumer import Consumer, Unavailable
+from replicated_exchange.posttrade.fence import Fence
+from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
 
 if TYPE_CHECKING:
-    from posttrade.bus.broker import Broker
+    from replicated_exchange.posttrade.bus.broker import Broker
 
 _OTHER_TOPICS = "set another kafka.topic_prefix; these topics then keep their records"
 
@@ -239,7 +239,7 @@ class Bridge(Consumer):
 
 def _connect(settings: BusSettings, timeout_s: float) -> Broker:
     try:
-        from posttrade.bus.broker import Broker  # noqa: PLC0415  it needs the extra
+        from replicated_exchange.posttrade.bus.broker import Broker  # noqa: PLC0415  it needs the extra
     except ImportError:
         raise Unavailable(missing_extra("the bridge to Kafka", "kafka")) from None
     return Broker(settings, timeout_s)

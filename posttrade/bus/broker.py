@@ -19,14 +19,14 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic, OffsetSpec
 
-from cluster.gaps import SHARD_NUMBERS
-from cluster.machine import system
-from cluster.machine.extras import EXTRAS, how_to_install
-from cluster.machine.versions import is_older, lowest_of
-from posttrade.bus.formats import VERSION, Topic
-from posttrade.bus.records import SMALLEST_LIMIT_BYTES, Record
-from posttrade.bus.settings import BusSettings
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.extras import EXTRAS, how_to_install
+from replicated_exchange.cluster.machine.versions import is_older, lowest_of
+from replicated_exchange.posttrade.bus.formats import VERSION, Topic
+from replicated_exchange.posttrade.bus.records import SMALLEST_LIMIT_BYTES, Record
+from replicated_exchange.posttrade.bus.settings import BusSettings
+from replicated_exchange.posttrade.consumer import Unavailable
 
 _Place: TypeAlias = tuple[str, int]
 """The name of a topic, and a partition."""

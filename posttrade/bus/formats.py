@@ -11,14 +11,20 @@ from enum import IntEnum, StrEnum
 from functools import lru_cache, partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.events import AdjustmentCause, codes
-from oms.linked_orders import Link, LinkRole, OrderClass
-from oms.local_time import time_text
-from oms.price import decimal_text
-from oms.terms import Instruction, Terms
-from protocols.itch50_messages import HALT_REASONS
+from replicated_exchange.matching.types import (
+    OrderType,
+    PegType,
+    SelfTradeAction,
+    Side,
+    TimeInForce,
+)
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.events import AdjustmentCause, codes
+from replicated_exchange.oms.linked_orders import Link, LinkRole, OrderClass
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import decimal_text
+from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.protocols.itch50_messages import HALT_REASONS
 
 VERSION: Final = 1
 _ABOUT_PRICES: Final = (

@@ -6,13 +6,13 @@ from collections.abc import Coroutine
 from contextlib import aclosing
 from typing import Any, NamedTuple, TypeVar
 
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.gaps import Gaps
-from cluster.machine import system
-from cluster.reader import EventReader, Position
-from oms.queries.public_facts import LOCATES_PER_ANSWER
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.oms.queries.public_facts import LOCATES_PER_ANSWER
+from replicated_exchange.posttrade.consumer import Unavailable
 
 _Answer = TypeVar("_Answer")
 

@@ -11,15 +11,15 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from cluster.codec import pack
-from cluster.reader import ReadBatch
-from matching.types import Side
-from oms import events
-from oms.attribution import attribution_of
-from oms.events import Event, EventKind, Liquidity
-from oms.events.table import EVENT_TYPES
-from oms.local_time import time_text
-from posttrade.bus.formats import (
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.reader import ReadBatch
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms import events
+from replicated_exchange.oms.attribution import attribution_of
+from replicated_exchange.oms.events import Event, EventKind, Liquidity
+from replicated_exchange.oms.events.table import EVENT_TYPES
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.posttrade.bus.formats import (
     ATTRIBUTED,
     RECORDS,
     TRADE_SIDE,

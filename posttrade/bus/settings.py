@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cluster.server.tls import is_open_to_others
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.server.tls import is_open_to_others
+from replicated_exchange.posttrade.consumer import Unavailable
 
 
 class BusSettings(NamedTuple):

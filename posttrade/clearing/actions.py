@@ -9,13 +9,17 @@ from __future__ import annotations
 
 from collections import Counter
 
-from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind, ActionTerms
-from oms.accounts.cost import share
-from oms.events import CorporateActionApplied
-from posttrade.clearing import dividends
-from posttrade.clearing.ledger import CASH, Book, Code, Kind, Ledger
-from posttrade.clearing.rounding import converted
-from posttrade.clearing.state import Action, Fail, Price, State
+from replicated_exchange.oms.accounts.corporate_action_entitlements import (
+    CASH_PER_UNIT,
+    ActionKind,
+    ActionTerms,
+)
+from replicated_exchange.oms.accounts.cost import share
+from replicated_exchange.oms.events import CorporateActionApplied
+from replicated_exchange.posttrade.clearing import dividends
+from replicated_exchange.posttrade.clearing.ledger import CASH, Book, Code, Kind, Ledger
+from replicated_exchange.posttrade.clearing.rounding import converted
+from replicated_exchange.posttrade.clearing.state import Action, Fail, Price, State
 
 
 def _ratios(terms: ActionTerms) -> tuple[tuple[int, int], tuple[int, int]]:

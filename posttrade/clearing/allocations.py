@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from oms.events import SharesAllocated
-from posttrade.clearing.ledger import CASH, Code, Kind
-from posttrade.clearing.state import CORRECTIONS, Batch, State
-from posttrade.clearing.trades import batch_of_bust, take_back
+from replicated_exchange.oms.events import SharesAllocated
+from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
+from replicated_exchange.posttrade.clearing.state import CORRECTIONS, Batch, State
+from replicated_exchange.posttrade.clearing.trades import batch_of_bust, take_back
 
 
 def allocate(state: State, event: SharesAllocated) -> None:

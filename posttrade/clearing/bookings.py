@@ -5,13 +5,19 @@ from __future__ import annotations
 from sys import intern
 from typing import Final
 
-from oms.events import AccountBooked, BalancesStated, BookingReason
-from posttrade.clearing.claims import waiting
-from posttrade.clearing.debts import collect_from
-from posttrade.clearing.dividends import claims_for
-from posttrade.clearing.ledger import CASH, Code, Kind
-from posttrade.clearing.state import CORRECTIONS, Difference, Price, State, Stated
-from posttrade.clearing.trades import day_of
+from replicated_exchange.oms.events import AccountBooked, BalancesStated, BookingReason
+from replicated_exchange.posttrade.clearing.claims import waiting
+from replicated_exchange.posttrade.clearing.debts import collect_from
+from replicated_exchange.posttrade.clearing.dividends import claims_for
+from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
+from replicated_exchange.posttrade.clearing.state import (
+    CORRECTIONS,
+    Difference,
+    Price,
+    State,
+    Stated,
+)
+from replicated_exchange.posttrade.clearing.trades import day_of
 
 _CONVERTING: Final = frozenset(
     BookingReason[name]

@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from posttrade.clearing.ledger import CASH, Book, Code, Kind
-from posttrade.clearing.state import CORRECTIONS, State
+from replicated_exchange.posttrade.clearing.ledger import CASH, Book, Code, Kind
+from replicated_exchange.posttrade.clearing.state import CORRECTIONS, State
 
 OF_PENALTIES: Final = ""
 """In place of a symbol."""

@@ -11,10 +11,10 @@ from collections.abc import Collection
 from itertools import chain
 from typing import Final, NamedTuple
 
-from oms.accounts.limits import AccountType
-from posttrade.clearing import claims, loans
-from posttrade.clearing.ledger import CASH, Kind
-from posttrade.clearing.state import Debtor, State
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.posttrade.clearing import claims, loans
+from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
+from replicated_exchange.posttrade.clearing.state import Debtor, State
 
 DAYS_TO_PAY: Final = 1
 """A debtor must pay by the opening of the next settlement day."""

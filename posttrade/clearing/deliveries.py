@@ -7,9 +7,9 @@ from collections.abc import Iterable, Mapping
 from itertools import chain
 from typing import Final, TypeAlias
 
-from posttrade.clearing import claims, loans
-from posttrade.clearing.ledger import CASH, Book, Code, Kind
-from posttrade.clearing.state import State
+from replicated_exchange.posttrade.clearing import claims, loans
+from replicated_exchange.posttrade.clearing.ledger import CASH, Book, Code, Kind
+from replicated_exchange.posttrade.clearing.state import State
 
 Rows: TypeAlias = list[tuple[str, int]]
 

@@ -9,13 +9,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind, ActionTerms
-from oms.accounts.cost import share
-from oms.events import AccountBooked, BookingReason, DividendCorrected
-from oms.settlement_dates import dividend_note
-from posttrade.clearing.claims import post, waiting
-from posttrade.clearing.ledger import CASH, Book, Code, Kind
-from posttrade.clearing.state import Dividend, Paying, Price, State
+from replicated_exchange.oms.accounts.corporate_action_entitlements import (
+    CASH_PER_UNIT,
+    ActionKind,
+    ActionTerms,
+)
+from replicated_exchange.oms.accounts.cost import share
+from replicated_exchange.oms.events import AccountBooked, BookingReason, DividendCorrected
+from replicated_exchange.oms.settlement_dates import dividend_note
+from replicated_exchange.posttrade.clearing.claims import post, waiting
+from replicated_exchange.posttrade.clearing.ledger import CASH, Book, Code, Kind
+from replicated_exchange.posttrade.clearing.state import Dividend, Paying, Price, State
 
 _PAID: Final = 0
 """In Paying: the bookings correct a dividend that is paid."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final, NamedTuple
 
-from posttrade.clearing.actions import finish_conversions
-from posttrade.clearing.debts import DAYS_TO_PAY
-from posttrade.clearing.deliveries import (
+from replicated_exchange.posttrade.clearing.actions import finish_conversions
+from replicated_exchange.posttrade.clearing.debts import DAYS_TO_PAY
+from replicated_exchange.posttrade.clearing.deliveries import (
     abilities,
     collect_marks,
     deliver,
@@ -16,9 +16,9 @@ from posttrade.clearing.deliveries import (
     matched,
     queues,
 )
-from posttrade.clearing.ledger import CASH, Code, Kind
-from posttrade.clearing.rounding import scaled
-from posttrade.clearing.state import BoughtIn, Fail, Failed, State
+from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
+from replicated_exchange.posttrade.clearing.rounding import scaled
+from replicated_exchange.posttrade.clearing.state import BoughtIn, Fail, Failed, State
 
 MILLION: Final = 1_000_000
 CLOSE_OUT_DAYS: Final = 1

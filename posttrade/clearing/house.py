@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import asdict
 from typing import Final
 
-from oms.accounts.margin_calls import CallReason
-from oms.events import Event, EventKind, Occasion, OrderExecuted
-from oms.events.table import decode
-from posttrade.clearing import (
+from replicated_exchange.oms.accounts.margin_calls import CallReason
+from replicated_exchange.oms.events import Event, EventKind, Occasion, OrderExecuted
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.posttrade.clearing import (
     actions,
     allocations,
     bookings,
@@ -24,8 +24,8 @@ from posttrade.clearing import (
     trades,
     venues,
 )
-from posttrade.clearing.ledger import CASH, Kind
-from posttrade.clearing.state import (
+from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
+from replicated_exchange.posttrade.clearing.state import (
     SKIPPED,
     Announcement,
     Called,

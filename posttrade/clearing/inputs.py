@@ -7,13 +7,19 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import Any, Final, TypeAlias, get_args
 
-from oms.handlers.arrears import refusal_of_sell_out
-from oms.price import HIGHEST_AMOUNT, HIGHEST_PRICE, format_amount, format_exactly, format_price
-from oms.settlement_dates import LONGEST_CYCLE, date_text, is_date, plus_days
-from posttrade.clearing.deliveries import abilities, queues
-from posttrade.clearing.fails import open_fails, under_way
-from posttrade.clearing.ledger import CASH, Kind
-from posttrade.clearing.state import State
+from replicated_exchange.oms.handlers.arrears import refusal_of_sell_out
+from replicated_exchange.oms.price import (
+    HIGHEST_AMOUNT,
+    HIGHEST_PRICE,
+    format_amount,
+    format_exactly,
+    format_price,
+)
+from replicated_exchange.oms.settlement_dates import LONGEST_CYCLE, date_text, is_date, plus_days
+from replicated_exchange.posttrade.clearing.deliveries import abilities, queues
+from replicated_exchange.posttrade.clearing.fails import open_fails, under_way
+from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
+from replicated_exchange.posttrade.clearing.state import State
 
 MOST_DAYS_AHEAD: Final = 14
 """No run can go back to an earlier date, so a mistyped year must not pass."""

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from posttrade.clearing.ledger import CASH, Code, Kind
-from posttrade.clearing.state import State
+from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
+from replicated_exchange.posttrade.clearing.state import State
 
 
 def lend(state: State, lender: str, borrower: str, symbol: str, quantity: int) -> None:

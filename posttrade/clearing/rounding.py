@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from oms.accounts.cost import share
+from replicated_exchange.oms.accounts.cost import share
 
 
 def scaled(rows: Sequence[tuple[str, int]], new: int, old: int) -> list[tuple[str, int]]:

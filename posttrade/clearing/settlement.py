@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from posttrade.clearing import claims, debts, dividends, loans, venues
-from posttrade.clearing.actions import finish_conversions
-from posttrade.clearing.deliveries import collect_marks, deliver, mark
-from posttrade.clearing.fails import carry_over
-from posttrade.clearing.ledger import CASH, Book, Code, Kind
-from posttrade.clearing.state import Batch, Netted, Run, Stage, State
+from replicated_exchange.posttrade.clearing import claims, debts, dividends, loans, venues
+from replicated_exchange.posttrade.clearing.actions import finish_conversions
+from replicated_exchange.posttrade.clearing.deliveries import collect_marks, deliver, mark
+from replicated_exchange.posttrade.clearing.fails import carry_over
+from replicated_exchange.posttrade.clearing.ledger import CASH, Book, Code, Kind
+from replicated_exchange.posttrade.clearing.state import Batch, Netted, Run, Stage, State
 
 MOST_PASSES: Final = 20
 """Two buyers who pay each other with the same little cash would need one pass for each share."""

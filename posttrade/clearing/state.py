@@ -7,10 +7,10 @@ from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
-from oms.accounts.limits import AccountType
-from oms.settlement_dates import SATURDAY_AND_SUNDAY, Calendar
-from posttrade.clearing.ledger import Balance, Ledger, TransferRow
-from posttrade.clearing.rows import Key, Layout, Table, TableChanges
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.settlement_dates import SATURDAY_AND_SUNDAY, Calendar
+from replicated_exchange.posttrade.clearing.ledger import Balance, Ledger, TransferRow
+from replicated_exchange.posttrade.clearing.rows import Key, Layout, Table, TableChanges
 
 VERSION: Final = 2
 """Of the rows and of the rules that have made them."""

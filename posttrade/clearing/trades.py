@@ -6,12 +6,12 @@ from collections import Counter
 from sys import intern
 from typing import Final
 
-from matching.types import BUY
-from oms.accounts.corporate_action_entitlements import ActionTerms
-from oms.events import Event, EventKind, ExecutionBusted, OrderExecuted
-from posttrade.clearing.actions import shares_after
-from posttrade.clearing.ledger import CASH, Code, Kind
-from posttrade.clearing.state import CORRECTIONS, Batch, Day, Side, State
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionTerms
+from replicated_exchange.oms.events import Event, EventKind, ExecutionBusted, OrderExecuted
+from replicated_exchange.posttrade.clearing.actions import shares_after
+from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
+from replicated_exchange.posttrade.clearing.state import CORRECTIONS, Batch, Day, Side, State
 
 BUST_DAYS: Final = 2
 """A bust reaches the trades of so many days that have ended: the last one, and at night also the

@@ -9,9 +9,9 @@ from __future__ import annotations
 from sys import intern
 from typing import Final
 
-from matching.types import BUY
-from oms.accounts.limits import AccountType
-from oms.events import (
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.events import (
     AccountBooked,
     BookingReason,
     Event,
@@ -19,10 +19,10 @@ from oms.events import (
     ExecutionBusted,
     OrderExecutedAway,
 )
-from posttrade.clearing.bookings import take_booking
-from posttrade.clearing.ledger import CASH, Code, Kind
-from posttrade.clearing.state import Batch, Member, Side, State
-from posttrade.clearing.trades import mirror
+from replicated_exchange.posttrade.clearing.bookings import take_booking
+from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
+from replicated_exchange.posttrade.clearing.state import Batch, Member, Side, State
+from replicated_exchange.posttrade.clearing.trades import mirror
 
 _PREFIX: Final = "venue="
 """The name of a member's account cannot have an equals sign."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final, NamedTuple
 
-from oms.price import asset_text
-from posttrade.clearing.ledger import CASH, Kind
-from posttrade.clearing.state import CORRECTIONS, Batch, State
+from replicated_exchange.oms.price import asset_text
+from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
+from replicated_exchange.posttrade.clearing.state import CORRECTIONS, Batch, State
 
 _BALANCED: Final = (Kind.DUE, Kind.OPEN, Kind.LOAN, Kind.CCP)
 

@@ -14,10 +14,10 @@ from operator import itemgetter
 from typing import Any, BinaryIO, Final, NamedTuple, TypeAlias
 from zoneinfo import ZoneInfo
 
-from cluster.server.plain_text import plain
-from oms.local_time import time_text
-from oms.price import decimal_text
-from posttrade.tables import Column, Kind, write_csv
+from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import decimal_text
+from replicated_exchange.posttrade.tables import Column, Kind, write_csv
 
 Row: TypeAlias = Mapping[str, Any]
 

@@ -13,16 +13,16 @@ from functools import lru_cache
 from typing import Any, Final, TypeAlias
 from zoneinfo import ZoneInfo
 
-from matching.types import BUY, PEGGED, OrderType, PegType, Side, TimeInForce
-from oms.events import CancelReason
-from oms.events import CancelRejectedResponseTo as ResponseTo
-from oms.events import EventKind as Kind
-from oms.events.routing import child_prefix
-from oms.terms import Instruction
-from posttrade.exports.gaps import Gap, Gaps
-from posttrade.exports.parties import LIQUIDATION, Directory
-from posttrade.exports.records import Record, State, terms_of
-from posttrade.store.mapping import SELF_TRADE_PREVENTION, WITH_ITS_LIST
+from replicated_exchange.matching.types import BUY, PEGGED, OrderType, PegType, Side, TimeInForce
+from replicated_exchange.oms.events import CancelReason
+from replicated_exchange.oms.events import CancelRejectedResponseTo as ResponseTo
+from replicated_exchange.oms.events import EventKind as Kind
+from replicated_exchange.oms.events.routing import child_prefix
+from replicated_exchange.oms.terms import Instruction
+from replicated_exchange.posttrade.exports.gaps import Gap, Gaps
+from replicated_exchange.posttrade.exports.parties import LIQUIDATION, Directory
+from replicated_exchange.posttrade.exports.records import Record, State, terms_of
+from replicated_exchange.posttrade.store.mapping import SELF_TRADE_PREVENTION, WITH_ITS_LIST
 
 FORM: Final = (
     "An extract in the form of the CAT events of an industry member that runs an ATS. It is not an "

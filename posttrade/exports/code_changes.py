@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable, Sequence
 from enum import StrEnum
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from posttrade.exports.records import ROLES, stated_parties
-from posttrade.exports.short_codes import ERASED, Entry, ShortCodes
+from replicated_exchange.posttrade.exports.records import ROLES, stated_parties
+from replicated_exchange.posttrade.exports.short_codes import ERASED, Entry, ShortCodes
 
 Moment: TypeAlias = tuple[int, int]
 """A date, and a time on it or 0 for its start."""

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Final, NamedTuple, TypeAlias
 
-from oms.identifiers import lei_problem
-from oms.state.identifiers import Identifiers
-from posttrade.exports.records import ROLES, Origin, Request, stated_parties
+from replicated_exchange.oms.identifiers import lei_problem
+from replicated_exchange.oms.state.identifiers import Identifiers
+from replicated_exchange.posttrade.exports.records import ROLES, Origin, Request, stated_parties
 
 LIQUIDATION: Final = "LIQUIDATION"
 """The word that marks an order of the exchange itself."""

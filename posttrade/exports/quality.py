@@ -12,14 +12,20 @@ from typing import Any, Final
 
 from sortedcontainers import SortedDict
 
-from matching.types import BUY, PEGGED, OrderType
-from oms.events import EventKind, Liquidity, TradingState
-from oms.settlement_dates import date_text
-from posttrade.exports.records import NO_PHASE, Reader, Record, State, is_selected
-from posttrade.reports.lists import word
-from posttrade.reports.selection import Selection, Store
-from posttrade.store.database import Row
-from posttrade.tables import Column, Kind
+from replicated_exchange.matching.types import BUY, PEGGED, OrderType
+from replicated_exchange.oms.events import EventKind, Liquidity, TradingState
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.posttrade.exports.records import (
+    NO_PHASE,
+    Reader,
+    Record,
+    State,
+    is_selected,
+)
+from replicated_exchange.posttrade.reports.lists import word
+from replicated_exchange.posttrade.reports.selection import Selection, Store
+from replicated_exchange.posttrade.store.database import Row
+from replicated_exchange.posttrade.tables import Column, Kind
 
 GROUPS: Final[dict[str, Callable[[Record], str]]] = {
     "day": lambda record: date_text(record.origin.day),

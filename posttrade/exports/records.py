@@ -15,17 +15,17 @@ from functools import lru_cache
 from itertools import takewhile
 from typing import Final, NamedTuple
 
-from matching.types import MARKET, PEGGED, STOPS, TimeInForce
-from oms.events import AdjustmentCause, Liquidity, TradingState
-from oms.events import EventKind as Kind
-from oms.events.table import FILLS
-from oms.sources import EXCHANGE
-from oms.terms import Instruction, Terms
-from posttrade.consumer import Unavailable
-from posttrade.reports.selection import NEVER_NS, SIDES, Selection, Store, among
-from posttrade.store.database import Row
-from posttrade.store.mapping import ADJUSTMENTS, NEW_PRIORITY
-from posttrade.store.values import terms_in
+from replicated_exchange.matching.types import MARKET, PEGGED, STOPS, TimeInForce
+from replicated_exchange.oms.events import AdjustmentCause, Liquidity, TradingState
+from replicated_exchange.oms.events import EventKind as Kind
+from replicated_exchange.oms.events.table import FILLS
+from replicated_exchange.oms.sources import EXCHANGE
+from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.reports.selection import NEVER_NS, SIDES, Selection, Store, among
+from replicated_exchange.posttrade.store.database import Row
+from replicated_exchange.posttrade.store.mapping import ADJUSTMENTS, NEW_PRIORITY
+from replicated_exchange.posttrade.store.values import terms_in
 
 REMEMBERED_ORDERS: Final = 100_000
 NO_PHASE: Final = -1

@@ -8,20 +8,28 @@ from functools import lru_cache
 from typing import Final
 from xml.sax.saxutils import escape
 
-from matching.types import BUY, PEGGED, STOPS, OrderType, PegType, Side, TimeInForce
-from oms.events import CancelReason, Liquidity, RejectReason, TradingState
-from oms.events import CancelRejectedResponseTo as ResponseTo
-from oms.events import EventKind as Kind
-from oms.identifiers import DEFAULT_CURRENCY
-from oms.price import format_price
-from oms.settlement_dates import date_text
-from oms.terms import Instruction
-from posttrade.exports.gaps import Gap, Gaps
-from posttrade.exports.national_ids import fails_check
-from posttrade.exports.parties import LIQUIDATION, Directory, Identity, Parties
-from posttrade.exports.records import NO_PHASE, Record, State, terms_of
-from posttrade.store.mapping import SELF_TRADE_PREVENTION, WITH_ITS_LIST
-from posttrade.store.values import storable
+from replicated_exchange.matching.types import (
+    BUY,
+    PEGGED,
+    STOPS,
+    OrderType,
+    PegType,
+    Side,
+    TimeInForce,
+)
+from replicated_exchange.oms.events import CancelReason, Liquidity, RejectReason, TradingState
+from replicated_exchange.oms.events import CancelRejectedResponseTo as ResponseTo
+from replicated_exchange.oms.events import EventKind as Kind
+from replicated_exchange.oms.identifiers import DEFAULT_CURRENCY
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.oms.terms import Instruction
+from replicated_exchange.posttrade.exports.gaps import Gap, Gaps
+from replicated_exchange.posttrade.exports.national_ids import fails_check
+from replicated_exchange.posttrade.exports.parties import LIQUIDATION, Directory, Identity, Parties
+from replicated_exchange.posttrade.exports.records import NO_PHASE, Record, State, terms_of
+from replicated_exchange.posttrade.store.mapping import SELF_TRADE_PREVENTION, WITH_ITS_LIST
+from replicated_exchange.posttrade.store.values import storable
 
 NAMESPACE: Final = "urn:iso:std:iso:20022:tech:xsd:auth.113.001.01"
 NOTES_NAMESPACE: Final = "urn:replicated-exchange:export-notes:1"

@@ -21,12 +21,12 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
-from cluster.machine import system
-from cluster.storage.database import statement_remedy
-from oms.identifiers import lei_problem
-from posttrade.consumer import Unavailable
-from posttrade.exports.national_ids import fails_check
-from posttrade.exports.parties import RESERVED_CODES, Identity, is_algorithm_id
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.storage.database import statement_remedy
+from replicated_exchange.oms.identifiers import lei_problem
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.exports.national_ids import fails_check
+from replicated_exchange.posttrade.exports.parties import RESERVED_CODES, Identity, is_algorithm_id
 
 FILE_NAME: Final = "short-codes/short-codes.db"
 """Below DATA."""

@@ -14,8 +14,8 @@ from enum import StrEnum
 from operator import mul
 from typing import Final, NamedTuple
 
-from oms.price import BASIS_POINTS
-from posttrade.exposure.returns import Returns
+from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.posttrade.exposure.returns import Returns
 
 WINDOW: Final = 250
 """The trading days of one VaR, and of one backtest."""

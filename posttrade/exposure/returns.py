@@ -6,7 +6,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
-from oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
 
 Returns: TypeAlias = Sequence[float | None]
 """One for each close of the exchange, the oldest first. None: the instrument had no price yet."""

@@ -17,19 +17,19 @@ from dataclasses import astuple
 from pathlib import Path
 from typing import Final
 
-from cluster.reader import Position
-from cluster.storage.database import (
+from replicated_exchange.cluster.reader import Position
+from replicated_exchange.cluster.storage.database import (
     insert_rows,
     is_damage,
     open_to_read,
     statement_remedy,
     version_of,
 )
-from posttrade.consumer import Unavailable
-from posttrade.history.recorder import Recorded
-from posttrade.history.rows import CROSS_TYPES, WIDTHS, Bust, Day, Series, Trade
-from posttrade.missed_events import Missed, marks_in
-from protocols.binaryfile import frame
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.history.recorder import Recorded
+from replicated_exchange.posttrade.history.rows import CROSS_TYPES, WIDTHS, Bust, Day, Series, Trade
+from replicated_exchange.posttrade.missed_events import Missed, marks_in
+from replicated_exchange.protocols.binaryfile import frame
 
 FILE_NAME: Final = "days.db"
 DAILY_CHECKPOINTS: Final = 35

@@ -1,6 +1,6 @@
 """Writes the files of a day from the database.
 
-    python -m posttrade.history.export FOLDER DATE running|complete NAME...
+    python -m replicated_exchange.posttrade.history.export FOLDER DATE running|complete NAME...
 
 The post-trade process runs this as a child, so that a large day does not hold up its other parts.
 """
@@ -16,14 +16,20 @@ from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
-from posttrade.consumer import Unavailable
-from posttrade.history.candles import candles_of
-from posttrade.history.database import Database, reading
-from posttrade.history.files import FILE_TYPES, Files, FileType
-from posttrade.history.recorder import closing_messages
-from posttrade.history.rows import STATES, TRADE_TYPES, Day, Series
-from posttrade.tables import Column, Kind, MissingExtra, write_csv, write_parquet
-from protocols.binaryfile import frame
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.history.candles import candles_of
+from replicated_exchange.posttrade.history.database import Database, reading
+from replicated_exchange.posttrade.history.files import FILE_TYPES, Files, FileType
+from replicated_exchange.posttrade.history.recorder import closing_messages
+from replicated_exchange.posttrade.history.rows import STATES, TRADE_TYPES, Day, Series
+from replicated_exchange.posttrade.tables import (
+    Column,
+    Kind,
+    MissingExtra,
+    write_csv,
+    write_parquet,
+)
+from replicated_exchange.protocols.binaryfile import frame
 
 FORMAT_VERSION: Final = 1
 _NICENESS: Final = 5

@@ -15,9 +15,9 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
-from cluster.machine import system
-from cluster.machine.folders import make_folder
-from cluster.server.small_files import write_file
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.server.small_files import write_file
 
 TABLES: Final = ("trades", "quotes", "candles")
 _CHECKSUM: Final = ".sha256"

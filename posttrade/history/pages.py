@@ -11,11 +11,11 @@ from itertools import groupby, islice
 from operator import itemgetter
 from typing import Final, NamedTuple
 
-from oms.local_time import time_text
-from oms.price import decimal_text
-from posttrade.history.database import Database, Row
-from posttrade.history.rows import Series
-from posttrade.missed_events import NEVER_NS, Missed
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import decimal_text
+from replicated_exchange.posttrade.history.database import Database, Row
+from replicated_exchange.posttrade.history.rows import Series
+from replicated_exchange.posttrade.missed_events import NEVER_NS, Missed
 
 _TOKEN: Final = re.compile(r"(\d{1,18}|[1-8]\d{18}):(\d{1,18}):(.+)", re.ASCII)
 

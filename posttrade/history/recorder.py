@@ -21,18 +21,18 @@ from dataclasses import astuple, dataclass, field
 from datetime import datetime, tzinfo
 from typing import Any, Final, Protocol
 
-from cluster.interface import AppliedBatch
-from cluster.reader import ReadBatch
-from native.events import NumberedEvents, of_kinds
-from oms.calendar import Calendar
-from oms.events import Event, EventKind, SystemEventCode
-from oms.events.table import Category, decode, kinds_of
-from oms.settlement_dates import as_number, date_text
-from posttrade.dates import ZoneChanges, with_changes
-from posttrade.history.rows import Bust, Day
-from protocols import itch50
-from protocols.binaryfile import frame, unframe
-from protocols.itch50_messages import OrderDelete, SystemEvent
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.reader import ReadBatch
+from replicated_exchange.native.events import NumberedEvents, of_kinds
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.events import Event, EventKind, SystemEventCode
+from replicated_exchange.oms.events.table import Category, decode, kinds_of
+from replicated_exchange.oms.settlement_dates import as_number, date_text
+from replicated_exchange.posttrade.dates import ZoneChanges, with_changes
+from replicated_exchange.posttrade.history.rows import Bust, Day
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols.binaryfile import frame, unframe
+from replicated_exchange.protocols.itch50_messages import OrderDelete, SystemEvent
 
 KINDS: Final = kinds_of([Category.MARKET]) | {int(EventKind.ORDER_EXECUTED)}
 """The events that the feed is made of."""

@@ -16,24 +16,30 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
 
-from cluster.machine import system
-from cluster.machine.cores import move_helper
-from cluster.server.failures import report_failure
-from cluster.server.http_library import web
-from cluster.server.http_server import in_turn
-from cluster.server.reader_share import ReaderShare
-from oms.calendar import Calendar
-from oms.local_time import time_text
-from oms.settlement_dates import date_text
-from posttrade.consumer import Unavailable
-from posttrade.gateway_port import Refusal
-from posttrade.history import export
-from posttrade.history.database import LAST_NS, Database, reading
-from posttrade.history.files import FILE_TYPES, File, Files, FileType, offered_types
-from posttrade.history.pages import Selection, gap_as_json, page
-from posttrade.history.recorder import closing_messages
-from posttrade.history.rows import Day, Series
-from posttrade.missed_events import Missed
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.cores import move_helper
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.http_server import in_turn
+from replicated_exchange.cluster.server.reader_share import ReaderShare
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.gateway_port import Refusal
+from replicated_exchange.posttrade.history import export
+from replicated_exchange.posttrade.history.database import LAST_NS, Database, reading
+from replicated_exchange.posttrade.history.files import (
+    FILE_TYPES,
+    File,
+    Files,
+    FileType,
+    offered_types,
+)
+from replicated_exchange.posttrade.history.pages import Selection, gap_as_json, page
+from replicated_exchange.posttrade.history.recorder import closing_messages
+from replicated_exchange.posttrade.history.rows import Day, Series
+from replicated_exchange.posttrade.missed_events import Missed
 
 INTERVAL_S: Final = 2.0
 RETRY_S: Final = 30.0
@@ -332,7 +338,7 @@ async def _in_a_child(*arguments: str) -> str | None:
         return await asyncio.to_thread(export.main, *arguments)
     child = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", export.__name__, *arguments),
-        cwd=Path(__file__).parents[2],  # the child finds the same package
+        cwd=Path(__file__).parents[3],  # the child finds the same package
         stdin=asyncio.subprocess.DEVNULL,
         stderr=asyncio.subprocess.PIPE,
     )

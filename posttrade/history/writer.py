@@ -15,17 +15,22 @@ from datetime import date
 from pathlib import Path
 from typing import Final
 
-from cluster.machine import system
-from cluster.machine.folders import make_folder
-from cluster.reader import Position, ReadBatch
-from cluster.storage.database import open_database
-from oms.calendar import Calendar
-from posttrade.consumer import SkippingConsumer, Unavailable
-from posttrade.dates import changes_in
-from posttrade.history.database import FILE_NAME, MIGRATIONS, Database, explained
-from posttrade.history.files import Files
-from posttrade.history.recorder import KINDS, Recorder
-from posttrade.missed_events import Missed, prepare_marks
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.cluster.storage.database import open_database
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.posttrade.consumer import SkippingConsumer, Unavailable
+from replicated_exchange.posttrade.dates import changes_in
+from replicated_exchange.posttrade.history.database import (
+    FILE_NAME,
+    MIGRATIONS,
+    Database,
+    explained,
+)
+from replicated_exchange.posttrade.history.files import Files
+from replicated_exchange.posttrade.history.recorder import KINDS, Recorder
+from replicated_exchange.posttrade.missed_events import Missed, prepare_marks
 
 CHECKPOINT_S: Final = 10.0
 CHECKPOINT_SHARE: Final = 0.02

@@ -7,14 +7,14 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
-from oms.accounts.limits import clamped
-from oms.commands import Command, CommandKind, StateDebts, StateLoans
-from oms.events.clearing import OF_THE_LEDGER
-from oms.handlers.arrears import PURCHASES_KEPT
-from posttrade.clearing.debts import open_debts
-from posttrade.clearing.fails import OpenFail
-from posttrade.clearing.inputs import Lend
-from posttrade.clearing.state import Given, State
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.commands import Command, CommandKind, StateDebts, StateLoans
+from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
+from replicated_exchange.oms.handlers.arrears import PURCHASES_KEPT
+from replicated_exchange.posttrade.clearing.debts import open_debts
+from replicated_exchange.posttrade.clearing.fails import OpenFail
+from replicated_exchange.posttrade.clearing.inputs import Lend
+from replicated_exchange.posttrade.clearing.state import Given, State
 
 DebtRow: TypeAlias = tuple[str, int, int, tuple[tuple[str, int], ...]]
 

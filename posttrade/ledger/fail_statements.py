@@ -14,21 +14,25 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cluster.access import WITHHELD_QUERY
-from cluster.client import ClusterClient, ConnectionState, EventBatch
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.ticks import next_tick
-from oms.accounts.limits import clamped
-from oms.commands import Command, CommandKind, StateFails
-from oms.events.clearing import OF_THE_LEDGER
-from oms.trading.settlement_fails import FAILS_TOGETHER
-from posttrade.clearing.fails import OpenFail, absent_shares, open_fails
-from posttrade.clearing.state import State
-from posttrade.clearing.venues import is_venue
-from posttrade.follower import ConsumerRunner
-from posttrade.ledger.debt_statements import NOTHING, debt_statements, findings
-from posttrade.ledger.receivables import PRESENCE, receivable_rows, receivable_statements
-from posttrade.ledger.writer import LedgerWriter, OpenItems
+from replicated_exchange.cluster.access import WITHHELD_QUERY
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.ticks import next_tick
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.commands import Command, CommandKind, StateFails
+from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
+from replicated_exchange.oms.trading.settlement_fails import FAILS_TOGETHER
+from replicated_exchange.posttrade.clearing.fails import OpenFail, absent_shares, open_fails
+from replicated_exchange.posttrade.clearing.state import State
+from replicated_exchange.posttrade.clearing.venues import is_venue
+from replicated_exchange.posttrade.follower import ConsumerRunner
+from replicated_exchange.posttrade.ledger.debt_statements import NOTHING, debt_statements, findings
+from replicated_exchange.posttrade.ledger.receivables import (
+    PRESENCE,
+    receivable_rows,
+    receivable_statements,
+)
+from replicated_exchange.posttrade.ledger.writer import LedgerWriter, OpenItems
 
 Row: TypeAlias = tuple[str, str, int, int, int, int]
 

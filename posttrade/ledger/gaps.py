@@ -11,10 +11,10 @@ import json
 from collections.abc import Iterable
 from typing import Final
 
-from oms.operators.clearing import ACCEPTS_GAP
-from posttrade.clearing.state import SKIPPED, Given
-from posttrade.ledger import reading
-from posttrade.store.database import Database
+from replicated_exchange.oms.operators.clearing import ACCEPTS_GAP
+from replicated_exchange.posttrade.clearing.state import SKIPPED, Given
+from replicated_exchange.posttrade.ledger import reading
+from replicated_exchange.posttrade.store.database import Database
 
 LATE_START: Final = "LateStart"
 ACCEPTED: Final = "AcceptGap"

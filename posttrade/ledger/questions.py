@@ -10,16 +10,16 @@ from dataclasses import asdict
 from itertools import islice
 from typing import Any, Final
 
-from oms.price import asset_text
-from posttrade.clearing import inputs, views
-from posttrade.clearing.debts import BOOKS, open_debts
-from posttrade.clearing.fails import absent_shares, open_fails, under_way
-from posttrade.clearing.ledger import Kind
-from posttrade.clearing.state import CORRECTIONS, Run, Stage, State
-from posttrade.ledger import gaps, reading, schema
-from posttrade.ledger.fail_statements import Row, rows_of
-from posttrade.store.database import Database
-from posttrade.store.zones import calendar_in
+from replicated_exchange.oms.price import asset_text
+from replicated_exchange.posttrade.clearing import inputs, views
+from replicated_exchange.posttrade.clearing.debts import BOOKS, open_debts
+from replicated_exchange.posttrade.clearing.fails import absent_shares, open_fails, under_way
+from replicated_exchange.posttrade.clearing.ledger import Kind
+from replicated_exchange.posttrade.clearing.state import CORRECTIONS, Run, Stage, State
+from replicated_exchange.posttrade.ledger import gaps, reading, schema
+from replicated_exchange.posttrade.ledger.fail_statements import Row, rows_of
+from replicated_exchange.posttrade.store.database import Database
+from replicated_exchange.posttrade.store.zones import calendar_in
 
 RUNS_SHOWN: Final = 10
 PROBLEMS_SHOWN: Final = 1_000

@@ -8,16 +8,16 @@ from collections.abc import Collection, Iterator
 from itertools import chain
 from typing import Any, Final
 
-from oms.settlement_dates import Calendar
-from posttrade.clearing.ledger import Balance, Kind, Transfer
-from posttrade.clearing.rows import Table
-from posttrade.clearing.state import LAYOUTS, RECORDS, SKIPPED, Member, State
-from posttrade.consumer import Unavailable
-from posttrade.ledger import schema
-from posttrade.ledger.schema import LedgerPosition
-from posttrade.missed_events import Missed
-from posttrade.store.database import Database, Parameters
-from posttrade.store.values import storable
+from replicated_exchange.oms.settlement_dates import Calendar
+from replicated_exchange.posttrade.clearing.ledger import Balance, Kind, Transfer
+from replicated_exchange.posttrade.clearing.rows import Table
+from replicated_exchange.posttrade.clearing.state import LAYOUTS, RECORDS, SKIPPED, Member, State
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.ledger import schema
+from replicated_exchange.posttrade.ledger.schema import LedgerPosition
+from replicated_exchange.posttrade.missed_events import Missed
+from replicated_exchange.posttrade.store.database import Database, Parameters
+from replicated_exchange.posttrade.store.values import storable
 
 ALL_KINDS: Final = tuple(Kind)
 LAST_DAY: Final = 9999_12_31

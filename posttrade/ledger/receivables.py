@@ -9,14 +9,14 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Final, TypeAlias
 
-from oms.accounts.limits import clamped
-from oms.commands import CommandKind, StateReceivables
-from oms.events.clearing import OF_THE_LEDGER
-from oms.state.receivables import BORROWED, OTHER
-from posttrade.clearing.ledger import CASH, Kind
-from posttrade.clearing.loans import missing_collateral
-from posttrade.clearing.state import State
-from posttrade.clearing.venues import is_venue
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.commands import CommandKind, StateReceivables
+from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
+from replicated_exchange.oms.state.receivables import BORROWED, OTHER
+from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
+from replicated_exchange.posttrade.clearing.loans import missing_collateral
+from replicated_exchange.posttrade.clearing.state import State
+from replicated_exchange.posttrade.clearing.venues import is_venue
 
 Row: TypeAlias = tuple[str, str, str, int]
 

@@ -8,15 +8,15 @@ from collections.abc import Iterable, Sequence
 from operator import itemgetter
 from typing import Any, Final
 
-from oms.accounts.limits import clamped
-from oms.calendar import Calendar
-from posttrade.clearing.ledger import BookChanges, Transfer, TransferRow
-from posttrade.clearing.state import Changes
-from posttrade.ledger import reading, schema
-from posttrade.ledger.schema import LedgerPosition, Page
-from posttrade.store.database import Database, Row
-from posttrade.store.lost_rows import set_aside
-from posttrade.store.schema import Dialect, Table, create_table
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.posttrade.clearing.ledger import BookChanges, Transfer, TransferRow
+from replicated_exchange.posttrade.clearing.state import Changes
+from replicated_exchange.posttrade.ledger import reading, schema
+from replicated_exchange.posttrade.ledger.schema import LedgerPosition, Page
+from replicated_exchange.posttrade.store.database import Database, Row
+from replicated_exchange.posttrade.store.lost_rows import set_aside
+from replicated_exchange.posttrade.store.schema import Dialect, Table, create_table
 
 CHECKPOINTS_KEPT: Final = 60
 MEMBERS_COPIED_MAX = 10_000

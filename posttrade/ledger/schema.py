@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, get_type_hints
 
-from oms.events import BookingReason
-from posttrade.clearing.ledger import Balance, Code, Kind, Transfer
-from posttrade.clearing.state import LAYOUTS, RECORDS
-from posttrade.store.schema import Dialect, Table, create_table
+from replicated_exchange.oms.events import BookingReason
+from replicated_exchange.posttrade.clearing.ledger import Balance, Code, Kind, Transfer
+from replicated_exchange.posttrade.clearing.state import LAYOUTS, RECORDS
+from replicated_exchange.posttrade.store.schema import Dialect, Table, create_table
 
 VERSION: Final = 1
 PAGE_TRANSFERS: Final = 1 << 14

@@ -9,30 +9,30 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, tzinfo
 from typing import Any, Final, NamedTuple
 
-from cluster.gaps import Gaps
-from cluster.reader import Position, ReadBatch
-from oms.calendar import Calendar
-from oms.events import ClearingNoted, EventKind
-from oms.events.clearing import CONFIRMED_KINDS, needs_confirmation
-from oms.price import format_exactly
-from oms.state.arrears import REFUSALS_KEPT
-from oms.state.snapshots.snapshot import without_collector
-from posttrade.clearing.fails import OpenFail, absent_shares, open_fails
-from posttrade.clearing.house import KINDS, ClearingHouse
-from posttrade.clearing.state import Given, Member
-from posttrade.consumer import SkippingConsumer, Unavailable
-from posttrade.dates import DATE_STARTED, ZoneChanges, changes_in, with_changes
-from posttrade.ledger import gaps, reading, saving
-from posttrade.ledger.debt_statements import LOAN, NOTHING, Findings, findings
-from posttrade.ledger.receivables import Row, receivable_rows
-from posttrade.ledger.schema import PAGE_TRANSFERS, LedgerPosition, shared_names
-from posttrade.missed_events import Missed
-from posttrade.restore_confirmation import LaterEvents, Takeover
-from posttrade.same_history import UNLESS_RESET
-from posttrade.store import lost_rows, union_views, upkeep
-from posttrade.store.connect import connect, read_store
-from posttrade.store.database import WAS_EMPTY, Database, Location, StoreState
-from posttrade.store.zones import calendar_in
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.events import ClearingNoted, EventKind
+from replicated_exchange.oms.events.clearing import CONFIRMED_KINDS, needs_confirmation
+from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.state.arrears import REFUSALS_KEPT
+from replicated_exchange.oms.state.snapshots.snapshot import without_collector
+from replicated_exchange.posttrade.clearing.fails import OpenFail, absent_shares, open_fails
+from replicated_exchange.posttrade.clearing.house import KINDS, ClearingHouse
+from replicated_exchange.posttrade.clearing.state import Given, Member
+from replicated_exchange.posttrade.consumer import SkippingConsumer, Unavailable
+from replicated_exchange.posttrade.dates import DATE_STARTED, ZoneChanges, changes_in, with_changes
+from replicated_exchange.posttrade.ledger import gaps, reading, saving
+from replicated_exchange.posttrade.ledger.debt_statements import LOAN, NOTHING, Findings, findings
+from replicated_exchange.posttrade.ledger.receivables import Row, receivable_rows
+from replicated_exchange.posttrade.ledger.schema import PAGE_TRANSFERS, LedgerPosition, shared_names
+from replicated_exchange.posttrade.missed_events import Missed
+from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
+from replicated_exchange.posttrade.same_history import UNLESS_RESET
+from replicated_exchange.posttrade.store import lost_rows, union_views, upkeep
+from replicated_exchange.posttrade.store.connect import connect, read_store
+from replicated_exchange.posttrade.store.database import WAS_EMPTY, Database, Location, StoreState
+from replicated_exchange.posttrade.store.zones import calendar_in
 
 TRANSFERS_PER_COMMIT: Final = 1 << 16
 """Of a settlement run. The store's writer gets its turn between two commits."""

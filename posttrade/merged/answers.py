@@ -14,11 +14,11 @@ from itertools import chain, groupby, islice
 from operator import itemgetter
 from typing import Any, Final
 
-from posttrade.exports import quality
-from posttrade.merged import risk, statements
-from posttrade.merged.asking import Ask, moves_from_ns
-from posttrade.reports import sums
-from posttrade.reports.lists import average_price, millionths
+from replicated_exchange.posttrade.exports import quality
+from replicated_exchange.posttrade.merged import risk, statements
+from replicated_exchange.posttrade.merged.asking import Ask, moves_from_ns
+from replicated_exchange.posttrade.reports import sums
+from replicated_exchange.posttrade.reports.lists import average_price, millionths
 
 Items = Iterator[Any]
 

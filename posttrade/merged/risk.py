@@ -6,15 +6,21 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
-from oms.settlement_dates import date_text
-from posttrade.consumer import Unavailable
-from posttrade.exposure.report import STRESS_BPS, WINDOW, Level, Position, Scenarios
-from posttrade.exposure.returns import Returns
-from posttrade.merged.asking import Ask, moves_from_ns
-from posttrade.reports import risk as of_one
-from posttrade.reports.parts import moved
-from posttrade.reports.risk import Day, StoredRecords
-from posttrade.reports.selection import Store
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.exposure.report import (
+    STRESS_BPS,
+    WINDOW,
+    Level,
+    Position,
+    Scenarios,
+)
+from replicated_exchange.posttrade.exposure.returns import Returns
+from replicated_exchange.posttrade.merged.asking import Ask, moves_from_ns
+from replicated_exchange.posttrade.reports import risk as of_one
+from replicated_exchange.posttrade.reports.parts import moved
+from replicated_exchange.posttrade.reports.risk import Day, StoredRecords
+from replicated_exchange.posttrade.reports.selection import Store
 
 # --- the questions to each store ---
 

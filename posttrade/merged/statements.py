@@ -9,11 +9,11 @@ from itertools import chain, groupby
 from operator import itemgetter
 from typing import Any, Final
 
-from oms.events import BookingReason
-from posttrade.confirmations.documents import SECTIONS, WRITERS
-from posttrade.merged.asking import Ask, moves_from_ns
-from posttrade.reports.period_statements import PROVISIONAL, Row
-from posttrade.reports.settlement_questions import MOST_TRADES
+from replicated_exchange.oms.events import BookingReason
+from replicated_exchange.posttrade.confirmations.documents import SECTIONS, WRITERS
+from replicated_exchange.posttrade.merged.asking import Ask, moves_from_ns
+from replicated_exchange.posttrade.reports.period_statements import PROVISIONAL, Row
+from replicated_exchange.posttrade.reports.settlement_questions import MOST_TRADES
 
 _PLACES: Final = {name: place for place, name in enumerate(SECTIONS)}
 _REASONS: Final = ("buy", "sell", "bust", "fee", *(each.name.lower() for each in BookingReason))

@@ -14,18 +14,18 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, TypeVar
 
-from cluster.machine import system
-from cluster.machine.folders import make_folder
-from cluster.reader import Position
-from cluster.server.small_files import PRIVATE
-from cluster.storage.database import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.reader import Position
+from replicated_exchange.cluster.server.small_files import PRIVATE
+from replicated_exchange.cluster.storage.database import (
     NewerFormat,
     is_damage,
     open_database,
     statement_remedy,
     version_of,
 )
-from posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.consumer import Unavailable
 
 MIGRATIONS: Final = (
     """

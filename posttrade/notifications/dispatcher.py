@@ -8,15 +8,21 @@ import sqlite3
 from functools import partial
 from typing import Any, Final
 
-from cluster.server import bugs
-from cluster.waits import wait_at_most
-from posttrade.consumer import Unavailable
-from posttrade.notifications.database import Database, now_ms
-from posttrade.notifications.mail import Mailer
-from posttrade.notifications.outbox import FAILURES_KEPT_MS, Delivery, Outbox, Outcome, Result
-from posttrade.notifications.settings import NotificationSettings
-from posttrade.notifications.subscriptions import HOUR_MS
-from posttrade.notifications.webhooks import Webhooks
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.notifications.database import Database, now_ms
+from replicated_exchange.posttrade.notifications.mail import Mailer
+from replicated_exchange.posttrade.notifications.outbox import (
+    FAILURES_KEPT_MS,
+    Delivery,
+    Outbox,
+    Outcome,
+    Result,
+)
+from replicated_exchange.posttrade.notifications.settings import NotificationSettings
+from replicated_exchange.posttrade.notifications.subscriptions import HOUR_MS
+from replicated_exchange.posttrade.notifications.webhooks import Webhooks
 
 SENDERS_MAX: Final = 1_000
 """Destinations of one channel with an attempt under way."""

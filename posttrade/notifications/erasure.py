@@ -7,7 +7,7 @@ import sqlite3
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from posttrade.notifications.subscriptions import key_of_address
+from replicated_exchange.posttrade.notifications.subscriptions import key_of_address
 
 
 class ErasedUser(NamedTuple):

@@ -11,7 +11,7 @@ from email.message import EmailMessage
 from enum import StrEnum
 from typing import Final, NamedTuple
 
-from posttrade.notifications.mail import new_mail
+from replicated_exchange.posttrade.notifications.mail import new_mail
 
 
 class LetterKind(StrEnum):

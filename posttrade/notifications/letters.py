@@ -19,22 +19,26 @@ from datetime import UTC
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster.errors import ClientRefused
-from cluster.machine import system
-from cluster.server import bugs
-from cluster.server.http_library import web
-from cluster.waits import wait_at_most
-from posttrade.consumer import Unavailable
-from posttrade.gateway_port import Caller, PortRoute, Refusal
-from posttrade.notifications.database import Database, address_key, now_ms
-from posttrade.notifications.letter_texts import Letter, LetterKind, compose_letter
-from posttrade.notifications.mail import Mailer
-from posttrade.notifications.messages import Topic, Type
-from posttrade.notifications.outbox import Delivery, Outbox, Outcome, Result
-from posttrade.notifications.settings import NotificationSettings
-from posttrade.notifications.standing import Standing
-from posttrade.notifications.subscriptions import HOUR_MS
-from protocols.mail_addresses import bare_address
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.gateway_port import Caller, PortRoute, Refusal
+from replicated_exchange.posttrade.notifications.database import Database, address_key, now_ms
+from replicated_exchange.posttrade.notifications.letter_texts import (
+    Letter,
+    LetterKind,
+    compose_letter,
+)
+from replicated_exchange.posttrade.notifications.mail import Mailer
+from replicated_exchange.posttrade.notifications.messages import Topic, Type
+from replicated_exchange.posttrade.notifications.outbox import Delivery, Outbox, Outcome, Result
+from replicated_exchange.posttrade.notifications.settings import NotificationSettings
+from replicated_exchange.posttrade.notifications.standing import Standing
+from replicated_exchange.posttrade.notifications.subscriptions import HOUR_MS
+from replicated_exchange.protocols.mail_addresses import bare_address
 
 _TOGETHER: Final = 32
 _LOOK_S: Final = 1.0

@@ -17,12 +17,12 @@ from typing import Any, Final
 
 import aiosmtplib
 
-from cluster.machine import system
-from cluster.server.plain_text import plain
-from posttrade.notifications.messages import Type, subject_of
-from posttrade.notifications.outbox import Delivery, Outcome, Result
-from posttrade.notifications.refusals import judge, masked, without_address
-from posttrade.notifications.settings import MailSecurity, NotificationSettings
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.posttrade.notifications.messages import Type, subject_of
+from replicated_exchange.posttrade.notifications.outbox import Delivery, Outcome, Result
+from replicated_exchange.posttrade.notifications.refusals import judge, masked, without_address
+from replicated_exchange.posttrade.notifications.settings import MailSecurity, NotificationSettings
 
 _CONNECTIONS: Final = 8
 _STEP_S: Final = 30.0

@@ -10,12 +10,12 @@ from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
-from cluster.gaps import Gap
-from cluster.server.plain_text import plain
-from matching.types import Side
-from oms.accounts.margin_call_texts import call_text
-from oms.accounts.margin_calls import CallReason
-from oms.events import (
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.accounts.margin_call_texts import call_text
+from replicated_exchange.oms.accounts.margin_calls import CallReason
+from replicated_exchange.oms.events import (
     AccountCalled,
     CallEnded,
     ExchangeRestored,
@@ -24,8 +24,8 @@ from oms.events import (
     OrderExecuted,
     OrderExecutedAway,
 )
-from oms.local_time import time_text
-from oms.price import format_price, money_text
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import format_price, money_text
 
 CODE_MINUTES: Final = 30
 _IDS_LISTED: Final = 100

@@ -12,18 +12,18 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster.errors import ClientRefused
-from cluster.machine import system
-from posttrade.consumer import Unavailable
-from posttrade.follower import ConsumerRunner
-from posttrade.notifications import messages
-from posttrade.notifications.database import Database, now_ms
-from posttrade.notifications.outbox import Outbox
-from posttrade.notifications.settings import NotificationSettings
-from posttrade.notifications.standing import Standing
-from posttrade.surveillance.merging import AskAlerts
-from posttrade.surveillance.questions import answer
-from posttrade.surveillance.writer import AlertWriter
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.follower import ConsumerRunner
+from replicated_exchange.posttrade.notifications import messages
+from replicated_exchange.posttrade.notifications.database import Database, now_ms
+from replicated_exchange.posttrade.notifications.outbox import Outbox
+from replicated_exchange.posttrade.notifications.settings import NotificationSettings
+from replicated_exchange.posttrade.notifications.standing import Standing
+from replicated_exchange.posttrade.surveillance.merging import AskAlerts
+from replicated_exchange.posttrade.surveillance.questions import answer
+from replicated_exchange.posttrade.surveillance.writer import AlertWriter
 
 RECENT_NS: Final = 30 * 86_400 * 10**9
 """An alert about older conduct is not notified."""

@@ -28,9 +28,9 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cluster.machine import system
-from cluster.reader import Position
-from posttrade.notifications.database import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import Position
+from replicated_exchange.posttrade.notifications.database import (
     ALL_OTHERS,
     POSITIONS,
     forget_seen,
@@ -38,7 +38,7 @@ from posttrade.notifications.database import (
     position_of,
     seen_ahead,
 )
-from posttrade.notifications.outbox import Outbox
+from replicated_exchange.posttrade.notifications.outbox import Outbox
 
 NEVER: Final = -1
 LACKING: Final = -1

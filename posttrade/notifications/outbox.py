@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from posttrade.notifications import messages
-from posttrade.notifications.messages import Message, Type
-from posttrade.notifications.settings import NotificationSettings
+from replicated_exchange.posttrade.notifications import messages
+from replicated_exchange.posttrade.notifications.messages import Message, Type
+from replicated_exchange.posttrade.notifications.settings import NotificationSettings
 
 URGENT_MAX: Final = 2_000
 """Urgent notifications that may wait for one destination, besides its fills."""

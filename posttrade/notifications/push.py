@@ -20,10 +20,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from yarl import URL
 
-from cluster.machine import system
-from posttrade.notifications.messages import Type, subject_of
-from posttrade.notifications.outbox import Delivery
-from posttrade.notifications.targets import Forbidden
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.posttrade.notifications.messages import Type, subject_of
+from replicated_exchange.posttrade.notifications.outbox import Delivery
+from replicated_exchange.posttrade.notifications.targets import Forbidden
 
 NOT_OFFERED: Final = "the exchange sends no push messages: ask its operator to turn them on"
 ENDED_STATUSES: Final = (404, 410)

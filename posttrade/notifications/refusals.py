@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from posttrade.notifications.outbox import Result
+from replicated_exchange.posttrade.notifications.outbox import Result
 
 _ENHANCED: Final = re.compile(r"(?:^|\(#)[45]\.(\d{1,3}\.\d{1,3})\b")
 """Subject and detail of an enhanced status code (RFC 3463). qmail puts it last, in brackets."""

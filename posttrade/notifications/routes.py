@@ -10,15 +10,15 @@ import sqlite3
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
-from cluster.errors import ClientRefused
-from cluster.server.http_library import web
-from posttrade.consumer import Unavailable
-from posttrade.gateway_port import Caller, PortRoute, Refusal
-from posttrade.notifications.database import Database, now_ms
-from posttrade.notifications.settings import NotificationSettings
-from posttrade.notifications.standing import Standing
-from posttrade.notifications.subscriptions import Subscriptions
-from posttrade.reports.remote import NOTIFICATIONS_PATH
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.gateway_port import Caller, PortRoute, Refusal
+from replicated_exchange.posttrade.notifications.database import Database, now_ms
+from replicated_exchange.posttrade.notifications.settings import NotificationSettings
+from replicated_exchange.posttrade.notifications.standing import Standing
+from replicated_exchange.posttrade.notifications.subscriptions import Subscriptions
+from replicated_exchange.posttrade.reports.remote import NOTIFICATIONS_PATH
 
 _READING: Final = ("overview", "show_destination", "failures")
 _ADDING: Final = ("add_destination", "add_alert", "confirm", "change_destination")

@@ -10,7 +10,7 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
-from cluster.settings import Address, Text
+from replicated_exchange.cluster.settings import Address, Text
 
 FILE_NAME: Final = "notifications/notifications.db"
 """Below DATA. The folder is not that of the store, which operators may delete."""

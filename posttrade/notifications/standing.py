@@ -13,18 +13,18 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster.access import EVERYBODY
-from cluster.errors import ClientRefused
-from cluster.machine import system
-from cluster.reader import EventReader
-from oms.queries.standing import NAMES_PER_QUERY
-from posttrade.consumer import Unavailable
-from posttrade.follower import ConsumerRunner
-from posttrade.gateway_port import Refusal
-from posttrade.notifications.database import Database, now_ms
-from posttrade.notifications.outbox import Outbox
-from posttrade.notifications.settings import NotificationSettings
-from posttrade.notifications.watcher import Reactions
+from replicated_exchange.cluster.access import EVERYBODY
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.oms.queries.standing import NAMES_PER_QUERY
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.follower import ConsumerRunner
+from replicated_exchange.posttrade.gateway_port import Refusal
+from replicated_exchange.posttrade.notifications.database import Database, now_ms
+from replicated_exchange.posttrade.notifications.outbox import Outbox
+from replicated_exchange.posttrade.notifications.settings import NotificationSettings
+from replicated_exchange.posttrade.notifications.watcher import Reactions
 
 PATIENCE_S: Final = 8.0
 _OTHER_LOG_S: Final = 1.0

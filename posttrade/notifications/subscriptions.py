@@ -12,16 +12,20 @@ import sqlite3
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
-from cluster.machine import system
-from oms.local_time import time_text
-from oms.price import format_price
-from posttrade.gateway_port import Refusal
-from posttrade.notifications import messages, push
-from posttrade.notifications.messages import Topic, Type
-from posttrade.notifications.outbox import Outbox
-from posttrade.notifications.settings import NotificationSettings
-from posttrade.notifications.targets import Forbidden, checked_mail_address, checked_url
-from protocols.standard_webhooks import secret_of
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.posttrade.gateway_port import Refusal
+from replicated_exchange.posttrade.notifications import messages, push
+from replicated_exchange.posttrade.notifications.messages import Topic, Type
+from replicated_exchange.posttrade.notifications.outbox import Outbox
+from replicated_exchange.posttrade.notifications.settings import NotificationSettings
+from replicated_exchange.posttrade.notifications.targets import (
+    Forbidden,
+    checked_mail_address,
+    checked_url,
+)
+from replicated_exchange.protocols.standard_webhooks import secret_of
 
 Json: TypeAlias = dict[str, Any]
 

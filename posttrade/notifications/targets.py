@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
 from typing import Final, NamedTuple, TypeAlias
 
-from protocols.mail_addresses import ONE_ADDRESS, bare_address
+from replicated_exchange.protocols.mail_addresses import ONE_ADDRESS, bare_address
 
 URL_LENGTH_MAX: Final = 1_000
 Networks: TypeAlias = Sequence[IPv4Network | IPv6Network]

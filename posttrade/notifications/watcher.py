@@ -8,23 +8,23 @@ from contextlib import aclosing
 from functools import cache, partial
 from typing import Any, Final
 
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.gaps import SHARD_NUMBERS, Gap
-from cluster.reader import EventReader, Position, ReadBatch
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.events import (
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap
+from replicated_exchange.cluster.reader import EventReader, Position, ReadBatch
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.events import (
     CorporateActionApplied,
     EventKind,
     ExchangeRestored,
     OrderExecuted,
     UserRevoked,
 )
-from oms.events.table import FILLS, decode
-from oms.price import HIGHEST_PRICE
-from posttrade.consumer import Consumer, EventSource
-from posttrade.notifications import messages
-from posttrade.notifications.database import (
+from replicated_exchange.oms.events.table import FILLS, decode
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.posttrade.consumer import Consumer, EventSource
+from replicated_exchange.posttrade.notifications import messages
+from replicated_exchange.posttrade.notifications.database import (
     Database,
     forget_seen,
     now_ms,
@@ -32,10 +32,10 @@ from posttrade.notifications.database import (
     position_of,
     seen_ahead,
 )
-from posttrade.notifications.messages import Alert, Message, Topic
-from posttrade.notifications.outbox import Outbox
-from posttrade.notifications.settings import NotificationSettings
-from posttrade.restore_confirmation import LaterEvents, Takeover
+from replicated_exchange.posttrade.notifications.messages import Alert, Message, Topic
+from replicated_exchange.posttrade.notifications.outbox import Outbox
+from replicated_exchange.posttrade.notifications.settings import NotificationSettings
+from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
 
 _OF_ACCOUNTS: Final[dict[int, tuple[Topic, Callable[[int, int, Any], Message]]]] = {
     **dict.fromkeys(FILLS, (Topic.FILLS, messages.fill)),

@@ -11,14 +11,20 @@ from typing import Any, Final
 
 from yarl import URL
 
-from cluster.machine import system
-from cluster.server.http_library import aiohttp
-from cluster.server.tls import reason
-from posttrade.notifications import push
-from posttrade.notifications.outbox import Delivery, Outcome, Result
-from posttrade.notifications.settings import NotificationSettings
-from posttrade.notifications.targets import Forbidden, Networks, checked_url, may_reach, not_public
-from protocols.standard_webhooks import key_of, signed_headers
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.tls import reason
+from replicated_exchange.posttrade.notifications import push
+from replicated_exchange.posttrade.notifications.outbox import Delivery, Outcome, Result
+from replicated_exchange.posttrade.notifications.settings import NotificationSettings
+from replicated_exchange.posttrade.notifications.targets import (
+    Forbidden,
+    Networks,
+    checked_url,
+    may_reach,
+    not_public,
+)
+from replicated_exchange.protocols.standard_webhooks import key_of, signed_headers
 
 _LOOKUP_THREADS: Final = 64
 """A lookup cannot be canceled, so slow ones must not use up the threads of other work."""

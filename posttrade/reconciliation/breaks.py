@@ -11,9 +11,9 @@ from collections.abc import Callable, Container, Iterable, Sequence
 from functools import cache
 from typing import Any, NamedTuple
 
-from oms.settlement_dates import Calendar, date_text
-from posttrade.clearing.ledger import CASH
-from posttrade.reconciliation.comparison import Difference, Key
+from replicated_exchange.oms.settlement_dates import Calendar, date_text
+from replicated_exchange.posttrade.clearing.ledger import CASH
+from replicated_exchange.posttrade.reconciliation.comparison import Difference, Key
 
 
 class Compared(NamedTuple):

@@ -7,7 +7,7 @@ from decimal import Decimal
 from enum import StrEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from posttrade.clearing.ledger import CASH
+from replicated_exchange.posttrade.clearing.ledger import CASH
 
 Key: TypeAlias = tuple[str, str]
 """An account and an asset. The asset CASH is in 1/10,000."""

@@ -10,9 +10,9 @@ import json
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
-from oms.settlement_dates import is_date
-from posttrade.reconciliation.breaks import Break, Breaks, Compared
-from posttrade.reconciliation.comparison import Difference
+from replicated_exchange.oms.settlement_dates import is_date
+from replicated_exchange.posttrade.reconciliation.breaks import Break, Breaks, Compared
+from replicated_exchange.posttrade.reconciliation.comparison import Difference
 
 VERSION: Final = 1
 PART_CHARACTERS: Final = 30_000

@@ -10,13 +10,19 @@ from functools import cache
 from itertools import groupby
 from typing import Final, NamedTuple
 
-from posttrade.clearing.ledger import Code, Kind
-from posttrade.clearing.state import CORRECTIONS, Netted
-from posttrade.clearing.views import date_of_corrections
-from posttrade.confirmations.lots import BatchKey, Change, Happening, Step, follow
-from posttrade.ledger import reading
-from posttrade.reports.entries import BUST, TRADE, Entries, Entry
-from posttrade.reports.selection import Store
+from replicated_exchange.posttrade.clearing.ledger import Code, Kind
+from replicated_exchange.posttrade.clearing.state import CORRECTIONS, Netted
+from replicated_exchange.posttrade.clearing.views import date_of_corrections
+from replicated_exchange.posttrade.confirmations.lots import (
+    BatchKey,
+    Change,
+    Happening,
+    Step,
+    follow,
+)
+from replicated_exchange.posttrade.ledger import reading
+from replicated_exchange.posttrade.reports.entries import BUST, TRADE, Entries, Entry
+from replicated_exchange.posttrade.reports.selection import Store
 
 _OF_OPEN_SHARES: Final = (Code.NETTING, Code.DELIVERY, Code.CONVERSION, Code.RECALL)
 

@@ -9,19 +9,19 @@ from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
-from cluster.machine import system
-from oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
-from oms.settlement_dates import date_text
-from posttrade.clearing.ledger import CASH, Code, Kind
-from posttrade.clearing.venues import is_venue
-from posttrade.ledger import reading
-from posttrade.ledger.schema import MOVE
-from posttrade.reconciliation.breaks import Breaks, describer
-from posttrade.reconciliation.comparison import Key
-from posttrade.reconciliation.notes import breaks_of
-from posttrade.reports.entries import NEVER_SEQ
-from posttrade.reports.parts import moved
-from posttrade.reports.selection import Store
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
+from replicated_exchange.posttrade.clearing.venues import is_venue
+from replicated_exchange.posttrade.ledger import reading
+from replicated_exchange.posttrade.ledger.schema import MOVE
+from replicated_exchange.posttrade.reconciliation.breaks import Breaks, describer
+from replicated_exchange.posttrade.reconciliation.comparison import Key
+from replicated_exchange.posttrade.reconciliation.notes import breaks_of
+from replicated_exchange.posttrade.reports.entries import NEVER_SEQ
+from replicated_exchange.posttrade.reports.parts import moved
+from replicated_exchange.posttrade.reports.selection import Store
 
 _NOTES: Final = "SELECT time_ns, day, content, amount FROM notes ORDER BY event_seq"
 _SETTLED: Final = (Kind.HELD, Kind.BORROWED)

@@ -9,14 +9,14 @@ from functools import cache, cached_property
 from itertools import chain, starmap
 from typing import Final, NamedTuple
 
-from matching.types import BUY
-from oms.events import BookingReason, EventKind
-from posttrade.clearing.ledger import Code
-from posttrade.clearing.state import Day
-from posttrade.ledger import reading
-from posttrade.ledger.schema import TRANSFERS
-from posttrade.reports.selection import NEVER_NS, Store, Where
-from posttrade.store.mapping import FILL_CORRECTED
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.events import BookingReason, EventKind
+from replicated_exchange.posttrade.clearing.ledger import Code
+from replicated_exchange.posttrade.clearing.state import Day
+from replicated_exchange.posttrade.ledger import reading
+from replicated_exchange.posttrade.ledger.schema import TRANSFERS
+from replicated_exchange.posttrade.reports.selection import NEVER_NS, Store, Where
+from replicated_exchange.posttrade.store.mapping import FILL_CORRECTED
 
 TRADE: Final = "trade"
 ALLOCATION: Final = "allocation"

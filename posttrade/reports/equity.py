@@ -13,11 +13,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import Any, Final
 
-from oms.events import BookingReason, Occasion
-from posttrade.reports.lists import both_sides
-from posttrade.reports.selection import NEVER_NS, Store, among
-from posttrade.reports.statements import Account, Place, Stated
-from posttrade.reports.valuation import OF_TWO_FIRMS, least_value_for_marks
+from replicated_exchange.oms.events import BookingReason, Occasion
+from replicated_exchange.posttrade.reports.lists import both_sides
+from replicated_exchange.posttrade.reports.selection import NEVER_NS, Store, among
+from replicated_exchange.posttrade.reports.statements import Account, Place, Stated
+from replicated_exchange.posttrade.reports.valuation import OF_TWO_FIRMS, least_value_for_marks
 
 _MINUTE_NS: Final = 60 * 1_000_000_000
 _LOOK_BACK_NS: Final = 7 * 1_440 * _MINUTE_NS

@@ -7,10 +7,10 @@ from enum import IntEnum
 from functools import cache
 from typing import Any, Final
 
-from matching.types import BUY, OrderType, Side, TimeInForce
-from oms.accounts.fee_rates import NAME_OF
-from oms.events import CancelReason, EventKind, OrdStatus, RejectReason
-from posttrade.reports.selection import (
+from replicated_exchange.matching.types import BUY, OrderType, Side, TimeInForce
+from replicated_exchange.oms.accounts.fee_rates import NAME_OF
+from replicated_exchange.oms.events import CancelReason, EventKind, OrdStatus, RejectReason
+from replicated_exchange.posttrade.reports.selection import (
     SIDES,
     Selection,
     Store,
@@ -19,9 +19,9 @@ from posttrade.reports.selection import (
     of_executions,
     of_orders,
 )
-from posttrade.store.database import Row
-from posttrade.store.schema import UNKNOWN_STATUS
-from posttrade.tables import Column, Kind
+from replicated_exchange.posttrade.store.database import Row
+from replicated_exchange.posttrade.store.schema import UNKNOWN_STATUS
+from replicated_exchange.posttrade.tables import Column, Kind
 
 ORDER_STATUSES: Final = {each.name.lower(): (each,) for each in OrdStatus} | {
     "open": (OrdStatus.NEW, OrdStatus.PARTIALLY_FILLED)

@@ -11,14 +11,14 @@ from itertools import islice, pairwise
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
-from matching.types import BUY
-from oms.accounts.statement import trade_note
-from oms.events import BookingReason, OrdStatus, RejectReason
-from oms.linked_orders import LinkRole, OrderClass
-from oms.state.users import web_session
-from posttrade.reports.selection import NEVER_NS, Store, Where, among
-from posttrade.store.database import Row
-from posttrade.store.values import terms_in
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.statement import trade_note
+from replicated_exchange.oms.events import BookingReason, OrdStatus, RejectReason
+from replicated_exchange.oms.linked_orders import LinkRole, OrderClass
+from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.posttrade.reports.selection import NEVER_NS, Store, Where, among
+from replicated_exchange.posttrade.store.database import Row
+from replicated_exchange.posttrade.store.values import terms_in
 
 _CLOSED: Final = [each for each in OrdStatus if each > OrdStatus.PARTIALLY_FILLED]
 _FIRST_OF_A_LIST: Final = (

@@ -10,15 +10,20 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from oms.events import BookingReason
-from oms.settlement_dates import date_text
-from posttrade.clearing.ledger import CASH, Balance, Kind
-from posttrade.ledger import reading
-from posttrade.ledger.schema import MOVE
-from posttrade.reports.period_statements import Moment, Period, PeriodStatement, Row
-from posttrade.reports.selection import Store, Where
-from posttrade.reports.statements import Account
-from posttrade.store.values import storable
+from replicated_exchange.oms.events import BookingReason
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.posttrade.clearing.ledger import CASH, Balance, Kind
+from replicated_exchange.posttrade.ledger import reading
+from replicated_exchange.posttrade.ledger.schema import MOVE
+from replicated_exchange.posttrade.reports.period_statements import (
+    Moment,
+    Period,
+    PeriodStatement,
+    Row,
+)
+from replicated_exchange.posttrade.reports.selection import Store, Where
+from replicated_exchange.posttrade.reports.statements import Account
+from replicated_exchange.posttrade.store.values import storable
 
 _MOVE: Final = BookingReason.PARTITION_MOVE.name.lower()
 _OPENING: Final = BookingReason.OPENING_CASH.name.lower()

@@ -14,19 +14,23 @@ from contextlib import suppress
 from datetime import date, timedelta
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cluster.machine import system
-from matching.types import BUY
-from oms.accounts.statement import trade_note
-from oms.events import BookingReason
-from oms.settlement_dates import as_date, as_number, date_text
-from posttrade.clearing.ledger import CASH, Balance, Code, Kind, Transfer
-from posttrade.ledger import reading
-from posttrade.ledger.schema import CODE_NAMES
-from posttrade.reports.confirmations import Confirmation, Confirmations, last_complete_event
-from posttrade.reports.entries import MILLIONTHS, Entries, average_price
-from posttrade.reports.selection import NEVER_NS, Store
-from posttrade.reports.statements import Account, Place
-from posttrade.reports.valuation import Valuation
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.statement import trade_note
+from replicated_exchange.oms.events import BookingReason
+from replicated_exchange.oms.settlement_dates import as_date, as_number, date_text
+from replicated_exchange.posttrade.clearing.ledger import CASH, Balance, Code, Kind, Transfer
+from replicated_exchange.posttrade.ledger import reading
+from replicated_exchange.posttrade.ledger.schema import CODE_NAMES
+from replicated_exchange.posttrade.reports.confirmations import (
+    Confirmation,
+    Confirmations,
+    last_complete_event,
+)
+from replicated_exchange.posttrade.reports.entries import MILLIONTHS, Entries, average_price
+from replicated_exchange.posttrade.reports.selection import NEVER_NS, Store
+from replicated_exchange.posttrade.reports.statements import Account, Place
+from replicated_exchange.posttrade.reports.valuation import Valuation
 
 Row: TypeAlias = dict[str, Any]
 

@@ -7,11 +7,11 @@ from functools import partial
 from importlib import import_module
 from typing import Any, Final, TypeAlias
 
-from cluster.machine import system
-from posttrade.reports import equity, lists, old_rows, search, statements, sums
-from posttrade.reports.selection import Selection, Store
-from posttrade.store.connect import read_store
-from posttrade.store.database import Database, Location
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.posttrade.reports import equity, lists, old_rows, search, statements, sums
+from replicated_exchange.posttrade.reports.selection import Selection, Store
+from replicated_exchange.posttrade.store.connect import read_store
+from replicated_exchange.posttrade.store.database import Database, Location
 
 Answer: TypeAlias = Generator[Any, None, None]
 """First the fields of the store's StoreState as a dict, with its `gaps`, and then the items.
@@ -23,7 +23,7 @@ _POLL_S: Final = 0.025
 
 
 def _of_confirmations(name: str, store: Store, /, **values: Any) -> Iterable[Any]:
-    from posttrade.reports import settlement_questions  # noqa: PLC0415
+    from replicated_exchange.posttrade.reports import settlement_questions  # noqa: PLC0415
 
     ask: Callable[..., Iterable[Any]] = getattr(settlement_questions, name)
     return ask(store, **values)
@@ -31,7 +31,9 @@ def _of_confirmations(name: str, store: Store, /, **values: Any) -> Iterable[Any
 
 def _of_module(module: str, name: str, store: Store, /, **values: Any) -> Iterable[Any]:
     """Most processes never ask these questions, so they do not load their modules."""
-    ask: Callable[..., Iterable[Any]] = getattr(import_module(f"posttrade.{module}"), name)
+    ask: Callable[..., Iterable[Any]] = getattr(
+        import_module(f"replicated_exchange.posttrade.{module}"), name
+    )
     return ask(store, **values)
 
 
@@ -62,7 +64,7 @@ QUESTIONS: Final[dict[str, Callable[..., Iterable[Any]]]] = OF_ONE_ACCOUNT | {
 
 
 def _of_ledger(name: str, store: Store, /, **values: Any) -> Iterable[Any]:
-    from posttrade.ledger import questions  # noqa: PLC0415
+    from replicated_exchange.posttrade.ledger import questions  # noqa: PLC0415
 
     ask: Callable[..., Iterable[Any]] = getattr(questions, name)
     return ask(store.database, **values)

@@ -10,8 +10,8 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from typing import Any
 
-from matching.types import BUY
-from oms.events import HaltLocked, OrderReleased
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.events import HaltLocked, OrderReleased
 
 
 class Durations:

@@ -11,10 +11,10 @@ from contextlib import closing
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster.machine import system
-from cluster.server.tls import reason
-from cluster.settings import Address
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.tls import reason
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.posttrade.consumer import Unavailable
 
 PATH: Final = "/operators/reports/"
 ALERTS_PATH: Final = "/operators/alerts/"

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, NamedTuple, Protocol
 
-from oms.events import Occasion
-from posttrade.exposure.report import (
+from replicated_exchange.oms.events import Occasion
+from replicated_exchange.posttrade.exposure.report import (
     STRESS_BPS,
     WINDOW,
     Level,
@@ -17,8 +17,14 @@ from posttrade.exposure.report import (
     Scenarios,
     portfolios,
 )
-from posttrade.exposure.returns import Action, Close, Returns, daily_returns, with_imported
-from posttrade.reports.selection import Store, Where
+from replicated_exchange.posttrade.exposure.returns import (
+    Action,
+    Close,
+    Returns,
+    daily_returns,
+    with_imported,
+)
+from replicated_exchange.posttrade.reports.selection import Store, Where
 
 
 class Day(NamedTuple):

@@ -13,13 +13,18 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from itertools import islice
 from typing import Any, Final, TypeAlias
 
-from cluster.machine import system
-from cluster.server.http_library import web
-from posttrade.consumer import Unavailable
-from posttrade.gateway_port import Caller, PortRoute, Refusal
-from posttrade.reports.questions import OF_ONE_ACCOUNT, QUESTIONS, Answer, answer
-from posttrade.reports.remote import PATH
-from posttrade.store.database import Database, Location
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.gateway_port import Caller, PortRoute, Refusal
+from replicated_exchange.posttrade.reports.questions import (
+    OF_ONE_ACCOUNT,
+    QUESTIONS,
+    Answer,
+    answer,
+)
+from replicated_exchange.posttrade.reports.remote import PATH
+from replicated_exchange.posttrade.store.database import Database, Location
 
 MEMBERS_AT_ONCE: Final = 2
 """Questions of web users that run at a time. The others wait, so that the store keeps its pace."""

@@ -6,13 +6,13 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
-from oms.events import EventKind, RejectReason
-from oms.events.table import FILLS
-from posttrade.reports.lists import aggressor, both_sides
-from posttrade.reports.selection import NEVER_NS, Selection, Store, Where, among
-from posttrade.store.database import Row
-from posttrade.store.schema import ORDER_STATE
-from posttrade.store.values import storable, terms_in
+from replicated_exchange.oms.events import EventKind, RejectReason
+from replicated_exchange.oms.events.table import FILLS
+from replicated_exchange.posttrade.reports.lists import aggressor, both_sides
+from replicated_exchange.posttrade.reports.selection import NEVER_NS, Selection, Store, Where, among
+from replicated_exchange.posttrade.store.database import Row
+from replicated_exchange.posttrade.store.schema import ORDER_STATE
+from replicated_exchange.posttrade.store.values import storable, terms_in
 
 Fields: TypeAlias = dict[str, Any]
 

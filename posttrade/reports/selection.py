@@ -6,12 +6,12 @@ from collections.abc import Collection
 from functools import cached_property
 from typing import Final, NamedTuple
 
-from matching.types import Side
-from posttrade.missed_events import Missed, touching
-from posttrade.store.database import Database, StoreState
-from posttrade.store.schema import Dialect
-from posttrade.store.values import storable
-from posttrade.store.zones import calendar_in
+from replicated_exchange.matching.types import Side
+from replicated_exchange.posttrade.missed_events import Missed, touching
+from replicated_exchange.posttrade.store.database import Database, StoreState
+from replicated_exchange.posttrade.store.schema import Dialect
+from replicated_exchange.posttrade.store.values import storable
+from replicated_exchange.posttrade.store.zones import calendar_in
 
 NEVER_NS: Final = 2**63 - 1
 SIDES: Final = {

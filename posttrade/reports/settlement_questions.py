@@ -7,13 +7,17 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
 
-from posttrade.confirmations.documents import WRITERS
-from posttrade.ledger.reading import LAST_DAY
-from posttrade.reports.confirmations import Confirmations, Status, last_complete_event
-from posttrade.reports.entries import BUST, NEVER_SEQ, Entries
-from posttrade.reports.period_statements import Period, PeriodStatement
-from posttrade.reports.selection import Store
-from posttrade.store.values import storable
+from replicated_exchange.posttrade.confirmations.documents import WRITERS
+from replicated_exchange.posttrade.ledger.reading import LAST_DAY
+from replicated_exchange.posttrade.reports.confirmations import (
+    Confirmations,
+    Status,
+    last_complete_event,
+)
+from replicated_exchange.posttrade.reports.entries import BUST, NEVER_SEQ, Entries
+from replicated_exchange.posttrade.reports.period_statements import Period, PeriodStatement
+from replicated_exchange.posttrade.reports.selection import Store
+from replicated_exchange.posttrade.store.values import storable
 
 MOST_TRADES: Final = 20_000
 """A download lists so many executions one by one, which makes about 7 MB of HTML."""

@@ -11,13 +11,25 @@ from itertools import islice
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from matching.types import BUY
-from oms.accounts.statement import CASH, Line, Statement, trade_note, with_opening
-from oms.events import BookingReason, Event, EventKind, ExecutionBusted, OrderExecuted
-from posttrade.ledger import reading
-from posttrade.missed_events import Missed
-from posttrade.reports.selection import NEVER_NS, Store, Where
-from posttrade.store.database import Row
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.statement import (
+    CASH,
+    Line,
+    Statement,
+    trade_note,
+    with_opening,
+)
+from replicated_exchange.oms.events import (
+    BookingReason,
+    Event,
+    EventKind,
+    ExecutionBusted,
+    OrderExecuted,
+)
+from replicated_exchange.posttrade.ledger import reading
+from replicated_exchange.posttrade.missed_events import Missed
+from replicated_exchange.posttrade.reports.selection import NEVER_NS, Store, Where
+from replicated_exchange.posttrade.store.database import Row
 
 Numbered: TypeAlias = tuple[int, int, Event]
 """The number and the time of an event, and the fields of it that a statement reads."""

@@ -12,16 +12,27 @@ from fractions import Fraction
 from itertools import pairwise
 from typing import Any, Final, TypeAlias
 
-from matching.types import BUY, OrderType, Side, TimeInForce
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.accounts.fee_rates import NAME_OF
-from oms.calendar import Calendar, zone_named
-from oms.events import EventKind, OrdStatus
-from oms.settlement_dates import date_text
-from posttrade.reports.lists import ORDER_STATUSES, average_price, millionths, word
-from posttrade.reports.selection import Selection, Store, among, of_executions, of_orders
-from posttrade.store.database import Row
-from posttrade.tables import Column, Kind
+from replicated_exchange.matching.types import BUY, OrderType, Side, TimeInForce
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.accounts.fee_rates import NAME_OF
+from replicated_exchange.oms.calendar import Calendar, zone_named
+from replicated_exchange.oms.events import EventKind, OrdStatus
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.posttrade.reports.lists import (
+    ORDER_STATUSES,
+    average_price,
+    millionths,
+    word,
+)
+from replicated_exchange.posttrade.reports.selection import (
+    Selection,
+    Store,
+    among,
+    of_executions,
+    of_orders,
+)
+from replicated_exchange.posttrade.store.database import Row
+from replicated_exchange.posttrade.tables import Column, Kind
 
 PERIODS: Final = {"month": Kind.TEXT, "day": Kind.DAY, "hour": Kind.TIME, "minute": Kind.TIME}
 _OF_BOTH: Final = ("firm", "account", "session", "symbol", "side")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from oms.accounts.fee_rates import ACCOUNTS_TOGETHER, STANDARD
+from replicated_exchange.oms.accounts.fee_rates import ACCOUNTS_TOGETHER, STANDARD
 
 
 class Move(NamedTuple):

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from posttrade.clearing.ledger import Kind
-from posttrade.clearing.state import CORRECTIONS
-from posttrade.ledger import reading
-from posttrade.reports.confirmations import Confirmations, last_complete_event
-from posttrade.reports.entries import NEVER_SEQ, Entries
-from posttrade.reports.selection import Store
+from replicated_exchange.posttrade.clearing.ledger import Kind
+from replicated_exchange.posttrade.clearing.state import CORRECTIONS
+from replicated_exchange.posttrade.ledger import reading
+from replicated_exchange.posttrade.reports.confirmations import Confirmations, last_complete_event
+from replicated_exchange.posttrade.reports.entries import NEVER_SEQ, Entries
+from replicated_exchange.posttrade.reports.selection import Store
 
 
 class Unsettled(NamedTuple):

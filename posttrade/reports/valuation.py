@@ -11,12 +11,16 @@ from collections.abc import Collection
 from enum import StrEnum
 from typing import Final, NamedTuple
 
-from oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms, payout
-from oms.events import Occasion
-from oms.state.mark_rules import DEFAULT_MIN_VALUE
-from posttrade.reports.lists import both_sides
-from posttrade.reports.selection import Store, Where, among
-from posttrade.reports.statements import Account
+from replicated_exchange.oms.accounts.corporate_action_entitlements import (
+    ActionKind,
+    ActionTerms,
+    payout,
+)
+from replicated_exchange.oms.events import Occasion
+from replicated_exchange.oms.state.mark_rules import DEFAULT_MIN_VALUE
+from replicated_exchange.posttrade.reports.lists import both_sides
+from replicated_exchange.posttrade.reports.selection import Store, Where, among
+from replicated_exchange.posttrade.reports.statements import Account
 
 OF_TWO_FIRMS: Final = "(b.firm != s.firm OR (b.firm = '' AND b.account != s.account))"
 """SQL for the sides of a trade that `both_sides` has joined."""

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
-from cluster.machine.extras import missing_extra
-from posttrade.consumer import Unavailable
-from posttrade.same_history import foreign_store
-from posttrade.store.database import Database, Location
-from posttrade.store.schema import VERSION
-from posttrade.store.sqlite import Sqlite
+from replicated_exchange.cluster.machine.extras import missing_extra
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.same_history import foreign_store
+from replicated_exchange.posttrade.store.database import Database, Location
+from replicated_exchange.posttrade.store.schema import VERSION
+from replicated_exchange.posttrade.store.sqlite import Sqlite
 
 
 class NoStore(Unavailable):
@@ -22,7 +22,7 @@ def connect(location: Location, *, writes: bool) -> Database:
     if not location.postgres:
         return Sqlite(location, writes=writes)
     try:
-        from posttrade.store.postgres import Postgres  # noqa: PLC0415
+        from replicated_exchange.posttrade.store.postgres import Postgres  # noqa: PLC0415
     except ImportError as error:
         raise Unavailable(missing_extra("store.postgres", "postgres")) from error
     return Postgres(location, writes=writes)

@@ -8,9 +8,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from posttrade.consumer import Unavailable
-from posttrade.fence import Fence
-from posttrade.store.schema import STORE, VERSION, Dialect, Table
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.fence import Fence
+from replicated_exchange.posttrade.store.schema import STORE, VERSION, Dialect, Table
 
 Row: TypeAlias = tuple[Any, ...]
 Parameters: TypeAlias = Sequence[int | str]

@@ -6,10 +6,10 @@ from collections.abc import Iterable
 from datetime import UTC
 from itertools import count
 
-from cluster.gaps import Gaps
-from cluster.machine import system
-from posttrade.store.database import Database
-from posttrade.store.schema import BUSTS, TRADES, Table
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.posttrade.store.database import Database
+from replicated_exchange.posttrade.store.schema import BUSTS, TRADES, Table
 
 
 def gaps_in(database: Database) -> Gaps:

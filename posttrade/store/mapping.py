@@ -10,27 +10,32 @@ from enum import IntEnum
 from functools import partial
 from typing import Any, Final
 
-import native
-from cluster.codec import pack
-from cluster.reader import ReadBatch
-from matching.types import BUY, SELL
-from native.events import NumberedEvents, unpack
-from oms import events as e
-from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
-from oms.accounts.limits import clamped
-from oms.attribution import FIX_MEMO
-from oms.calendar import Calendar
-from oms.events import BookingReason, Event, EventKind, Liquidity, OrdStatus
-from oms.events.marks import ClosingPricesStated, MarkRulesSet
-from oms.events.routing import ChildEnded, ChildRecalled, OrderRouted, VenueReportRefused
-from oms.events.table import EVENT_TYPES, FILLS
-from oms.sources import EXCHANGE, source_of
-from posttrade.dates import ZoneChanges, changes_in, with_changes
-from posttrade.store import schema as tables
-from posttrade.store.database import Row
-from posttrade.store.packed_rows import PackedRows
-from posttrade.store.schema import Table
-from posttrade.store.values import (
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.reader import ReadBatch
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.native.events import NumberedEvents, unpack
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
+from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.attribution import FIX_MEMO
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.events import BookingReason, Event, EventKind, Liquidity, OrdStatus
+from replicated_exchange.oms.events.marks import ClosingPricesStated, MarkRulesSet
+from replicated_exchange.oms.events.routing import (
+    ChildEnded,
+    ChildRecalled,
+    OrderRouted,
+    VenueReportRefused,
+)
+from replicated_exchange.oms.events.table import EVENT_TYPES, FILLS
+from replicated_exchange.oms.sources import EXCHANGE, source_of
+from replicated_exchange.posttrade.dates import ZoneChanges, changes_in, with_changes
+from replicated_exchange.posttrade.store import schema as tables
+from replicated_exchange.posttrade.store.database import Row
+from replicated_exchange.posttrade.store.packed_rows import PackedRows
+from replicated_exchange.posttrade.store.schema import Table
+from replicated_exchange.posttrade.store.values import (
     LONGEST_TEXT,
     attributes_in,
     capacity_and_parties,

@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import UTC
 
-from oms.calendar import Calendar
-from oms.events import Event
-from posttrade.missed_events import Missed
-from posttrade.store import schema as tables
-from posttrade.store.database import Database
-from posttrade.store.mapping import ORDER_CHANGES, Carry, Mapper
-from posttrade.store.schema import UNKNOWN_STATUS
-from posttrade.store.writer import memory_in
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.events import Event
+from replicated_exchange.posttrade.missed_events import Missed
+from replicated_exchange.posttrade.store import schema as tables
+from replicated_exchange.posttrade.store.database import Database
+from replicated_exchange.posttrade.store.mapping import ORDER_CHANGES, Carry, Mapper
+from replicated_exchange.posttrade.store.schema import UNKNOWN_STATUS
+from replicated_exchange.posttrade.store.writer import memory_in
 
 
 def unmended(database: Database) -> Missed | None:

@@ -13,9 +13,9 @@ from collections.abc import Generator, Iterator
 from itertools import groupby
 from typing import Final
 
-from posttrade.consumer import Unavailable
-from posttrade.store.database import Database, Row
-from posttrade.store.schema import TABLES, Dialect, Table
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.store.database import Database, Row
+from replicated_exchange.posttrade.store.schema import TABLES, Dialect, Table
 
 _COPY: Final = "joining_month"
 _WAITS_MAX: Final = 600

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final
 
-import native
-from cluster.codec import pack
-from native.events import count_of, unpack
-from posttrade.store.database import Row
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.native.events import count_of, unpack
+from replicated_exchange.posttrade.store.database import Row
 
 _ROWS_PER_PIECE: Final = 10_000
 

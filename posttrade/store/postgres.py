@@ -20,15 +20,22 @@ from psycopg.adapt import Loader
 from psycopg.conninfo import conninfo_to_dict
 from psycopg.pq import TransactionStatus
 
-import native
-from cluster.machine import versions
-from posttrade.consumer import Unavailable
-from posttrade.fence import Fence
-from posttrade.store.database import FENCES, TOO_MANY_DAYS, Database, Location, Parameters, Row
-from posttrade.store.months import day_index, is_old, month_bounds
-from posttrade.store.packed_rows import PackedRows
-from posttrade.store.schema import TABLES, Dialect, Table
-from posttrade.store.union_views import quoted
+from replicated_exchange import native
+from replicated_exchange.cluster.machine import versions
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.fence import Fence
+from replicated_exchange.posttrade.store.database import (
+    FENCES,
+    TOO_MANY_DAYS,
+    Database,
+    Location,
+    Parameters,
+    Row,
+)
+from replicated_exchange.posttrade.store.months import day_index, is_old, month_bounds
+from replicated_exchange.posttrade.store.packed_rows import PackedRows
+from replicated_exchange.posttrade.store.schema import TABLES, Dialect, Table
+from replicated_exchange.posttrade.store.union_views import quoted
 
 _ROWS_PER_FETCH: Final = 2_000
 _ROWS_PER_MERGE: Final = 20_000

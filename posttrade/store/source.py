@@ -7,13 +7,13 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, suppress
 from typing import Final, Protocol, runtime_checkable
 
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.gaps import Gaps
-from cluster.machine import system
-from cluster.reader import EventReader, Position, ReadBatch
-from posttrade.consumer import EventSource
-from posttrade.dates import ZoneChanges, changes_at
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader, Position, ReadBatch
+from replicated_exchange.posttrade.consumer import EventSource
+from replicated_exchange.posttrade.dates import ZoneChanges, changes_at
 
 _OPENING_LASTS_S: Final = 600.0
 """A writer that fails starts again within seconds, and must not fill the log with balances."""

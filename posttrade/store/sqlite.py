@@ -13,13 +13,13 @@ from itertools import islice
 from operator import iadd
 from typing import Final
 
-import native
-from cluster.machine.folders import make_folder
-from cluster.storage.database import statement_remedy, usual_syncing
-from posttrade.consumer import Unavailable
-from posttrade.store.database import Database, Location, Parameters, Row
-from posttrade.store.packed_rows import PackedRows, in_pieces
-from posttrade.store.schema import Dialect, Table
+from replicated_exchange import native
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.storage.database import statement_remedy, usual_syncing
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.store.database import Database, Location, Parameters, Row
+from replicated_exchange.posttrade.store.packed_rows import PackedRows, in_pieces
+from replicated_exchange.posttrade.store.schema import Dialect, Table
 
 LOCK_WAIT_S: Final = 10.0
 _ROWS_PER_FETCH: Final = 2_000

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from posttrade.store.database import Database
+from replicated_exchange.posttrade.store.database import Database
 
 _LOCK: Final = 0x554E494F
 _COUNTS: Final = """

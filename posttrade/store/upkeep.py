@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
-from oms.events import EventKind
-from posttrade.store import schema as tables
-from posttrade.store import union_views
-from posttrade.store.database import Database, StoreState
-from posttrade.store.lost_rows import set_aside
-from posttrade.store.mapping import KEEP_THE_NAME, bust_marks, fill_mark
-from posttrade.store.schema import MIGRATIONS, OF_EVENTS, ORDER_STATE, VERSION, Dialect
-from posttrade.store.views import code_rows, views
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.posttrade.store import schema as tables
+from replicated_exchange.posttrade.store import union_views
+from replicated_exchange.posttrade.store.database import Database, StoreState
+from replicated_exchange.posttrade.store.lost_rows import set_aside
+from replicated_exchange.posttrade.store.mapping import KEEP_THE_NAME, bust_marks, fill_mark
+from replicated_exchange.posttrade.store.schema import (
+    MIGRATIONS,
+    OF_EVENTS,
+    ORDER_STATE,
+    VERSION,
+    Dialect,
+)
+from replicated_exchange.posttrade.store.views import code_rows, views
 
 
 def prepare(database: Database, time_zone: str) -> StoreState:

@@ -6,9 +6,9 @@ import json
 from functools import lru_cache
 from typing import Any, Final
 
-from oms.attribution import attribution_of
-from oms.linked_orders import Link
-from oms.terms import Terms
+from replicated_exchange.oms.attribution import attribution_of
+from replicated_exchange.oms.linked_orders import Link
+from replicated_exchange.oms.terms import Terms
 
 LONGEST_TEXT: Final = 500
 """Characters. An entry of an index of PostgreSQL holds about 2,700 bytes."""

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from enum import IntEnum
 from typing import Final
 
-from matching.types import OrderType, Side, TimeInForce
-from oms import events as e
-from oms.accounts.corporate_action_entitlements import ActionKind
-from posttrade.store import schema as tables
-from posttrade.store.database import Row
-from posttrade.store.schema import Dialect, Table
+from replicated_exchange.matching.types import OrderType, Side, TimeInForce
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.posttrade.store import schema as tables
+from replicated_exchange.posttrade.store.database import Row
+from replicated_exchange.posttrade.store.schema import Dialect, Table
 
 _CODES: Final[dict[str, type[IntEnum]]] = {
     "side": Side,

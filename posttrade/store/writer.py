@@ -9,22 +9,28 @@ from dataclasses import asdict
 from datetime import UTC, tzinfo
 from typing import Any, Final
 
-from cluster.gaps import Gaps
-from cluster.machine import system
-from cluster.reader import Position, ReadBatch
-from oms.calendar import Calendar
-from posttrade.consumer import SkippingConsumer, Unavailable
-from posttrade.dates import ZoneChanges
-from posttrade.missed_events import Missed
-from posttrade.restore_confirmation import LaterEvents, Takeover
-from posttrade.same_history import foreign_store
-from posttrade.store import lost_rows, union_views, upkeep
-from posttrade.store import schema as tables
-from posttrade.store.connect import connect
-from posttrade.store.database import WAS_EMPTY, Database, Location, Row, StoreState
-from posttrade.store.mapping import KINDS, ORDER_CHANGES, Carry, Mapper, Memory
-from posttrade.store.values import compact_json
-from posttrade.store.zones import calendar_in, save_changes
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.posttrade.consumer import SkippingConsumer, Unavailable
+from replicated_exchange.posttrade.dates import ZoneChanges
+from replicated_exchange.posttrade.missed_events import Missed
+from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
+from replicated_exchange.posttrade.same_history import foreign_store
+from replicated_exchange.posttrade.store import lost_rows, union_views, upkeep
+from replicated_exchange.posttrade.store import schema as tables
+from replicated_exchange.posttrade.store.connect import connect
+from replicated_exchange.posttrade.store.database import (
+    WAS_EMPTY,
+    Database,
+    Location,
+    Row,
+    StoreState,
+)
+from replicated_exchange.posttrade.store.mapping import KINDS, ORDER_CHANGES, Carry, Mapper, Memory
+from replicated_exchange.posttrade.store.values import compact_json
+from replicated_exchange.posttrade.store.zones import calendar_in, save_changes
 
 _ALERT_S: Final = 3_600.0
 

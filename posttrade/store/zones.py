@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from oms.calendar import Calendar, zone_named
-from posttrade.consumer import Unavailable
-from posttrade.store.database import Database, StoreState
-from posttrade.store.schema import ZONES
+from replicated_exchange.oms.calendar import Calendar, zone_named
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.store.database import Database, StoreState
+from replicated_exchange.posttrade.store.schema import ZONES
 
 
 def calendar_in(database: Database, state: StoreState) -> Calendar:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime, tzinfo
 from typing import Any, Final, NamedTuple
 
-from oms.price import format_amount
+from replicated_exchange.oms.price import format_amount
 
 VERSION: Final = 2
 """Of the rules. A change that gives other alerts for the same events needs the next one."""

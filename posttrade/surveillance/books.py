@@ -10,7 +10,7 @@ from array import array
 from bisect import bisect_left, insort
 from typing import Any, Final, TypeVar
 
-from posttrade.surveillance.parameters import SECOND_NS
+from replicated_exchange.posttrade.surveillance.parameters import SECOND_NS
 
 LEVELS_SHOWN: Final = 10
 POINTS_MAX: Final = 300

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import tzinfo
 from typing import Any, Final, TypeAlias
 
-from posttrade.tables import Column, Kind, write_csv
+from replicated_exchange.posttrade.tables import Column, Kind, write_csv
 
 Facts: TypeAlias = Mapping[str, Any]
 

@@ -10,10 +10,10 @@ import sqlite3
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
-from cluster.reader import ReadBatch
-from native.events import of_kinds
-from oms.commands import CommandKind
-from oms.events import (
+from replicated_exchange.cluster.reader import ReadBatch
+from replicated_exchange.native.events import of_kinds
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import (
     CaseWorked,
     ChangeEnded,
     Event,
@@ -22,11 +22,11 @@ from oms.events import (
     OperatorActed,
     SurveillanceNoted,
 )
-from oms.events.codes import ChangeEnding
-from oms.events.kyc import KycState
-from oms.events.table import decode
-from oms.operators.cases import CaseStep
-from oms.operators.surveillance import CLOSE, RELATED
+from replicated_exchange.oms.events.codes import ChangeEnding
+from replicated_exchange.oms.events.kyc import KycState
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.operators.cases import CaseStep
+from replicated_exchange.oms.operators.surveillance import CLOSE, RELATED
 
 KINDS: Final = frozenset(
     int(kind)

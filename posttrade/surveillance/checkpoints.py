@@ -18,12 +18,19 @@ from dataclasses import MISSING, fields, is_dataclass
 from operator import attrgetter
 from typing import Any, Final
 
-from posttrade.surveillance import facts, parameters
-from posttrade.surveillance.alerts import VERSION, Finding, Step
-from posttrade.surveillance.books import Book
-from posttrade.surveillance.memory import Memory
-from posttrade.surveillance.notes import Settings
-from posttrade.surveillance.rules import auctions, cash, false_orders, front_running, habits, pairs
+from replicated_exchange.posttrade.surveillance import facts, parameters
+from replicated_exchange.posttrade.surveillance.alerts import VERSION, Finding, Step
+from replicated_exchange.posttrade.surveillance.books import Book
+from replicated_exchange.posttrade.surveillance.memory import Memory
+from replicated_exchange.posttrade.surveillance.notes import Settings
+from replicated_exchange.posttrade.surveillance.rules import (
+    auctions,
+    cash,
+    false_orders,
+    front_running,
+    habits,
+    pairs,
+)
 
 _CLASSES: Final[tuple[Any, ...]] = (
     *(Memory, Settings, Book, Step, facts.Placed, facts.Fill, facts.Activity, facts.Instrument),
@@ -40,8 +47,30 @@ _FIELDS_OF_1: Final = {
     **{"Structuring": 4, "PassThrough": 4, "OneSidedLosses": 4},
 }
 """The classes of version 1, and how many of their first fields it had."""
+_LABELS: Final = {
+    name: f"posttrade.surveillance.{label}"
+    for label, names in {
+        "memory": "Memory",
+        "notes": "Settings",
+        "books": "Book",
+        "alerts": "Step Finding",
+        "facts": "Placed Fill Activity Instrument Withdrawal",
+        "rules.auctions": "Feint",
+        "rules.cash": "Move Purse",
+        "rules.false_orders": "Case Bait",
+        "rules.front_running": "Lead",
+        "rules.habits": "Hint",
+        "rules.pairs": "Trade Washes Pair",
+        "parameters": " ".join(
+            ["Parameters", *(type(p).__name__ for p in parameters.Parameters())]
+        ),
+    }.items()
+    for name in names.split()
+}
+"""A pickle names each class with a module. These labels stand in that place. They are part of the
+format, so they stay as they are when a class moves."""
 _ALLOWED: Final[dict[tuple[str, str], Any]] = {
-    **{(each.__module__, each.__name__): each for each in _CLASSES},
+    **{(_LABELS[each.__name__], each.__name__): each for each in _CLASSES},
     **{("array", name): getattr(array, name) for name in ("array", "_array_reconstructor")},
 }
 _FIELDS: Final = {each.__name__: getattr(each, "_fields", each.__slots__) for each in _CLASSES}
@@ -71,7 +100,15 @@ class _Writer(pickle.Pickler):
 
 
 def encode(memory: Memory) -> bytes:
-    _Writer(file := io.BytesIO(), protocol=5).dump(memory)
+    # A pickler would write the present module of a class, unless its memo has the class already.
+    # So the checkpoint starts with instructions that put all classes there, under their labels.
+    file = io.BytesIO()
+    for name in _FIELDS:
+        label = f"{_LABELS[name]}\n{name}\n".encode()
+        file.write(pickle.GLOBAL + label + pickle.MEMOIZE + pickle.POP)
+    writer = _Writer(file, protocol=5)
+    writer.memo = {id(each): (index, each) for index, each in enumerate(_CLASSES)}
+    writer.dump(memory)
     body = zlib.compress(file.getbuffer(), 1)
     return hashlib.sha256(_LAYOUT + body).digest() + body
 

@@ -6,12 +6,12 @@ from functools import partial
 from itertools import combinations
 from typing import Final, TypeAlias
 
-from posttrade.surveillance.facts import Activity, Instrument, Placed
-from posttrade.surveillance.parameters import DAY_NS, UNIT
-from posttrade.surveillance.reporter import Reporter
-from posttrade.surveillance.rules import arranged, pairs
-from posttrade.surveillance.rules.habits import Hint
-from posttrade.surveillance.rules.pairs import CLIENTS, Pair, Trade, Washes
+from replicated_exchange.posttrade.surveillance.facts import Activity, Instrument, Placed
+from replicated_exchange.posttrade.surveillance.parameters import DAY_NS, UNIT
+from replicated_exchange.posttrade.surveillance.reporter import Reporter
+from replicated_exchange.posttrade.surveillance.rules import arranged, pairs
+from replicated_exchange.posttrade.surveillance.rules.habits import Hint
+from replicated_exchange.posttrade.surveillance.rules.pairs import CLIENTS, Pair, Trade, Washes
 
 _Key: TypeAlias = tuple[str, str, str]
 _RING_PARTIES_MAX: Final = 20

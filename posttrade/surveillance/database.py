@@ -10,9 +10,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from cluster.storage.database import NewerFormat, is_damage, statement_remedy
-from posttrade.consumer import Unavailable
-from posttrade.surveillance.alerts import VERSION, Alert
+from replicated_exchange.cluster.storage.database import NewerFormat, is_damage, statement_remedy
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.surveillance.alerts import VERSION, Alert
 
 MIGRATIONS: Final = (
     """

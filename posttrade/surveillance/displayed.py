@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.types import BUY
-from oms.events import Event, EventKind
-from posttrade.surveillance.memory import Memory
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.posttrade.surveillance.memory import Memory
 
 _BUY: Final = int(BUY)
 

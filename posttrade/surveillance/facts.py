@@ -8,8 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from posttrade.surveillance.alerts import Step, side_name
-from posttrade.surveillance.books import Book
+from replicated_exchange.posttrade.surveillance.alerts import Step, side_name
+from replicated_exchange.posttrade.surveillance.books import Book
 
 FILLS_KEPT: Final = 32
 PULLED_KEPT: Final = 16

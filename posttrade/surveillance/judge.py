@@ -6,13 +6,19 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from posttrade.surveillance import counterparties
-from posttrade.surveillance.alerts import Alert, Step
-from posttrade.surveillance.facts import Activity, Fill, Instrument, Placed, bought_by
-from posttrade.surveillance.memory import NEVER
-from posttrade.surveillance.parameters import DAY_NS, MILLISECOND_NS, SECOND_NS
-from posttrade.surveillance.reporter import Reporter
-from posttrade.surveillance.rules import (
+from replicated_exchange.posttrade.surveillance import counterparties
+from replicated_exchange.posttrade.surveillance.alerts import Alert, Step
+from replicated_exchange.posttrade.surveillance.facts import (
+    Activity,
+    Fill,
+    Instrument,
+    Placed,
+    bought_by,
+)
+from replicated_exchange.posttrade.surveillance.memory import NEVER
+from replicated_exchange.posttrade.surveillance.parameters import DAY_NS, MILLISECOND_NS, SECOND_NS
+from replicated_exchange.posttrade.surveillance.reporter import Reporter
+from replicated_exchange.posttrade.surveillance.rules import (
     auctions,
     false_orders,
     front_running,
@@ -21,8 +27,8 @@ from posttrade.surveillance.rules import (
     riding,
     stuffing,
 )
-from posttrade.surveillance.rules.false_orders import Case
-from posttrade.surveillance.rules.habits import Hint
+from replicated_exchange.posttrade.surveillance.rules.false_orders import Case
+from replicated_exchange.posttrade.surveillance.rules.habits import Hint
 
 _DESKS_KEPT: Final = 64
 _CASES_KEPT: Final = 6

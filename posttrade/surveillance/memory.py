@@ -12,16 +12,16 @@ from dataclasses import dataclass, field
 from itertools import islice, takewhile
 from typing import Any, Final, NamedTuple, TypeVar
 
-from posttrade.surveillance.alerts import Step
-from posttrade.surveillance.books import REPLAYED_MAX, Book
-from posttrade.surveillance.facts import Activity, Instrument, Placed
-from posttrade.surveillance.notes import Settings
-from posttrade.surveillance.rules.auctions import Feint
-from posttrade.surveillance.rules.cash import Move, Purse
-from posttrade.surveillance.rules.false_orders import Bait, Case
-from posttrade.surveillance.rules.front_running import Lead
-from posttrade.surveillance.rules.habits import Hint
-from posttrade.surveillance.rules.pairs import Pair
+from replicated_exchange.posttrade.surveillance.alerts import Step
+from replicated_exchange.posttrade.surveillance.books import REPLAYED_MAX, Book
+from replicated_exchange.posttrade.surveillance.facts import Activity, Instrument, Placed
+from replicated_exchange.posttrade.surveillance.notes import Settings
+from replicated_exchange.posttrade.surveillance.rules.auctions import Feint
+from replicated_exchange.posttrade.surveillance.rules.cash import Move, Purse
+from replicated_exchange.posttrade.surveillance.rules.false_orders import Bait, Case
+from replicated_exchange.posttrade.surveillance.rules.front_running import Lead
+from replicated_exchange.posttrade.surveillance.rules.habits import Hint
+from replicated_exchange.posttrade.surveillance.rules.pairs import Pair
 
 NEVER: Final = 1 << 63
 

@@ -11,10 +11,10 @@ from operator import itemgetter
 from typing import Any, TypeAlias
 from zoneinfo import ZoneInfo
 
-from cluster.gaps import shard_among
-from oms.commands import Command, CommandKind
-from oms.operators.surveillance import CLOSE
-from posttrade.surveillance import case_files
+from replicated_exchange.cluster.gaps import shard_among
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.operators.surveillance import CLOSE
+from replicated_exchange.posttrade.surveillance import case_files
 
 Facts: TypeAlias = dict[str, Any]
 AskAlerts: TypeAlias = Callable[[str, Mapping[str, Any]], Facts]

@@ -15,27 +15,39 @@ from functools import lru_cache, partial
 from types import MethodType
 from typing import Final
 
-import native
-from matching.types import BUY, STOPS, TimeInForce
-from native.events import NumberedEvents
-from oms import events as e
-from oms.accounts.limits import Status
-from oms.attribution import attribution_of
-from oms.events import CancelReason, Event, EventKind, Liquidity, TradingState
-from oms.linked_orders import Link
-from oms.state.trading_state import AUCTIONS
-from oms.terms import Instruction, as_terms
-from posttrade.surveillance import counterparties, displayed, facts, payments
-from posttrade.surveillance.alerts import Alert, Step, side_name
-from posttrade.surveillance.books import Book
-from posttrade.surveillance.facts import FILLS_KEPT, PULLED_KEPT, Activity, Fill, Instrument, Placed
-from posttrade.surveillance.judge import Judge
-from posttrade.surveillance.memory import Limits, Memory
-from posttrade.surveillance.notes import MANY_CLIENTS, Settings
-from posttrade.surveillance.parameters import DAY_NS, MILLISECOND_NS, SECOND_NS, Parameters
-from posttrade.surveillance.rules import kyc
-from posttrade.surveillance.rules.cash import Purse
-from posttrade.surveillance.rules.pairs import Pair, Trade, Washes
+from replicated_exchange import native
+from replicated_exchange.matching.types import BUY, STOPS, TimeInForce
+from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.accounts.limits import Status
+from replicated_exchange.oms.attribution import attribution_of
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, Liquidity, TradingState
+from replicated_exchange.oms.linked_orders import Link
+from replicated_exchange.oms.state.trading_state import AUCTIONS
+from replicated_exchange.oms.terms import Instruction, as_terms
+from replicated_exchange.posttrade.surveillance import counterparties, displayed, facts, payments
+from replicated_exchange.posttrade.surveillance.alerts import Alert, Step, side_name
+from replicated_exchange.posttrade.surveillance.books import Book
+from replicated_exchange.posttrade.surveillance.facts import (
+    FILLS_KEPT,
+    PULLED_KEPT,
+    Activity,
+    Fill,
+    Instrument,
+    Placed,
+)
+from replicated_exchange.posttrade.surveillance.judge import Judge
+from replicated_exchange.posttrade.surveillance.memory import Limits, Memory
+from replicated_exchange.posttrade.surveillance.notes import MANY_CLIENTS, Settings
+from replicated_exchange.posttrade.surveillance.parameters import (
+    DAY_NS,
+    MILLISECOND_NS,
+    SECOND_NS,
+    Parameters,
+)
+from replicated_exchange.posttrade.surveillance.rules import kyc
+from replicated_exchange.posttrade.surveillance.rules.cash import Purse
+from replicated_exchange.posttrade.surveillance.rules.pairs import Pair, Trade, Washes
 
 _BUY: Final = int(BUY)
 _RESTING: Final = frozenset(map(int, (TimeInForce.DAY, TimeInForce.GTC, TimeInForce.GTD)))

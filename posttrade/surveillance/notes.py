@@ -10,9 +10,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from oms.commands import CommandKind, NoteSurveillance
-from oms.operators.surveillance import OMNIBUS, PARAMETER, RELATED, problem_of
-from posttrade.surveillance.parameters import RULES, Parameters
+from replicated_exchange.oms.commands import CommandKind, NoteSurveillance
+from replicated_exchange.oms.operators.surveillance import OMNIBUS, PARAMETER, RELATED, problem_of
+from replicated_exchange.posttrade.surveillance.parameters import RULES, Parameters
 
 MANY_CLIENTS: Final = ""
 """The party of an omnibus account."""

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.events import AccountBooked, BookingReason, TurnoverStated
-from posttrade.surveillance.alerts import Step
-from posttrade.surveillance.memory import Memory
-from posttrade.surveillance.notes import MANY_CLIENTS
-from posttrade.surveillance.reporter import Reporter
-from posttrade.surveillance.rules import cash
+from replicated_exchange.oms.events import AccountBooked, BookingReason, TurnoverStated
+from replicated_exchange.posttrade.surveillance.alerts import Step
+from replicated_exchange.posttrade.surveillance.memory import Memory
+from replicated_exchange.posttrade.surveillance.notes import MANY_CLIENTS
+from replicated_exchange.posttrade.surveillance.reporter import Reporter
+from replicated_exchange.posttrade.surveillance.rules import cash
 
 _NAMES: Final = {
     int(BookingReason.DEPOSIT): "deposit",

@@ -12,16 +12,22 @@ from pathlib import Path
 from typing import Any, Final
 from zoneinfo import ZoneInfo
 
-from cluster.machine import system
-from cluster.storage.database import open_to_read, version_of
-from oms.operators.cases import FORMATS, NO_OUTCOME, OUTCOMES, is_plain_text, problem_of
-from oms.operators.surveillance import CLOSE
-from posttrade.consumer import Unavailable
-from posttrade.missed_events import marks_in
-from posttrade.surveillance import case_files, cases
-from posttrade.surveillance.database import MIGRATIONS, explained, prepare_cases
-from posttrade.surveillance.notes import Settings
-from posttrade.surveillance.parameters import RULES
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.storage.database import open_to_read, version_of
+from replicated_exchange.oms.operators.cases import (
+    FORMATS,
+    NO_OUTCOME,
+    OUTCOMES,
+    is_plain_text,
+    problem_of,
+)
+from replicated_exchange.oms.operators.surveillance import CLOSE
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.missed_events import marks_in
+from replicated_exchange.posttrade.surveillance import case_files, cases
+from replicated_exchange.posttrade.surveillance.database import MIGRATIONS, explained, prepare_cases
+from replicated_exchange.posttrade.surveillance.notes import Settings
+from replicated_exchange.posttrade.surveillance.parameters import RULES
 
 PAGE_MAX: Final = 1_000
 EXPORT_MAX: Final = 50_000

@@ -5,11 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from posttrade.surveillance.alerts import UNSUSPECTED, VERSION, Alert, Finding, in_order
-from posttrade.surveillance.memory import Memory
-from posttrade.surveillance.parameters import SECOND_NS
-from posttrade.surveillance.rules import habits
-from posttrade.surveillance.rules.habits import Hint
+from replicated_exchange.posttrade.surveillance.alerts import (
+    UNSUSPECTED,
+    VERSION,
+    Alert,
+    Finding,
+    in_order,
+)
+from replicated_exchange.posttrade.surveillance.memory import Memory
+from replicated_exchange.posttrade.surveillance.parameters import SECOND_NS
+from replicated_exchange.posttrade.surveillance.rules import habits
+from replicated_exchange.posttrade.surveillance.rules.habits import Hint
 
 _NO_PICTURE: Final = {"book_before": None, "book_after": None, "quotes": (), "trades": ()}
 

@@ -11,12 +11,12 @@ import json
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.machine import system
-from cluster.server.http_library import web
-from posttrade.consumer import Unavailable
-from posttrade.gateway_port import Caller, PortRoute, Refusal
-from posttrade.reports.remote import ALERTS_PATH
-from posttrade.surveillance.questions import answer
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.gateway_port import Caller, PortRoute, Refusal
+from replicated_exchange.posttrade.reports.remote import ALERTS_PATH
+from replicated_exchange.posttrade.surveillance.questions import answer
 
 AT_ONCE: Final = 4
 WAITING_MAX: Final = 32

@@ -13,25 +13,25 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.gaps import Gaps
-from cluster.machine import system
-from cluster.machine.folders import make_folder
-from cluster.reader import Position, ReadBatch
-from cluster.storage.database import open_database
-from oms.state.snapshots.snapshot import without_collector
-from posttrade.consumer import SkippingConsumer, Unavailable
-from posttrade.missed_events import Missed, prepare_marks
-from posttrade.surveillance import cases, checkpoints, questions
-from posttrade.surveillance.database import (
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.cluster.storage.database import open_database
+from replicated_exchange.oms.state.snapshots.snapshot import without_collector
+from replicated_exchange.posttrade.consumer import SkippingConsumer, Unavailable
+from replicated_exchange.posttrade.missed_events import Missed, prepare_marks
+from replicated_exchange.posttrade.surveillance import cases, checkpoints, questions
+from replicated_exchange.posttrade.surveillance.database import (
     MIGRATIONS,
     REBUILD,
     add_alerts,
     explained,
     prepare_cases,
 )
-from posttrade.surveillance.memory import Memory
-from posttrade.surveillance.monitor import KINDS, Monitor
-from posttrade.surveillance.parameters import DAY_NS
+from replicated_exchange.posttrade.surveillance.memory import Memory
+from replicated_exchange.posttrade.surveillance.monitor import KINDS, Monitor
+from replicated_exchange.posttrade.surveillance.parameters import DAY_NS
 
 CHECKPOINT_S: Final = 10.0
 CHECKPOINT_SHARE: Final = 0.01

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
-from matching.types import BUY, SELL, Side
-from oms.terms import NO_TERMS, Instruction, Terms
 from replicated_exchange.arguments import UNIT, price_units, whole_shares
 from replicated_exchange.backtest.views import (
     Fill,
@@ -23,6 +21,8 @@ from replicated_exchange.market import floor as market_floor
 from replicated_exchange.market import messages
 from replicated_exchange.market.floor import Agent, Floor
 from replicated_exchange.market.messages import Report, ReportKind
+from replicated_exchange.matching.types import BUY, SELL, Side
+from replicated_exchange.oms.terms import NO_TERMS, Instruction, Terms
 
 ACCOUNT: Final = "STRATEGY"
 

@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from exchange.output import Table
-from oms.price import format_cents, format_exactly, format_price
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest.result import Curves, Result
 from replicated_exchange.backtest.views import Fill, clock
+from replicated_exchange.exchange.output import Table
+from replicated_exchange.oms.price import format_cents, format_exactly, format_price
 from replicated_exchange.play.fidelity import table_values
 
 FILLS_SHOWN: Final = 10

@@ -8,15 +8,15 @@ from math import sqrt
 from operator import attrgetter
 from typing import Any, Final
 
-from matching.types import BUY
-from oms.events import Event, OrderExecuted, RejectReason
-from oms.handlers.replaces import refusal_of_replace
-from oms.state.order_state import Order
 from replicated_exchange.backtest.desk import ACCOUNT
 from replicated_exchange.market.messages import SECOND_NS, Cancel, Reduce, Replace, Trade
 from replicated_exchange.market.offline import OfflineMarket
 from replicated_exchange.market.trader import USUAL_SHARES
 from replicated_exchange.market.value import HiddenValue
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.events import Event, OrderExecuted, RejectReason
+from replicated_exchange.oms.handlers.replaces import refusal_of_replace
+from replicated_exchange.oms.state.order_state import Order
 
 LEEWAY: Final = 0.001
 """By themselves, simulated traders hardly ever bid this share above the hidden value."""

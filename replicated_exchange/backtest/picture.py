@@ -7,9 +7,9 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from cluster.machine.extras import missing_extra
 from replicated_exchange.backtest.result import Result
 from replicated_exchange.backtest.views import clock
+from replicated_exchange.cluster.machine.extras import missing_extra
 
 FORMATS: Final = {".png": {}, ".svg": {"Date": None}, ".pdf": {"CreationDate": None}}
 """With the metadata that would differ between two runs."""

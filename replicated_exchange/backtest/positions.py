@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple, TypeAlias
 
-from matching.types import BUY, SELL
+from replicated_exchange.matching.types import BUY, SELL
 
 Others: TypeAlias = Callable[[str, int], Iterable[tuple[int, int]]]
 """(price, shares) of the orders of others for a symbol and a side, the best first."""

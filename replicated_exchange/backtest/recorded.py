@@ -6,13 +6,13 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
-from matching.types import BUY, SELL, TimeInForce
-from oms.events import RejectReason, TradingState
-from oms.terms import Instruction, Terms
 from replicated_exchange.backtest.desk import ACCOUNT
 from replicated_exchange.backtest.views import MIDNIGHT_NS
 from replicated_exchange.market.floor import Agent, Floor, Order
 from replicated_exchange.market.messages import Report, ReportKind, SetState, Trade
+from replicated_exchange.matching.types import BUY, SELL, TimeInForce
+from replicated_exchange.oms.events import RejectReason, TradingState
+from replicated_exchange.oms.terms import Instruction, Terms
 from replicated_exchange.play.fidelity import execution_facts, file_facts
 from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.requests import Action, Request, Skipped, Translator

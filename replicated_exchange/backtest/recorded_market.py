@@ -11,16 +11,16 @@ from collections.abc import Iterable, Sequence
 from math import gcd
 from typing import Any, Final
 
-from matching.types import BUY, SELL
-from oms.commands import Command, CommandKind
-from oms.commands.marks import SetMark
-from oms.events import Event
-from oms.price import HIGHEST_PRICE
-from oms.state.reference_data import HIGHEST_QUANTITY, Instrument
-from oms.state.trading_state import price_band
 from replicated_exchange.backtest.desk import ACCOUNT
 from replicated_exchange.backtest.market import BacktestMarket
 from replicated_exchange.market.messages import Cancel, Enter, Quote, Reduce, Replace, Trade
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands.marks import SetMark
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY, Instrument
+from replicated_exchange.oms.state.trading_state import price_band
 
 _CENT: Final = 100
 _BAND_BPS: Final = 1_000

@@ -8,13 +8,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from oms.events import TradingState
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest.positions import Appraiser, Others, Position, Worth
 from replicated_exchange.backtest.views import Fill, day_seconds
 from replicated_exchange.market.floor import Floor
 from replicated_exchange.market.messages import SECOND_NS
 from replicated_exchange.market.ticker import Ticker
+from replicated_exchange.oms.events import TradingState
 
 SAMPLES_MAX: Final = 100_000
 """More than the seconds of a day. A longer run keeps every second one, and so on."""

@@ -8,16 +8,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, TypeVar
 
-from exchange.config.fees import FeeSection, fees_command
-from gateway.web.refusals import rejected
-from oms.accounts.fee_rates import RateRow, parse_rate
-from oms.accounts.limits import AccountType
-from oms.accounts.margin import US_RULES
-from oms.commands import CommandKind, SetMarginRules
-from oms.events import Event, EventKind, RejectReason
-from oms.events.table import decode
-from oms.price import HIGHEST_PRICE
-from oms.state.reference_data import Instrument
 from replicated_exchange.arguments import UNIT, price_units
 from replicated_exchange.backtest.desk import ACCOUNT, Desk, StrategyError
 from replicated_exchange.backtest.market import BacktestMarket
@@ -26,10 +16,20 @@ from replicated_exchange.backtest.recorded_market import RecordedMarket, unprice
 from replicated_exchange.backtest.result import Recorder, Result
 from replicated_exchange.backtest.strategy import Strategy, attach, check_new
 from replicated_exchange.backtest.views import MIDNIGHT_NS, fill_view
+from replicated_exchange.exchange.config.fees import FeeSection, fees_command
+from replicated_exchange.gateway.web.refusals import rejected
 from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS, Report, ReportKind
 from replicated_exchange.market.offline import START_NS, Funds, usual_instruments
 from replicated_exchange.market.population import REALISTIC_PACE, populate
 from replicated_exchange.market.scenario import load_scenario
+from replicated_exchange.oms.accounts.fee_rates import RateRow, parse_rate
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.accounts.margin import US_RULES
+from replicated_exchange.oms.commands import CommandKind, SetMarginRules
+from replicated_exchange.oms.events import Event, EventKind, RejectReason
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.reference_data import Instrument
 from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.run import survey_of
 

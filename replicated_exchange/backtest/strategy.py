@@ -7,12 +7,12 @@ from inspect import iscoroutinefunction
 from random import Random
 from typing import Final, TypedDict, Unpack
 
-from matching.types import OrderType, TimeInForce
-from oms.terms import NO_TERMS, Instruction, Terms
 from replicated_exchange.arguments import UNIT, price_units, whole_shares
 from replicated_exchange.backtest.desk import Desk, Order
 from replicated_exchange.backtest.views import Fill, Quote, Trade, day_seconds, quote_view
 from replicated_exchange.market.messages import SECOND_NS
+from replicated_exchange.matching.types import OrderType, TimeInForce
+from replicated_exchange.oms.terms import NO_TERMS, Instruction, Terms
 
 SHORTEST_INTERVAL_S: Final = 0.001
 _TIMES_IN_FORCE: Final = {"day": TimeInForce.DAY, "ioc": TimeInForce.IOC, "fok": TimeInForce.FOK}

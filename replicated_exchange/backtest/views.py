@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from matching.types import BUY
-from oms.events import Liquidity, TradingState
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.market import messages
 from replicated_exchange.market.messages import SECOND_NS
 from replicated_exchange.market.offline import START_NS
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.events import Liquidity, TradingState
 
 MIDNIGHT_NS: Final = START_NS - (9 * 3600 + 1800) * SECOND_NS
 _STATES: Final = {int(each): each.name.lower() for each in TradingState}

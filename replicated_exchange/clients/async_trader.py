@@ -15,8 +15,6 @@ from pathlib import Path
 from typing import Any, Final, Self, TypeVar, Unpack
 from urllib.parse import quote
 
-from cluster.machine import system
-from protocols.event_positions import PATTERN, later, reaches
 from replicated_exchange.clients import values
 from replicated_exchange.clients.errors import ExchangeError, Rejected, Unavailable, UpdatesLost
 from replicated_exchange.clients.gateways import Gateways
@@ -43,6 +41,8 @@ from replicated_exchange.clients.values import (
     Quote,
     Trade,
 )
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.protocols.event_positions import PATTERN, later, reaches
 
 TIMEOUT_S: Final = 60.0
 _STREAM_LAG_S: Final = 5.0

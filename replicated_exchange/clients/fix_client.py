@@ -14,15 +14,27 @@ import ssl
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from cluster.machine import system
-from cluster.settings import Address
-from cluster.waits import wait_at_most
-from gateway.fix.connection import Connection
-from gateway.fix.inbox import Inbox
-from gateway.fix.session_layer.session import Ended, FixSession, LoggedOn, Received, Role, Traffic
-from gateway.fix.session_layer.store import StoredMessage
-from protocols.fix import MAX_MESSAGE_BYTES, FixMessage, encode_body, format_utc_timestamp
 from replicated_exchange.clients.tasks import cancel, wait_until_set
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.inbox import Inbox
+from replicated_exchange.gateway.fix.session_layer.session import (
+    Ended,
+    FixSession,
+    LoggedOn,
+    Received,
+    Role,
+    Traffic,
+)
+from replicated_exchange.gateway.fix.session_layer.store import StoredMessage
+from replicated_exchange.protocols.fix import (
+    MAX_MESSAGE_BYTES,
+    FixMessage,
+    encode_body,
+    format_utc_timestamp,
+)
 
 BEGIN_STRING = "FIX.4.4"
 TARGET_COMP_ID = "EXCH"

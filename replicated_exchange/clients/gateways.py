@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
-from cluster.machine import system
-from cluster.server.http_library import aiohttp
-from protocols.event_positions import Position, later, reaches
 from replicated_exchange.clients.errors import ExchangeError, OutcomeUnknown, Rejected, Unavailable
 from replicated_exchange.clients.values import Json
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.protocols.event_positions import Position, later, reaches
 
 ANSWER_S: Final = 15.0
 """A gateway answers within about 10 s, also without a majority."""

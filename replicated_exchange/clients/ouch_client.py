@@ -13,11 +13,16 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from cluster.settings import Address
-from protocols import ouch50, soupbintcp
-from protocols.ouch50_messages import InboundMessage
-from protocols.soupbintcp import SEQUENCED_DATA, Direction, PacketReader, SoupBinTCPError
 from replicated_exchange.clients.tasks import cancel, wait_until_set
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.protocols import ouch50, soupbintcp
+from replicated_exchange.protocols.ouch50_messages import InboundMessage
+from replicated_exchange.protocols.soupbintcp import (
+    SEQUENCED_DATA,
+    Direction,
+    PacketReader,
+    SoupBinTCPError,
+)
 
 _HEARTBEAT_S = 1.0
 _SILENCE_S = 15.0

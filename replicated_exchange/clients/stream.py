@@ -15,13 +15,13 @@ from contextlib import aclosing, suppress
 from itertools import takewhile
 from typing import Final
 
-from cluster.server.http_library import aiohttp
-from protocols.event_positions import Position, later, reaches
 from replicated_exchange.clients import tasks
 from replicated_exchange.clients.errors import ExchangeError, Rejected, Unavailable, UpdatesLost
 from replicated_exchange.clients.gateways import CONNECT_S, Gateways, OrderSocket, pauses
 from replicated_exchange.clients.orders import Orders, Update
 from replicated_exchange.clients.values import Book, Json, Quote, book_of, quote_of
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.protocols.event_positions import Position, later, reaches
 
 UPDATES_KEPT: Final = 10_000
 """A reader that is further behind gets its updates from a gateway again."""

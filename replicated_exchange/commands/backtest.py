@@ -10,12 +10,18 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from exchange.commands.options import EXIT_USAGE, FILE, ExitWith, report_option, verb
-from exchange.output import Table, report, warn
-from oms.price import format_amount, parse_amount
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.commands import strategy_files as files
 from replicated_exchange.commands.play import chosen_orderbook, orderbook_options
+from replicated_exchange.exchange.commands.options import (
+    EXIT_USAGE,
+    FILE,
+    ExitWith,
+    report_option,
+    verb,
+)
+from replicated_exchange.exchange.output import Table, report, warn
+from replicated_exchange.oms.price import format_amount, parse_amount
 
 if TYPE_CHECKING:
     from replicated_exchange.backtest import Result, Settings, Strategy

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from importlib import import_module
 from typing import Final, TypeVar
 
-from exchange.commands.options import ExitWith, Failed
+from replicated_exchange.exchange.commands.options import ExitWith, Failed
 
 T = TypeVar("T")
 _LAST_OUTPUT_S: Final = 5.0

@@ -8,10 +8,10 @@ from typing import Final
 
 import click
 
-from cluster.machine import system
-from exchange.commands.dates import clock_option
-from exchange.commands.nodes import by_partition, operator_name, partition_with
-from exchange.commands.options import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands.dates import clock_option
+from replicated_exchange.exchange.commands.nodes import by_partition, operator_name, partition_with
+from replicated_exchange.exchange.commands.options import (
     EXIT_USAGE,
     FILE,
     ExitWith,
@@ -20,9 +20,9 @@ from exchange.commands.options import (
     changing_verb,
     reraised,
 )
-from exchange.config.file import Config
-from exchange.output import report, warn
-from oms.state.reference_data import is_symbol
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import report, warn
+from replicated_exchange.oms.state.reference_data import is_symbol
 
 _SLOWEST: Final = 0.001
 

@@ -11,24 +11,24 @@ from typing import Final
 
 import click
 
-from exchange.commands.gateway_options import (
+from replicated_exchange.commands import strategy_files as files
+from replicated_exchange.exchange.commands.gateway_options import (
     api_key,
     cacert_option,
     gateways_of,
     url_option,
     warn_without_tls,
 )
-from exchange.commands.options import (
+from replicated_exchange.exchange.commands.options import (
     EXIT_NO_QUORUM,
     EXIT_UNREACHABLE,
     ExitWith,
     Failed,
     config_verb,
 )
-from exchange.commands.parameters import Command
-from exchange.config.file import Config
-from exchange.output import say
-from replicated_exchange.commands import strategy_files as files
+from replicated_exchange.exchange.commands.parameters import Command
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import say
 
 _OF_A_BACKTEST: Final = {
     "--runs": "a live market cannot be repeated",

@@ -12,12 +12,18 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cluster.machine.extras import how_to_install
-from exchange.commands.options import EXIT_USAGE, FILE, ExitWith, Failed, Function
-from exchange.output import report, say, wants_json
-from oms.price import parse_price
-from oms.state.reference_data import is_symbol
 from replicated_exchange.arguments import UNIT
+from replicated_exchange.cluster.machine.extras import how_to_install
+from replicated_exchange.exchange.commands.options import (
+    EXIT_USAGE,
+    FILE,
+    ExitWith,
+    Failed,
+    Function,
+)
+from replicated_exchange.exchange.output import report, say, wants_json
+from replicated_exchange.oms.price import parse_price
+from replicated_exchange.oms.state.reference_data import is_symbol
 
 if TYPE_CHECKING:
     from replicated_exchange.backtest import Result, Strategy
@@ -30,10 +36,7 @@ _PACKAGES: Final = {
     "dateutil": "python-dateutil",
 }
 """The packages of common modules with another name."""
-_OURS: Final = tuple(
-    f"{Path(__file__).parents[2] / package}{os.sep}"
-    for package in ("harness", "replicated_exchange")
-)
+_OURS: Final = f"{Path(__file__).parents[1]}{os.sep}"
 
 
 def symbols_of(
@@ -182,7 +185,7 @@ def _print_trace(error: BaseException) -> None:
     trace.stack[:] = [
         frame
         for frame in trace.stack
-        if not frame.filename.startswith((*_OURS, "<frozen ", contextlib.__file__))
+        if not frame.filename.startswith((_OURS, "<frozen ", contextlib.__file__))
     ]
     sys.stderr.writelines(trace.format())
     if isinstance(error, ModuleNotFoundError) and error.name and error.name.isidentifier():

@@ -9,16 +9,27 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cluster.machine import system
-from cluster.settings import Address
-from exchange import log, processes
-from exchange.commands.nodes import ask, by_partition, operator_name, partition_with
-from exchange.commands.options import FILE, Failed, acting_verb, check_symbol, reraised
-from exchange.config.file import Config
-from exchange.config.process_table import Process
-from exchange.output import Table, listed, report, say
-from exchange.traders_status import NAME, read_status
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
 from replicated_exchange.commands.play import symbols_in
+from replicated_exchange.exchange import log, processes
+from replicated_exchange.exchange.commands.nodes import (
+    ask,
+    by_partition,
+    operator_name,
+    partition_with,
+)
+from replicated_exchange.exchange.commands.options import (
+    FILE,
+    Failed,
+    acting_verb,
+    check_symbol,
+    reraised,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.output import Table, listed, report, say
+from replicated_exchange.exchange.traders_status import NAME, read_status
 
 if TYPE_CHECKING:
     from replicated_exchange.market.scenario import Scenario

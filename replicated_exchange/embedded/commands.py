@@ -19,11 +19,11 @@ from typing import Any, Final, NamedTuple, TextIO
 import click
 from click.globals import pop_context, push_context
 
-from exchange.command_index import with_new_name
-from exchange.command_tree import cli
-from exchange.exit_codes import exit_code_of
 from replicated_exchange.embedded.fibers import steps_of
 from replicated_exchange.embedded.loop import EmbeddedLoop
+from replicated_exchange.exchange.command_index import with_new_name
+from replicated_exchange.exchange.command_tree import cli
+from replicated_exchange.exchange.exit_codes import exit_code_of
 
 _STREAMS: Final = ("stdin", "stdout", "stderr")
 _NEEDS_PROCESSES: Final = {

@@ -11,18 +11,32 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
-from cluster.identity import new_cluster_id
-from cluster.machine import system
-from cluster.server.small_files import PRIVATE, write_file
-from exchange.config.file import CSV_LISTS, FILE_NAME, LISTS, TABLES, Config, load, resolved
-from exchange.config.keys import ConfigError
-from exchange.config.partitions import ports_of_partitions
-from exchange.config.text import default_text
-from exchange.config.text_file import read_text_file
-from exchange.new_folder import RETENTIONS, SAMPLE_PRICES, SPARES, new_config, partition_tables
-from exchange.output import listed
-from oms.price import format_price
+from replicated_exchange.cluster.identity import new_cluster_id
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.config.file import (
+    CSV_LISTS,
+    FILE_NAME,
+    LISTS,
+    TABLES,
+    Config,
+    load,
+    resolved,
+)
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.partitions import ports_of_partitions
+from replicated_exchange.exchange.config.text import default_text
+from replicated_exchange.exchange.config.text_file import read_text_file
+from replicated_exchange.exchange.new_folder import (
+    RETENTIONS,
+    SAMPLE_PRICES,
+    SPARES,
+    new_config,
+    partition_tables,
+)
+from replicated_exchange.exchange.output import listed
+from replicated_exchange.oms.price import format_price
 
 Members: TypeAlias = Sequence[str] | Mapping[str, Any] | Path
 Document: TypeAlias = dict[str, Any]

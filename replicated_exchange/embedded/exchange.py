@@ -17,19 +17,19 @@ from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Self
 
-from cluster.machine import system
-from cluster.settings import Address
-from exchange.config.file import FILE_NAME, Config
-from exchange.config.process_table import FIX, NODE, WEB
-from exchange.output import listed
-from exchange.pairs import pair_of
-from exchange.processes import started_mark_path
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.commands import Command, Outcome
 from replicated_exchange.embedded.configuration import Members, write_configuration, write_positions
 from replicated_exchange.embedded.driver import Driver
 from replicated_exchange.embedded.forked_child import let_go
 from replicated_exchange.embedded.loop import EmbeddedLoop
 from replicated_exchange.embedded.services import PATIENCE_S, EmbeddedError, Services
+from replicated_exchange.exchange.config.file import FILE_NAME, Config
+from replicated_exchange.exchange.config.process_table import FIX, NODE, WEB
+from replicated_exchange.exchange.output import listed
+from replicated_exchange.exchange.pairs import pair_of
+from replicated_exchange.exchange.processes import started_mark_path
 from replicated_exchange.live.trader import Trader
 
 LONGEST_EXACT: Final = timedelta(minutes=10)

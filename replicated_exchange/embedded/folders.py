@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
-from exchange.config.file import Config
-from exchange.config.process_table import NODE, POST_TRADE, Process
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import NODE, POST_TRADE, Process
 
 _OF_POST_TRADE: Final = ("store", "history", "surveillance", "notifications")
 

@@ -16,8 +16,8 @@ from importlib import import_module
 from random import Random
 from typing import Any, Final, TypeVar
 
-from cluster.machine import system
-from cluster.server.failures import report_failure
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.embedded.clock import (
     VirtualClock,
     real_monotonic,

@@ -9,10 +9,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from exchange.config.file import Config
-from exchange.installation import PACKAGES
-from exchange.log import JsonFormatter, LogFile, UtcFormatter
 from replicated_exchange.embedded.host import Host, host_of
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.log import JsonFormatter, LogFile, UtcFormatter
 
 _BELOW_ALL: Final = logging.NOTSET - 1
 
@@ -75,15 +74,14 @@ def own_log(config: Config, host: Host) -> Iterator[None]:
 
 
 def _adjust() -> None:
-    """Take over the loggers of the exchange's packages for the first log, and give them back after
-    the last one."""
-    for logger in map(logging.getLogger, PACKAGES):
-        if _levels:
-            _before.setdefault(logger, logger.level)
-            level = min(_levels)
-            logger.addHandler(_HANDLER)
-        else:
-            level = _before.pop(logger)
-            logger.removeHandler(_HANDLER)
-        if logger.level != level:
-            logger.setLevel(level)
+    """Take over the logger of the package for the first log, and give it back after the last."""
+    logger = logging.getLogger("replicated_exchange")
+    if _levels:
+        _before.setdefault(logger, logger.level)
+        level = min(_levels)
+        logger.addHandler(_HANDLER)
+    else:
+        level = _before.pop(logger)
+        logger.removeHandler(_HANDLER)
+    if logger.level != level:
+        logger.setLevel(level)

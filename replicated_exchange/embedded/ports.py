@@ -20,9 +20,9 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from cluster.settings import Address
-from exchange.config.sections import Addresses
-from marketdata.settings import ITCH
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.sections import Addresses
+from replicated_exchange.marketdata.settings import ITCH
 
 LOWEST_SHIFT, HIGHEST_SHIFT = 6_000, 23_500
 """Default ports shifted by these stay below 32768."""

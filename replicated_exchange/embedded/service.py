@@ -10,16 +10,16 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from exchange import processes
-from exchange.config.exposure import check_exposure
-from exchange.config.file import Config
-from exchange.config.process_table import NODE, Process
-from exchange.wiring.running import EXIT_OK, factory_of, log_ending, serve
-from exchange.wiring.services import Factory, Service
 from replicated_exchange.embedded.fibers import in_fiber
 from replicated_exchange.embedded.folders import Image, folders_of, put_back, read_image
 from replicated_exchange.embedded.logs import log_path, own_log
 from replicated_exchange.embedded.loop import EmbeddedLoop
+from replicated_exchange.exchange import processes
+from replicated_exchange.exchange.config.exposure import check_exposure
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import NODE, Process
+from replicated_exchange.exchange.wiring.running import EXIT_OK, factory_of, log_ending, serve
+from replicated_exchange.exchange.wiring.services import Factory, Service
 
 _STOP_S: Final = 30.0
 _CLOSE_S: Final = 3.0

@@ -10,26 +10,11 @@ from datetime import UTC, time, timedelta
 from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
-from cluster import process_metrics
-from cluster.machine import system
-from cluster.node.http import CONDITION_S
-from cluster.server import bugs
-from cluster.server.http_library import forget_servers
-from exchange import pairs, processes
-from exchange.config.file import Config
-from exchange.config.process_table import (
-    FIX_MARKET_DATA,
-    MARKET_DATA,
-    NODE,
-    POST_TRADE,
-    RELAY,
-    Process,
-)
-from exchange.wiring.running import build_labels
-from oms.events import EventKind
-from oms.events.schema import as_json
-from oms.events.table import RECORDED, kinds_of
-from oms.local_time import local_date, local_time_ns
+from replicated_exchange.cluster import process_metrics
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.node.http import CONDITION_S
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.server.http_library import forget_servers
 from replicated_exchange.embedded.commands import Command, Outcome, with_options
 from replicated_exchange.embedded.fibers import in_fiber
 from replicated_exchange.embedded.folders import Image
@@ -37,9 +22,24 @@ from replicated_exchange.embedded.host import Host
 from replicated_exchange.embedded.logs import log_path
 from replicated_exchange.embedded.loop import EmbeddedLoop
 from replicated_exchange.embedded.service import RunningService
+from replicated_exchange.exchange import pairs, processes
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import (
+    FIX_MARKET_DATA,
+    MARKET_DATA,
+    NODE,
+    POST_TRADE,
+    RELAY,
+    Process,
+)
+from replicated_exchange.exchange.wiring.running import build_labels
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.schema import as_json
+from replicated_exchange.oms.events.table import RECORDED, kinds_of
+from replicated_exchange.oms.local_time import local_date, local_time_ns
 
 if TYPE_CHECKING:
-    from cluster.node.node import Node
+    from replicated_exchange.cluster.node.node import Node
 
 PATIENCE_S: Final = 60.0
 _FIRST_POLL_S: Final = 0.001

@@ -6,10 +6,10 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from matching.types import BUY, SELL
 from replicated_exchange.backtest.desk import Order
 from replicated_exchange.market.floor import Floor
 from replicated_exchange.market.messages import MILLISECOND_NS, Levels
+from replicated_exchange.matching.types import BUY, SELL
 
 LAG_NS: Final = 300 * MILLISECOND_NS
 """A book and the updates of orders take different ways, and may arrive this far apart."""

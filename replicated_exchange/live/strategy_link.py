@@ -14,10 +14,6 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 from zoneinfo import ZoneInfo
 
-from cluster.machine import system
-from matching.types import BUY, Side, TimeInForce
-from oms.terms import NO_TERMS, Instruction
-from protocols.event_positions import Position, reaches
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.clients import tasks
 from replicated_exchange.clients.async_trader import ORDER_IS_CLOSED, AsyncTrader
@@ -30,7 +26,11 @@ from replicated_exchange.clients.errors import (
 from replicated_exchange.clients.order_fields import OrderOptions
 from replicated_exchange.clients.orders import Order, Update
 from replicated_exchange.clients.values import Book, Instrument, Portfolio, Quote, Trade, time_of
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.market.messages import Cancel, Enter, Reduce, Replace, Request, SetState
+from replicated_exchange.matching.types import BUY, Side, TimeInForce
+from replicated_exchange.oms.terms import NO_TERMS, Instruction
+from replicated_exchange.protocols.event_positions import Position, reaches
 
 STALE_S: Final = 5.0
 """An order or a change that has waited this long for its turn is not sent."""

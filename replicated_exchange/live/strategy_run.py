@@ -14,9 +14,6 @@ from contextlib import suppress
 from decimal import Decimal
 from typing import Final
 
-from oms.events import Liquidity, TradingState
-from oms.state.reference_data import Instrument
-from protocols.event_positions import Position, later, reaches
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest import Fill, Result, Strategy
 from replicated_exchange.backtest.desk import Desk, Order
@@ -47,6 +44,9 @@ from replicated_exchange.market.messages import (
     ReportKind,
     Request,
 )
+from replicated_exchange.oms.events import Liquidity, TradingState
+from replicated_exchange.oms.state.reference_data import Instrument
+from replicated_exchange.protocols.event_positions import Position, later, reaches
 
 STREAMED_LEVELS: Final = 20
 _EARLY_NS: Final = 1_000

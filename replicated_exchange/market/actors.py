@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from matching.types import BUY, SELL
-from oms.events import TradingState
 from replicated_exchange.market.floor import Agent, Floor
 from replicated_exchange.market.messages import SECOND_NS, Quote, SetState
 from replicated_exchange.market.scenario import Episode
 from replicated_exchange.market.takers import Slicer
 from replicated_exchange.market.trader import Setting, Trader
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.events import TradingState
 
 LONGEST_CALL_NS: Final = 30 * SECOND_NS
 """The last third of a halt, and at most this time, is the call of the reopening auction."""

@@ -12,9 +12,6 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import Any, Final
 
-from matching.types import BUY, DAY, LIMIT, MARKET, TimeInForce
-from oms.state.reference_data import Instrument
-from oms.terms import Terms
 from replicated_exchange.market.messages import (
     SECOND_NS,
     Cancel,
@@ -29,6 +26,9 @@ from replicated_exchange.market.messages import (
     Trade,
 )
 from replicated_exchange.market.ticker import Ticker
+from replicated_exchange.matching.types import BUY, DAY, LIMIT, MARKET, TimeInForce
+from replicated_exchange.oms.state.reference_data import Instrument
+from replicated_exchange.oms.terms import Terms
 
 PATIENCE_NS: Final = 10 * SECOND_NS
 """An order or a cancel without an answer is canceled again after this long, and lost after twice

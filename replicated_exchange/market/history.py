@@ -11,14 +11,14 @@ from heapq import merge
 from random import Random
 from typing import Final
 
-from matching.types import BUY, SELL
-from oms.price import HIGHEST_PRICE
-from oms.state.reference_data import Instrument
 from replicated_exchange.market.messages import SECOND_NS, Trade
 from replicated_exchange.market.population import REALISTIC_PACE
 from replicated_exchange.market.takers import TAKERS_PACE_POWER
 from replicated_exchange.market.trader import clip_of, usual_clips
 from replicated_exchange.market.value import HALF_SPREAD, HiddenValue
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.reference_data import Instrument
 
 _TRADES_PER_S: Final = 1.1
 """In the simulated market at pace 1."""

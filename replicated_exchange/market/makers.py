@@ -5,11 +5,11 @@ from __future__ import annotations
 from math import exp, sqrt, tanh
 from typing import Final
 
-from matching.types import BUY, SELL
 from replicated_exchange.market.floor import Order
 from replicated_exchange.market.messages import SECOND_NS, Quote, Trade
 from replicated_exchange.market.trader import TRADING, Setting, Trader, usual_clips
 from replicated_exchange.market.value import HALF_SPREAD
+from replicated_exchange.matching.types import BUY, SELL
 
 MAKERS_LIMIT: Final = 20_000
 """In clips. It is far above the other traders' limits, and leaves room for those of users."""

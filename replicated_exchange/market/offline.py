@@ -12,19 +12,8 @@ from random import Random
 from typing import Any, Final, NamedTuple, TypeAlias
 from zlib import crc32
 
-import native
-from cluster.codec import pack_commands
-from matching.types import BUY, SELL, TimeInForce
-from native.events import PackedEvents, unpack
-from oms import commands
-from oms.accounts.fee_rates import RateRow
-from oms.accounts.limits import AccountType
-from oms.commands import CHANNEL_BITS, Command, CommandKind
-from oms.events import Event, EventKind, Liquidity, OrderExecuted, TradingState
-from oms.handlers.fair_access import next_release_ns
-from oms.handlers.market import clock_is_due
-from oms.state.reference_data import HIGHEST_QUANTITY, Instrument, reference_data_problems
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import pack_commands
 from replicated_exchange.market.floor import Floor
 from replicated_exchange.market.messages import (
     SECOND_NS,
@@ -37,6 +26,21 @@ from replicated_exchange.market.messages import (
     SetState,
     Trade,
 )
+from replicated_exchange.matching.types import BUY, SELL, TimeInForce
+from replicated_exchange.native.events import PackedEvents, unpack
+from replicated_exchange.oms import commands
+from replicated_exchange.oms.accounts.fee_rates import RateRow
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import CHANNEL_BITS, Command, CommandKind
+from replicated_exchange.oms.events import Event, EventKind, Liquidity, OrderExecuted, TradingState
+from replicated_exchange.oms.handlers.fair_access import next_release_ns
+from replicated_exchange.oms.handlers.market import clock_is_due
+from replicated_exchange.oms.state.reference_data import (
+    HIGHEST_QUANTITY,
+    Instrument,
+    reference_data_problems,
+)
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 START_NS: Final = 1_767_623_400 * SECOND_NS
 """Monday, 5 January 2026, 09:30 in New York."""

@@ -14,13 +14,13 @@ from math import log
 from statistics import fmean, median
 from typing import Final, NamedTuple
 
-from matching.types import BUY
-from oms.events import Event, EventKind, Liquidity
-from oms.price import BASIS_POINTS
-from oms.state.reference_data import Instrument
 from replicated_exchange.market.messages import SECOND_NS
 from replicated_exchange.market.offline import START_NS, OfflineMarket
 from replicated_exchange.market.population import REALISTIC_PACE, populate
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.events import Event, EventKind, Liquidity
+from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.oms.state.reference_data import Instrument
 from replicated_exchange.play.rows import Row, RowKind
 
 _OF_THE_BOOK: Final = (

@@ -11,8 +11,8 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from exchange.config.keys import ConfigError
-from exchange.config.text_file import read_text_file, toml_problem
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.text_file import read_text_file, toml_problem
 from replicated_exchange.market.messages import SECOND_NS
 
 MOST_EVENTS: Final = 1_000

@@ -13,7 +13,15 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from matching.types import (
+from replicated_exchange.market.floor import Agent
+from replicated_exchange.market.makers import MarketMaker
+from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS
+from replicated_exchange.market.offline import START_NS, OfflineMarket, usual_instruments
+from replicated_exchange.market.population import ACCOUNTS
+from replicated_exchange.market.takers import NoiseTrader, Slicer, ValueTrader
+from replicated_exchange.market.trader import IOC, Setting
+from replicated_exchange.market.value import HiddenValue
+from replicated_exchange.matching.types import (
     BUY,
     DAY,
     PEGGED,
@@ -23,19 +31,11 @@ from matching.types import (
     SelfTradeAction,
     opposite_side,
 )
-from oms.commands import CommandKind, SetAccessRules
-from oms.events import Event, EventKind, OrderExecuted
-from oms.price import format_amount
-from oms.state.fair_access import AccessRule
-from oms.terms import Instruction, Terms
-from replicated_exchange.market.floor import Agent
-from replicated_exchange.market.makers import MarketMaker
-from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS
-from replicated_exchange.market.offline import START_NS, OfflineMarket, usual_instruments
-from replicated_exchange.market.population import ACCOUNTS
-from replicated_exchange.market.takers import NoiseTrader, Slicer, ValueTrader
-from replicated_exchange.market.trader import IOC, Setting
-from replicated_exchange.market.value import HiddenValue
+from replicated_exchange.oms.commands import CommandKind, SetAccessRules
+from replicated_exchange.oms.events import Event, EventKind, OrderExecuted
+from replicated_exchange.oms.price import format_amount
+from replicated_exchange.oms.state.fair_access import AccessRule
+from replicated_exchange.oms.terms import Instruction, Terms
 
 SYMBOL: Final = "AAPL"
 RULES: Final = {

@@ -5,10 +5,10 @@ from __future__ import annotations
 from math import exp
 from typing import Final
 
-from matching.types import BUY, SELL
-from oms.state.trading_state import COLLECTING
 from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS, Quote
 from replicated_exchange.market.trader import TRADING, Setting, Trader, usual_clips
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.state.trading_state import COLLECTING
 
 TAKERS_PACE_POWER: Final = 0.5
 

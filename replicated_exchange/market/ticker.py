@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import deque
 
-from oms.events import TradingState
-from oms.price import BASIS_POINTS, HIGHEST_PRICE
-from oms.state.reference_data import Instrument
 from replicated_exchange.market.messages import Levels, Quote
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.price import BASIS_POINTS, HIGHEST_PRICE
+from replicated_exchange.oms.state.reference_data import Instrument
 
 
 class Ticker:

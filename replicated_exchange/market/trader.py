@@ -8,14 +8,14 @@ from math import ceil, exp, floor
 from random import Random
 from typing import ClassVar, Final, NamedTuple
 
-from matching.types import BUY, DAY, SELL, TimeInForce
-from oms.events import TradingState
-from oms.price import HIGHEST_PRICE
-from oms.state.reference_data import Instrument
-from oms.state.trading_state import COLLECTING
 from replicated_exchange.market.floor import Agent, Floor, Order
 from replicated_exchange.market.messages import SECOND_NS, Quote, Report, ReportKind
 from replicated_exchange.market.value import HALF_SPREAD, HiddenValue
+from replicated_exchange.matching.types import BUY, DAY, SELL, TimeInForce
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.reference_data import Instrument
+from replicated_exchange.oms.state.trading_state import COLLECTING
 
 IOC: Final = int(TimeInForce.IOC)
 TRADING: Final = int(TradingState.TRADING)

@@ -19,8 +19,8 @@ from functools import lru_cache
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
-from oms.price import HIGHEST_PRICE
-from oms.state.reference_data import is_symbol
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.reference_data import is_symbol
 from replicated_exchange.play.hidden import RecordedPrices
 from replicated_exchange.play.lines import Lines, plain_number
 from replicated_exchange.play.rows import (

@@ -10,9 +10,9 @@ from typing import Any, Final
 from rich.console import Console
 from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeRemainingColumn
 
-from cluster.machine import system
-from cluster.server.plain_text import plain
-from exchange.output import Table, say
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.exchange.output import Table, say
 from replicated_exchange.play.fidelity import table_values
 
 _BAR_EVERY_S: Final = 0.1

@@ -12,21 +12,21 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from cluster.machine import system
-from cluster.server.tls import reason
-from cluster.settings import Address
-from gateway.fix.application.requests import NOT_AVAILABLE
-from gateway.fix.application.texts import Facts, reject_text
-from oms.events import RejectReason
-from oms.price import format_price
-from protocols import ouch50, ouch50_codes, soupbintcp
-from protocols import ouch50_messages as ouch
-from protocols.fix import FixMessage, format_utc_timestamp
-from protocols.ouch50_appendage import Appendage
 from replicated_exchange.clients.fix_client import FixClient, FixClientError
 from replicated_exchange.clients.ouch_client import LoginRejected, OuchClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.tls import reason
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.fix.application.requests import NOT_AVAILABLE
+from replicated_exchange.gateway.fix.application.texts import Facts, reject_text
+from replicated_exchange.oms.events import RejectReason
+from replicated_exchange.oms.price import format_price
 from replicated_exchange.play.requests import Action
 from replicated_exchange.play.sequencer import WINDOW, Message, Sequencer
+from replicated_exchange.protocols import ouch50, ouch50_codes, soupbintcp
+from replicated_exchange.protocols import ouch50_messages as ouch
+from replicated_exchange.protocols.fix import FixMessage, format_utc_timestamp
+from replicated_exchange.protocols.ouch50_appendage import Appendage
 
 LOGIN_S: Final = 15.0
 _HIGHEST_USER_REF_NUM: Final = 2**32 - 1

@@ -10,7 +10,7 @@ from collections import Counter
 from math import gcd
 from typing import Final
 
-from oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.price import HIGHEST_PRICE
 
 _CENT: Final = 100
 

@@ -13,10 +13,10 @@ from collections.abc import Collection, Iterator
 from functools import lru_cache
 from typing import Final
 
-from oms.state.reference_data import is_symbol
-from protocols import itch50
-from protocols.binaryfile import END
+from replicated_exchange.oms.state.reference_data import is_symbol
 from replicated_exchange.play.rows import DAY_NS, FlowError, Row, RowKind
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols.binaryfile import END
 
 _PREFIX: Final = 2
 _LENGTHS: Final = {ord(kind): length for kind, length in itch50.LENGTHS.items()}

@@ -8,19 +8,25 @@ from collections.abc import Awaitable, Callable
 from math import gcd
 from typing import Any, Final, TypeVar
 
-from cluster.machine import system
-from cluster.tools import admin
-from exchange.config.file import Config
-from exchange.config.members import InstrumentSection
-from exchange.config.settings import client_tls, node_addresses
-from exchange.node_queries import configuration
-from exchange.output import config_words, listed
-from oms.commands import AddReferenceData, Command, CommandKind, ResumeTrading, SetTradingState
-from oms.events import Event, TradingState
-from oms.operators.outcomes import Outcome, TaskWatch, answer_to, result_of
-from oms.price import format_price
-from oms.state.reference_data import HIGHEST_STOCK_LOCATE
-from oms.state.replicated_configuration import ReplicatedConfiguration
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.members import InstrumentSection
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.node_queries import configuration
+from replicated_exchange.exchange.output import config_words, listed
+from replicated_exchange.oms.commands import (
+    AddReferenceData,
+    Command,
+    CommandKind,
+    ResumeTrading,
+    SetTradingState,
+)
+from replicated_exchange.oms.events import Event, TradingState
+from replicated_exchange.oms.operators.outcomes import Outcome, TaskWatch, answer_to, result_of
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.state.reference_data import HIGHEST_STOCK_LOCATE
+from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
 from replicated_exchange.play.entries import Obstacle
 from replicated_exchange.play.requests import Action
 from replicated_exchange.play.survey import Profile

@@ -11,18 +11,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Any, Final, NamedTuple
 
-from cluster.server.tls import reason
-from exchange.config.csv_file import read_csv_members
-from exchange.config.file import Config
-from exchange.config.keys import LABEL, ConfigError
-from exchange.config.process_table import FIX, OUCH
-from exchange.config.text_file import read_text_file
-from exchange.http_client import CONNECT_ERRORS, get_json
-from exchange.new_folder import PASSWORDS
-from exchange.output import listed
-from gateway.fix.session_layer.settings import FixSessionSettings
-from gateway.ouch.settings import OuchUserSettings
-from oms.accounts.limits import Scope
+from replicated_exchange.cluster.server.tls import reason
+from replicated_exchange.exchange.config.csv_file import read_csv_members
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import LABEL, ConfigError
+from replicated_exchange.exchange.config.process_table import FIX, OUCH
+from replicated_exchange.exchange.config.text_file import read_text_file
+from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json
+from replicated_exchange.exchange.new_folder import PASSWORDS
+from replicated_exchange.exchange.output import listed
+from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
+from replicated_exchange.gateway.ouch.settings import OuchUserSettings
+from replicated_exchange.oms.accounts.limits import Scope
 from replicated_exchange.play.entries import Login, Obstacle
 from replicated_exchange.play.market import Market
 

@@ -7,8 +7,8 @@ import math
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
-from cluster.machine import system
-from cluster.tools.admin import NoQuorum
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools.admin import NoQuorum
 from replicated_exchange.play.entries import Entry, FixEntry, Login, Obstacle, OuchEntry
 from replicated_exchange.play.fidelity import execution_facts
 from replicated_exchange.play.market import PATIENCE_S, Market, python_share

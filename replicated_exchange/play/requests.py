@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import Enum, StrEnum, auto
 from typing import Final, NamedTuple
 
-from oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.play.hidden import RecordedPrices
 from replicated_exchange.play.rows import Repair, Row, RowKind
 

@@ -7,9 +7,9 @@ import contextlib
 import signal
 from typing import Any, Final, NamedTuple
 
-from cluster.tools.admin import NoQuorum, Unreachable
-from exchange.output import first_lines, listed, say, warn
-from oms.price import format_price
+from replicated_exchange.cluster.tools.admin import NoQuorum, Unreachable
+from replicated_exchange.exchange.output import first_lines, listed, say, warn
+from replicated_exchange.oms.price import format_price
 from replicated_exchange.play.display import progress
 from replicated_exchange.play.entries import Login, Obstacle
 from replicated_exchange.play.fidelity import file_facts, file_warnings

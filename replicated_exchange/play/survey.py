@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from math import gcd
 
-from oms.price import BASIS_POINTS
+from replicated_exchange.oms.price import BASIS_POINTS
 from replicated_exchange.play.requests import Action, Request, Translator
 from replicated_exchange.play.rows import Row
 

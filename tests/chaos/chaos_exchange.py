@@ -11,13 +11,13 @@ from typing import Any
 
 from support.tcp_links import Link, Way
 
-from cluster.settings import Address
-from exchange.config import file as configuration
-from exchange.config.keys import toml_text
-from exchange.new_folder import write_exchange_folder
-from harness.local import LocalExchange, SeparateExchange
-from harness.machines import Machines, SpreadExchange, write_spread_folder
+from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.harness.local import LocalExchange, SeparateExchange
+from replicated_exchange.harness.machines import Machines, SpreadExchange, write_spread_folder
 
 FAULTY_DISK_NODE = Path(__file__).with_name("faulty_disk_node.py")
 SMALL_SEGMENTS = {"cluster.segment_bytes": "65536"}

@@ -8,9 +8,9 @@ import pytest
 import story
 from story import RunStory
 
-from harness.drill import Story
-from harness.local import LocalExchange
-from harness.machines import Machines, machines, missing
+from replicated_exchange.harness.drill import Story
+from replicated_exchange.harness.local import LocalExchange
+from replicated_exchange.harness.machines import Machines, machines, missing
 
 
 @pytest.fixture

@@ -10,8 +10,8 @@ import sys
 import time
 from pathlib import Path
 
-from cluster.storage.disk import RealDisk, RealDiskFile
-from exchange.cli import main
+from replicated_exchange.cluster.storage.disk import RealDisk, RealDiskFile
+from replicated_exchange.exchange.cli import main
 
 LOOK_AGAIN_S = 0.01
 

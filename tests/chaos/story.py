@@ -7,9 +7,9 @@ import statistics
 import time
 from collections.abc import Callable
 
-from harness.bench.figures import NS_PER_MS
-from harness.drill import Drill, Story, run_drill
-from harness.local import LocalExchange
+from replicated_exchange.harness.bench.figures import NS_PER_MS
+from replicated_exchange.harness.drill import Drill, Story, run_drill
+from replicated_exchange.harness.local import LocalExchange
 
 RunStory = Callable[[LocalExchange, Story], None]
 

@@ -13,9 +13,9 @@ import pytest
 from chaos_exchange import HANGS, SMALL_SEGMENTS, WITHOUT_RESERVE, exchange_with_disks, small_disk
 from story import RunStory, followers, name
 
-from exchange.wiring.running import EXIT_BUG
-from harness.drill import Drill
-from harness.local import LocalExchange, wait_for
+from replicated_exchange.exchange.wiring.running import EXIT_BUG
+from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.local import LocalExchange, wait_for
 
 pytestmark = pytest.mark.chaos
 

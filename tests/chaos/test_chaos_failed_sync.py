@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from chaos_exchange import SmallDisk
 
-from cluster.storage.journal import Journal, JournalError
-from cluster.storage.segment import AHEAD_BYTES
+from replicated_exchange.cluster.storage.journal import Journal, JournalError
+from replicated_exchange.cluster.storage.segment import AHEAD_BYTES
 
 pytestmark = [
     pytest.mark.chaos,

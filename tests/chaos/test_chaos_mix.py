@@ -19,11 +19,11 @@ import pytest
 from chaos_exchange import HANGS, FaultyDisks, exchange_on_machines, exchange_with_disks
 from story import RunStory, name
 
-from harness.bench.failover import Fault, Kill, Partition, Stop
-from harness.bench.figures import NS_PER_MS
-from harness.drill import Drill
-from harness.local import LocalExchange
-from harness.machines import EDGE, Machines, missing
+from replicated_exchange.harness.bench.failover import Fault, Kill, Partition, Stop
+from replicated_exchange.harness.bench.figures import NS_PER_MS
+from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.local import LocalExchange
+from replicated_exchange.harness.machines import EDGE, Machines, missing
 
 pytestmark = pytest.mark.chaos
 

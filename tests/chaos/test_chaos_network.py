@@ -11,8 +11,8 @@ import pytest
 from chaos_exchange import exchange_on_machines
 from story import RunStory, followers
 
-from harness.drill import Drill
-from harness.machines import EDGE, Machines
+from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.machines import EDGE, Machines
 
 pytestmark = pytest.mark.chaos
 

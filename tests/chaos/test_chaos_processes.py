@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from story import RunStory, followers, name
 
-from harness.drill import Drill
-from harness.local import new_local_exchange
+from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.local import new_local_exchange
 
 pytestmark = pytest.mark.chaos
 

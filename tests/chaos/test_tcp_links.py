@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable
 import pytest
 from support.tcp_links import Link
 
-from cluster.settings import Address
-from harness.deadlines import scaled
-from harness.local import wait_for
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
 
 Ends = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 

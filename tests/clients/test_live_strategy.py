@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.deadlines import scaled
 from replicated_exchange import Exchange, OutcomeUnknown, Strategy, StrategyError, backtest
 from replicated_exchange.backtest import Settings, loading, result
+from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.live.strategy_link import StrategyLink
 
 pytestmark = pytest.mark.slow
@@ -319,7 +319,7 @@ def test_the_command(live, tmp_path):
 
     def start(*words):
         return subprocess.Popen(
-            [sys.executable, "-m", "exchange", "strategy", "run", str(file), *words],
+            [sys.executable, "-m", "replicated_exchange", "strategy", "run", str(file), *words],
             env=os.environ | {"APCA_API_KEY_ID": key_id, "APCA_API_SECRET_KEY": secret},
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,

@@ -13,11 +13,6 @@ import msgspec
 import pytest
 from support.web_lab import TWO_GATEWAYS, web_lab
 
-from cluster.server.http_library import aiohttp
-from exchange.certificates import AUTHORITY, MEMBERS, make_certificates
-from gateway.web.v1 import stream
-from gateway.web.v1.stream_orders import ACTIONS, StreamOrders
-from harness.deadlines import scaled
 from replicated_exchange import (
     AsyncTrader,
     Exchange,
@@ -30,6 +25,11 @@ from replicated_exchange import (
     connect,
 )
 from replicated_exchange.clients.gateways import OrderSocket
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.certificates import AUTHORITY, MEMBERS, make_certificates
+from replicated_exchange.gateway.web.v1 import stream
+from replicated_exchange.gateway.web.v1.stream_orders import ACTIONS, StreamOrders
+from replicated_exchange.harness.deadlines import scaled
 
 pytestmark = pytest.mark.slow
 

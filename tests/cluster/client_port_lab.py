@@ -9,10 +9,10 @@ from typing import Any
 from node_stand_ins import FakeHost, batch
 from snapshot_lab import ManualRuntime, MemoryDisk
 
-from cluster.client_port.port import ClientPort
-from cluster.codec import FrameKind, FrameReader, frame, unpack
-from cluster.settings import Address
-from cluster.storage.event_store import EventStore
+from replicated_exchange.cluster.client_port.port import ClientPort
+from replicated_exchange.cluster.codec import FrameKind, FrameReader, frame, unpack
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.storage.event_store import EventStore
 
 
 class Client(asyncio.Transport):

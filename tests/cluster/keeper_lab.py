@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from snapshot_lab import NODE, ManualRuntime, MemoryDisk, Story
 
-from cluster.codec import batch_payload
-from cluster.snapshots.keeper import SnapshotKeeper
-from cluster.snapshots.node_storage import NodeFolders, NodeStorage
-from cluster.snapshots.store import SnapshotStore
-from cluster.snapshots.turns import Turns
-from exchange.service.replicated import ExchangeService
+from replicated_exchange.cluster.codec import batch_payload
+from replicated_exchange.cluster.snapshots.keeper import SnapshotKeeper
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage
+from replicated_exchange.cluster.snapshots.store import SnapshotStore
+from replicated_exchange.cluster.snapshots.turns import Turns
+from replicated_exchange.exchange.service.replicated import ExchangeService
 
 FOLDERS = NodeFolders(NODE, {})
 AFTER_BYTES = 2000

@@ -15,17 +15,17 @@ import pytest
 from node_process import FAULTS, NODES, fault_path, node_settings
 from support.embedded import new_embedded_exchange
 
-from cluster.client import ClusterClient, EventBatch
-from cluster.machine import system
-from cluster.settings import Address
-from cluster.tools import admin
-from cluster.tools.verify import verify
-from exchange.config.settings import node_addresses
-from exchange.service.replicated import ExchangeService
-from harness.deadlines import on_this_loop, scaled
-from oms.commands import CommandKind, EnterOrder, OpenSession
-from oms.events import EventKind
+from replicated_exchange.cluster.client import ClusterClient, EventBatch
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.tools.verify import verify
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.deadlines import on_this_loop, scaled
+from replicated_exchange.oms.commands import CommandKind, EnterOrder, OpenSession
+from replicated_exchange.oms.events import EventKind
 
 ROOT = Path(__file__).parents[2]
 ALSO_IN_PROCESSES = pytest.mark.parametrize(

@@ -18,16 +18,16 @@ from typing import Any
 
 import uvloop
 
-from cluster.codec import pack
-from cluster.node.node import Node
-from cluster.settings import Address, NodeSettings
-from cluster.storage import disk
-from cluster.storage.disk import RealDiskFile
-from exchange.service.replicated import ExchangeService
-from oms.commands import CommandKind, LoadReferenceData, SetTradingState
-from oms.events import TradingState
-from oms.state.reference_data import Account, Instrument, SessionDefinition
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.node.node import Node
+from replicated_exchange.cluster.settings import Address, NodeSettings
+from replicated_exchange.cluster.storage import disk
+from replicated_exchange.cluster.storage.disk import RealDiskFile
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms.commands import CommandKind, LoadReferenceData, SetTradingState
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.state.reference_data import Account, Instrument, SessionDefinition
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 NODES = (1, 2, 3)
 REFERENCE_DATA = (

@@ -7,16 +7,16 @@ from typing import Any
 
 from snapshot_lab import NODE, SNAPSHOTS, ManualRuntime, MemoryDisk, Story, header_of
 
-from cluster.codec import unpack
-from cluster.gaps import Gaps
-from cluster.interface import AppliedBatch
-from cluster.replica import ClientRecord, Replica
-from cluster.snapshots.node_storage import NodeFolders
-from cluster.snapshots.receiver import SnapshotReceiver
-from cluster.snapshots.store import SnapshotStore
-from cluster.snapshots.transfer import SnapshotSender
-from cluster.storage.event_store import EventStore
-from exchange.service.replicated import ExchangeService
+from replicated_exchange.cluster.codec import unpack
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.replica import ClientRecord, Replica
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders
+from replicated_exchange.cluster.snapshots.receiver import SnapshotReceiver
+from replicated_exchange.cluster.snapshots.store import SnapshotStore
+from replicated_exchange.cluster.snapshots.transfer import SnapshotSender
+from replicated_exchange.cluster.storage.event_store import EventStore
+from replicated_exchange.exchange.service.replicated import ExchangeService
 
 FOLDERS = NodeFolders(NODE, {})
 EVENT = (1, "CLIENT1", "o1", 0)

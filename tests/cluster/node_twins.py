@@ -15,17 +15,17 @@ from unittest.mock import patch
 
 import msgpack
 
-from cluster.client_port.port import ClientConnection
-from cluster.codec import MAX_FRAME_BYTES, decode_raft_message
-from cluster.server.limited_log import LimitedLog
-from cluster.transport import _Link
-from harness.simulation.checks import Checks
-from harness.simulation.gateway import Pipe
-from harness.simulation.member import Member, Watch
-from harness.simulation.network import SimulatedNetwork
-from harness.simulation.options import SESSIONS, Options
-from harness.simulation.run import Run, as_it_was, fast_path_class
-from harness.simulation.world import Violation
+from replicated_exchange.cluster.client_port.port import ClientConnection
+from replicated_exchange.cluster.codec import MAX_FRAME_BYTES, decode_raft_message
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.cluster.transport import _Link
+from replicated_exchange.harness.simulation.checks import Checks
+from replicated_exchange.harness.simulation.gateway import Pipe
+from replicated_exchange.harness.simulation.member import Member, Watch
+from replicated_exchange.harness.simulation.network import SimulatedNetwork
+from replicated_exchange.harness.simulation.options import SESSIONS, Options
+from replicated_exchange.harness.simulation.run import Run, as_it_was, fast_path_class
+from replicated_exchange.harness.simulation.world import Violation
 
 ODD_VALUES = (
     *(0, 1, -1, 2**31, 2**62 - 2, 2**62 - 1, 2**62, 2**63, 2**64 - 1, -(2**63)),
@@ -139,7 +139,7 @@ class NoChecks(Checks):
 
 async def play(seed: int, steps: int) -> tuple[dict, Counter]:
     """All that the nodes have done, and counts that show how much that was."""
-    wire, log, logger = Wire(seed), Lines(), logging.getLogger("cluster")
+    wire, log, logger = Wire(seed), Lines(), logging.getLogger("replicated_exchange.cluster")
     options = Options(
         sessions=SESSIONS[: 1 + seed % 3], members=(1, 2, 3, 4, 5)[: 3 + seed % 5 // 4 * 2]
     )
@@ -147,7 +147,7 @@ async def play(seed: int, steps: int) -> tuple[dict, Counter]:
     options.nodes = replace(options.nodes, durability=durability)
     with (
         as_it_was(),
-        patch("harness.simulation.run.Checks", NoChecks),
+        patch("replicated_exchange.harness.simulation.run.Checks", NoChecks),
         patch.object(SimulatedNetwork, "arrived", autospec=True, side_effect=wire.from_peer),
         patch.object(Pipe, "_receive", autospec=True, side_effect=wire.from_client),
         # Its limit would depend on the real time, and on the tests before this one.

@@ -9,14 +9,14 @@ from pathlib import Path
 from node_stand_ins import FakeHost
 from snapshot_lab import MemoryDisk
 
-from cluster.client_port.port import ClientPort
-from cluster.interface import AppliedBatch
-from cluster.reader import EventReader
-from cluster.runtime import LiveRuntime
-from cluster.settings import Address
-from cluster.storage.event_store import EventStore
-from harness.deadlines import scaled
+from replicated_exchange.cluster.client_port.port import ClientPort
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.runtime import LiveRuntime
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.storage.event_store import EventStore
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.harness.deadlines import scaled
 
 
 class PlayedNode(FakeHost):

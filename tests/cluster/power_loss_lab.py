@@ -14,10 +14,10 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from cluster.storage.disk import Disk, RealDisk, RealDiskFile
-from cluster.storage.journal import Entry, Journal, JournalError
-from cluster.storage.replay import recover
-from harness.simulation.disk import SimulatedDisk
+from replicated_exchange.cluster.storage.disk import Disk, RealDisk, RealDiskFile
+from replicated_exchange.cluster.storage.journal import Entry, Journal, JournalError
+from replicated_exchange.cluster.storage.replay import recover
+from replicated_exchange.harness.simulation.disk import SimulatedDisk
 
 Image = dict[str, bytes]
 """Content of every file below a folder, by its path from there."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator
 
-from cluster.codec import (
+from replicated_exchange.cluster.codec import (
     MARK_STATE,
     TOOL_PREFIX,
     ClientFrame,
@@ -13,9 +13,9 @@ from cluster.codec import (
     opening_frame,
     pack_commands,
 )
-from oms.commands import CommandKind, LoadReferenceData, SetTradingState
-from oms.state.reference_data import Account, Instrument, SessionDefinition
-from oms.version import RULES_VERSION
+from replicated_exchange.oms.commands import CommandKind, LoadReferenceData, SetTradingState
+from replicated_exchange.oms.state.reference_data import Account, Instrument, SessionDefinition
+from replicated_exchange.oms.version import RULES_VERSION
 
 CLIENTS = ("fix-1", "fix-2", f"{TOOL_PREFIX}7")
 SYMBOLS = ("AAPL", "INTC")

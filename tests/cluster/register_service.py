@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
-from cluster.service import Command, Event, Part, Service
+from replicated_exchange.cluster.service import Command, Event, Part, Service
 
 PUT = 1
 

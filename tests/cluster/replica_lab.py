@@ -1,21 +1,21 @@
 """A replica of the exchange, and the frames and orders of its log."""
 
-from cluster.codec import (
+from replicated_exchange.cluster.codec import (
     START_SHARD,
     ClientFrame,
     encode_batch,
     pack_commands,
 )
-from cluster.replica import Replica
-from exchange.service.replicated import ExchangeService
-from oms.commands import (
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms.commands import (
     CommandKind,
     EnterOrder,
     LoadReferenceData,
     SetTradingState,
 )
-from oms.state.reference_data import Account, Instrument, SessionDefinition
-from oms.version import RULES_VERSION
+from replicated_exchange.oms.state.reference_data import Account, Instrument, SessionDefinition
+from replicated_exchange.oms.version import RULES_VERSION
 
 REFERENCE_DATA = LoadReferenceData(
     CommandKind.LOAD_REFERENCE_DATA,

@@ -6,12 +6,12 @@ from pathlib import Path
 
 from snapshot_lab import Story
 
-from cluster.snapshots.node_storage import NodeFolders, NodeStorage
-from cluster.snapshots.store import SnapshotHeader, SnapshotStore
-from cluster.storage.disk import RealDisk
-from cluster.storage.journal import Journal
-from cluster.storage.marker import write_marker
-from exchange.service.replicated import ExchangeService
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage
+from replicated_exchange.cluster.snapshots.store import SnapshotHeader, SnapshotStore
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.cluster.storage.marker import write_marker
+from replicated_exchange.exchange.service.replicated import ExchangeService
 
 ENTRIES = 60
 COMMITTED = 50

@@ -9,13 +9,13 @@ from typing import Any
 
 from random_log import RandomLog
 
-from cluster.codec import pack
-from cluster.replica import Replica
-from cluster.snapshots.store import SnapshotHeader
-from cluster.storage.journal import Entry, FlushDone, FlushJob, Journal
-from exchange.service.replicated import ExchangeService
-from harness.simulation.disk import SimulatedDisk
-from harness.simulation.world import Life, World
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.snapshots.store import SnapshotHeader
+from replicated_exchange.cluster.storage.journal import Entry, FlushDone, FlushJob, Journal
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.simulation.disk import SimulatedDisk
+from replicated_exchange.harness.simulation.world import Life, World
 
 NODE = Path("node")
 SNAPSHOTS = NODE / "snapshots"

@@ -7,10 +7,10 @@ from typing import Any
 from snapshot_lab import NODE, SNAPSHOTS, MemoryDisk, Story, everything
 from support.replayed_snapshots import make_snapshot
 
-from cluster.snapshots.node_storage import NodeFolders, NodeStorage
-from cluster.snapshots.store import SnapshotStore
-from cluster.storage.journal import Journal
-from exchange.service.replicated import ExchangeService
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage
+from replicated_exchange.cluster.snapshots.store import SnapshotStore
+from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.exchange.service.replicated import ExchangeService
 
 FOLDERS = NodeFolders(NODE, {})
 SEGMENT_BYTES = 1024

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.access import (
+from replicated_exchange.cluster.access import (
     EVERYBODY,
     Denied,
     EventFilter,
@@ -17,8 +17,8 @@ from cluster.access import (
     grant_of,
     narrowed,
 )
-from exchange.service.replicated import ExchangeService
-from oms.events import EventKind
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms.events import EventKind
 
 OF_SERVICE = ExchangeService()
 ACCESS = OF_SERVICE.access

@@ -7,12 +7,18 @@ from collections.abc import Callable
 
 import pytest
 
-from cluster.codec import FrameKind, FrameReader, Query, decode_client_frame, frame
-from cluster.directory import NodeDirectory
-from cluster.membership import Member, Membership
-from cluster.settings import Address
-from cluster.tools import admin
-from cluster.tools.admin import Unreachable
+from replicated_exchange.cluster.codec import (
+    FrameKind,
+    FrameReader,
+    Query,
+    decode_client_frame,
+    frame,
+)
+from replicated_exchange.cluster.directory import NodeDirectory
+from replicated_exchange.cluster.membership import Member, Membership
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.tools.admin import Unreachable
 
 FACTS = {"node_id": 1, "ready": True, "term": 1, "applied_index": 1}
 ANSWERS = {"status": FACTS, "grants": [("operator", "operator", ())]}

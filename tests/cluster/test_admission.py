@@ -7,9 +7,9 @@ from functools import cache
 
 import pytest
 
-from cluster.server.admission.addresses import may_come_from, origin
-from cluster.server.admission.delays import FIRST_DELAY_S, MAX_REMEMBERED
-from cluster.server.admission.password_checks import (
+from replicated_exchange.cluster.server.admission.addresses import may_come_from, origin
+from replicated_exchange.cluster.server.admission.delays import FIRST_DELAY_S, MAX_REMEMBERED
+from replicated_exchange.cluster.server.admission.password_checks import (
     AT_ONCE,
     MAX_CHECKS,
     MAX_CHECKS_PER_NAME,
@@ -19,8 +19,12 @@ from cluster.server.admission.password_checks import (
     WRONG,
     PasswordChecks,
 )
-from cluster.server.admission.passwords import NOBODYS_HASH, PasswordHash, hash_password
-from protocols.fix import NS_PER_SECOND
+from replicated_exchange.cluster.server.admission.passwords import (
+    NOBODYS_HASH,
+    PasswordHash,
+    hash_password,
+)
+from replicated_exchange.protocols.fix import NS_PER_SECOND
 
 RFC_7914 = (
     "scrypt$16384$8$1$536f6469756d43686c6f72696465$"
@@ -159,7 +163,9 @@ class Gate:
 def gate(monkeypatch: pytest.MonkeyPatch) -> Gate:
     """Nobody's hash costs nothing here."""
     cheap = NOBODYS_HASH._replace(n=2)
-    monkeypatch.setattr("cluster.server.admission.password_checks.NOBODYS_HASH", cheap)
+    monkeypatch.setattr(
+        "replicated_exchange.cluster.server.admission.password_checks.NOBODYS_HASH", cheap
+    )
     return Gate()
 
 

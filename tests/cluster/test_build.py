@@ -7,8 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-import native
-from cluster.machine.build import run_module
+from replicated_exchange import native
+from replicated_exchange.cluster.machine.build import run_module
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -26,15 +26,18 @@ def version(line: list[str], **environment: str) -> str:
 
 
 def test_another_process_is_of_the_same_build_also_beside_the_source():
-    assert version(run_module("exchange")).endswith(", compiled") == native.IS_COMPILED
+    assert version(run_module("replicated_exchange")).endswith(", compiled") == native.IS_COMPILED
 
 
 def test_the_core_can_be_switched_off():
-    said = version(run_module("exchange"), EXCHANGE_PYTHON_ONLY="1")
+    said = version(run_module("replicated_exchange"), EXCHANGE_PYTHON_ONLY="1")
     assert said.endswith("The core is not compiled: EXCHANGE_PYTHON_ONLY is set")
 
 
 def test_without_the_core_the_program_says_how_to_get_it():
-    program = "import sys; sys.modules['native.core'] = None; from exchange.cli import main; main()"
+    program = (
+        "import sys; sys.modules['replicated_exchange.native.core'] = None; "
+        "from replicated_exchange.exchange.cli import main; main()"
+    )
     said = version([sys.executable, "-c", program], EXCHANGE_PYTHON_ONLY="")
     assert "it was installed without a C compiler; install gcc" in said

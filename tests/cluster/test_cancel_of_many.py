@@ -7,11 +7,11 @@ from contextlib import closing
 import pytest
 from local_cluster import Cluster, EmbeddedCluster, Load, until
 
-from cluster.client import ClusterClient, EventBatch
-from cluster.tools import admin
-from oms.accounts.limits import Scope, Status
-from oms.commands import CancelOrders, CommandKind, EnterOrder, SetStatus
-from oms.events import EventKind
+from replicated_exchange.cluster.client import ClusterClient, EventBatch
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import CancelOrders, CommandKind, EnterOrder, SetStatus
+from replicated_exchange.oms.events import EventKind
 
 pytestmark = pytest.mark.embedded
 ORDERS = 20_000

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cluster.consensus.election import GRANT_S, Elections, ElectionTimer
+from replicated_exchange.cluster.consensus.election import GRANT_S, Elections, ElectionTimer
 
 TERM = 7
 

@@ -2,8 +2,14 @@
 
 import pytest
 
-from cluster.client_port.claims import Claims
-from cluster.codec import Claim, CodecError, FrameKind, decode_client_frame, pack
+from replicated_exchange.cluster.client_port.claims import Claims
+from replicated_exchange.cluster.codec import (
+    Claim,
+    CodecError,
+    FrameKind,
+    decode_client_frame,
+    pack,
+)
 
 
 class Process:

@@ -8,11 +8,11 @@ import pytest
 from node_stand_ins import FakeHost, FakeTransport, store_with_a_hole
 from snapshot_lab import ManualRuntime, MemoryDisk
 
-from cluster.client import ClientRefused, ClusterClient, EventBatch, NodeLink
-from cluster.client_port.port import ClientPort
-from cluster.codec import FROM_OLDEST_EVENT
-from cluster.settings import Address
-from oms.commands import CommandKind
+from replicated_exchange.cluster.client import ClientRefused, ClusterClient, EventBatch, NodeLink
+from replicated_exchange.cluster.client_port.port import ClientPort
+from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.oms.commands import CommandKind
 
 
 def connected_client(from_event_seq: int) -> tuple[ClusterClient, list[EventBatch]]:

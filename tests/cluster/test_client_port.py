@@ -15,17 +15,22 @@ from node_stand_ins import FakeHost, batch
 from snapshot_lab import MemoryDisk
 from tls_lab import Certificates, free_address
 
-from cluster.access import Grant, Role
-from cluster.client_port import port as port_module
-from cluster.client_port.port import ClientPort
-from cluster.client_port.slots import CLIENTS_MAX, SAME_NAME_MAX, TOOLS_MAX, UNIDENTIFIED_MAX
-from cluster.client_port.turns import SLICE_S
-from cluster.codec import NOT_YET, TEMPORARY, FrameKind, Refusal, frame
-from cluster.runtime import LiveRuntime
-from cluster.server.tls import client_context, client_name
-from cluster.storage.event_store import EventStore
-from cluster.tools import admin
-from harness.deadlines import scaled
+from replicated_exchange.cluster.access import Grant, Role
+from replicated_exchange.cluster.client_port import port as port_module
+from replicated_exchange.cluster.client_port.port import ClientPort
+from replicated_exchange.cluster.client_port.slots import (
+    CLIENTS_MAX,
+    SAME_NAME_MAX,
+    TOOLS_MAX,
+    UNIDENTIFIED_MAX,
+)
+from replicated_exchange.cluster.client_port.turns import SLICE_S
+from replicated_exchange.cluster.codec import NOT_YET, TEMPORARY, FrameKind, Refusal, frame
+from replicated_exchange.cluster.runtime import LiveRuntime
+from replicated_exchange.cluster.server.tls import client_context, client_name
+from replicated_exchange.cluster.storage.event_store import EventStore
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.harness.deadlines import scaled
 
 MS = 0.001
 

@@ -6,9 +6,9 @@ import random
 
 import pytest
 
-from cluster.client import ClientQueue, ClusterClient, QueueFull
-from cluster.codec import Claim, FrameKind, unpack_commands
-from oms.commands import CloseSession, CommandKind
+from replicated_exchange.cluster.client import ClientQueue, ClusterClient, QueueFull
+from replicated_exchange.cluster.codec import Claim, FrameKind, unpack_commands
+from replicated_exchange.oms.commands import CloseSession, CommandKind
 
 
 def command(number):

@@ -13,14 +13,14 @@ import pytest
 from local_cluster import ALSO_IN_PROCESSES, Load, LocalCluster, until, verified_cluster
 from node_process import LONG_ENTRY_MARK, LONG_ENTRY_S, NODES
 
-from cluster.client import ClusterClient, ConnectionState
-from cluster.storage.disk import RealDisk
-from cluster.storage.journal import JournalError
-from cluster.storage.marker import read_marker
-from cluster.tools import admin
-from harness.deadlines import scaled
-from oms.commands import CommandKind, SetTradingState
-from oms.events import TradingState
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.journal import JournalError
+from replicated_exchange.cluster.storage.marker import read_marker
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.oms.commands import CommandKind, SetTradingState
+from replicated_exchange.oms.events import TradingState
 
 
 @pytest.fixture

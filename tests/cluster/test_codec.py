@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster import codec
-from cluster.codec import CodecError, FrameReader
-from cluster.submissions import reader_of
-from exchange.service.replicated import ExchangeService
-from oms import submissions
-from oms.commands import CommandKind, EnterOrder
-from oms.version import OLDEST_RULES_VERSION, RULES_VERSION
+from replicated_exchange.cluster import codec
+from replicated_exchange.cluster.codec import CodecError, FrameReader
+from replicated_exchange.cluster.submissions import reader_of
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms import submissions
+from replicated_exchange.oms.commands import CommandKind, EnterOrder
+from replicated_exchange.oms.version import OLDEST_RULES_VERSION, RULES_VERSION
 
 read_commands = reader_of(ExchangeService)
 ORDER = EnterOrder(CommandKind.ENTER_ORDER, "CLIENT1", 2, "", "1", "AAPL", 1, 2, 0, 100, 1_000_000)

@@ -6,13 +6,13 @@ from random import Random
 
 import pytest
 
-import native
-from cluster.client_port import event_frames as frames
-from cluster.codec import CodecError, pack, unpack
-from cluster.interface import AppliedBatch
-from cluster.submissions import reader_of
-from exchange.service.replicated import ExchangeService
-from native.events import PackedEvents
+from replicated_exchange import native
+from replicated_exchange.cluster.client_port import event_frames as frames
+from replicated_exchange.cluster.codec import CodecError, pack, unpack
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.submissions import reader_of
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.native.events import PackedEvents
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 

@@ -9,14 +9,14 @@ from local_cluster import until
 from node_process import NODES, node_settings
 from node_twins import compare
 
-import native
-from cluster.client import ClusterClient
-from cluster.node.node import Node, NodeFailed
-from exchange.service.replicated import ExchangeService
-from harness.simulation.mutants import fast_path_without, why_not
-from harness.simulation.run import fast_path_class, run_seed
-from oms.commands import CommandKind, EnterOrder, OpenSession
+from replicated_exchange import native
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.node.node import Node, NodeFailed
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.simulation.mutants import fast_path_without, why_not
+from replicated_exchange.harness.simulation.run import fast_path_class, run_seed
+from replicated_exchange.oms.commands import CommandKind, EnterOrder, OpenSession
 
 pytestmark = [
     pytest.mark.skipif(not native.IS_COMPILED, reason="needs the compiled core"),

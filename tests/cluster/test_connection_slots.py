@@ -3,7 +3,7 @@
 import random
 from collections import Counter
 
-from cluster.server.connection_slots import ConnectionSlots
+from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
 
 
 def test_a_host_with_too_many_connections_closes_its_oldest():

@@ -12,10 +12,10 @@ from unittest.mock import Mock
 import pytest
 from support.seeds import seeds
 
-from cluster.codec import Position
-from cluster.storage import database
-from cluster.storage.copying import copy_database
-from cluster.storage.database import (
+from replicated_exchange.cluster.codec import Position
+from replicated_exchange.cluster.storage import database
+from replicated_exchange.cluster.storage.copying import copy_database
+from replicated_exchange.cluster.storage.database import (
     DamagedDatabase,
     NewerFormat,
     Readers,
@@ -25,7 +25,7 @@ from cluster.storage.database import (
     open_database,
     open_to_read,
 )
-from cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.disk import RealDisk
 
 SCHEMA = ("CREATE TABLE numbers (number INTEGER PRIMARY KEY);",)
 

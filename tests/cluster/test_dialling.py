@@ -14,14 +14,14 @@ import uvloop
 from members import member
 from node_process import address
 
-from cluster import client, transport
-from cluster.client import ClusterClient, ConnectionState, NodeLink
-from cluster.codec import TEMPORARY, FrameKind, FrameReader, frame, unpack
-from cluster.tools import admin
-from cluster.transport import PeerNetwork
-from harness.deadlines import scaled
-from oms.commands import ClockTick, CommandKind
+from replicated_exchange.cluster import client, transport
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState, NodeLink
+from replicated_exchange.cluster.codec import TEMPORARY, FrameKind, FrameReader, frame, unpack
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.transport import PeerNetwork
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.oms.commands import ClockTick, CommandKind
 
 
 def given_up_when_made(monkeypatch: pytest.MonkeyPatch, protocol: type[Any]) -> Callable[[], bool]:

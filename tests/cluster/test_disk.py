@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from cluster.storage import disk
-from cluster.storage.disk import RealDisk
-from harness.deadlines import scaled
+from replicated_exchange.cluster.storage import disk
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.harness.deadlines import scaled
 
 
 def test_write_back_changes_nothing_that_can_be_read(tmp_path: Path) -> None:

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from snapshot_lab import HeldFlusher, ManualRuntime, MemoryDisk
 
-from cluster.consensus import disk_gate
-from cluster.consensus.disk_gate import DiskGate
-from cluster.storage.journal import Journal, JournalError
+from replicated_exchange.cluster.consensus import disk_gate
+from replicated_exchange.cluster.consensus.disk_gate import DiskGate
+from replicated_exchange.cluster.storage.journal import Journal, JournalError
 
 PEER, OTHER = 2, 3
 EPOCH = 7

@@ -2,7 +2,7 @@
 
 import random
 
-from cluster.consensus.election import GRANT_S, STAGGER_S, ElectionTimer
+from replicated_exchange.cluster.consensus.election import GRANT_S, STAGGER_S, ElectionTimer
 
 SUSPECT_S = 0.15
 

@@ -9,14 +9,19 @@ from unittest.mock import MagicMock, call
 
 import pytest
 
-from cluster.codec import STOP, ClientFrame, encode_batch, pack_commands
-from cluster.consensus.epochs import Epochs
-from cluster.identity import Identity, Introductions, PeerMismatch, PeerRemoved
-from cluster.membership import Member, Membership, change_command
-from cluster.settings import Address
-from cluster.storage.epoch_entries import FIRST_ENTRY, is_void, open_stop, proven_commit_index
-from cluster.storage.journal import Journal
-from harness.simulation.disk import SimulatedDisk
+from replicated_exchange.cluster.codec import STOP, ClientFrame, encode_batch, pack_commands
+from replicated_exchange.cluster.consensus.epochs import Epochs
+from replicated_exchange.cluster.identity import Identity, Introductions, PeerMismatch, PeerRemoved
+from replicated_exchange.cluster.membership import Member, Membership, change_command
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.storage.epoch_entries import (
+    FIRST_ENTRY,
+    is_void,
+    open_stop,
+    proven_commit_index,
+)
+from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.harness.simulation.disk import SimulatedDisk
 
 
 def batch_of(frame: ClientFrame) -> bytes:

@@ -14,18 +14,18 @@ from support.odd_nodes import ODD_ANSWERS, odd_node
 from support.seeds import seeds
 from tls_lab import Certificates
 
-import native
-from cluster import reader as reader_module
-from cluster.access import Grant, Role
-from cluster.client_port.readers import PIECE_EVENTS, PIECE_RECORDS
-from cluster.client_port.slots import SAME_READER_MAX
-from cluster.codec import FrameKind, Refusal
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.reader import Extent, Position
-from cluster.server.tls import client_context
-from cluster.storage.event_store import EventStoreError
-from oms.events import EventKind
-from oms.events.table import Category, kinds_of
+from replicated_exchange import native
+from replicated_exchange.cluster import reader as reader_module
+from replicated_exchange.cluster.access import Grant, Role
+from replicated_exchange.cluster.client_port.readers import PIECE_EVENTS, PIECE_RECORDS
+from replicated_exchange.cluster.client_port.slots import SAME_READER_MAX
+from replicated_exchange.cluster.codec import FrameKind, Refusal
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.reader import Extent, Position
+from replicated_exchange.cluster.server.tls import client_context
+from replicated_exchange.cluster.storage.event_store import EventStoreError
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import Category, kinds_of
 
 ACCEPTED = (int(EventKind.ORDER_ACCEPTED), "A", "order")
 EXECUTED = (int(EventKind.ORDER_EXECUTED), "B", b"bytes", (1, (2,)))

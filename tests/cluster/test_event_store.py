@@ -13,14 +13,14 @@ from crc32c import crc32c
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster.interface import AppliedBatch
-from cluster.storage import day_files
-from cluster.storage.day_files import BLOCK_BYTES, UnsyncedDayFiles, sync_files
-from cluster.storage.disk import NoSpace, RealDisk, RealDiskFile
-from cluster.storage.event_store import EVENT_FILES, EventStore, EventStoreError
-from cluster.storage.segment import JournalError
-from harness.simulation.disk import SimulatedDisk
-from oms.events import BookAdded, EventKind, OrderStatusReported
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.storage import day_files
+from replicated_exchange.cluster.storage.day_files import BLOCK_BYTES, UnsyncedDayFiles, sync_files
+from replicated_exchange.cluster.storage.disk import NoSpace, RealDisk, RealDiskFile
+from replicated_exchange.cluster.storage.event_store import EVENT_FILES, EventStore, EventStoreError
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.harness.simulation.disk import SimulatedDisk
+from replicated_exchange.oms.events import BookAdded, EventKind, OrderStatusReported
 
 pytestmark = pytest.mark.usefixtures("abandoned_stores")
 

@@ -14,17 +14,17 @@ import pytest
 import uvloop
 from node_process import node_settings
 
-from cluster.node.node import Node
-from cluster.resolver import Resolver
-from cluster.server.failures import (
+from replicated_exchange.cluster.node.node import Node
+from replicated_exchange.cluster.resolver import Resolver
+from replicated_exchange.cluster.server.failures import (
     handle_failures,
     report_failure,
     reports_disk_errors,
     stops_process,
 )
-from cluster.settings import Address
-from exchange.service.replicated import ExchangeService
-from harness.deadlines import scaled
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.deadlines import scaled
 
 
 @pytest.mark.parametrize(

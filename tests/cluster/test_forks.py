@@ -18,11 +18,11 @@ import pytest
 import uvloop
 from local_cluster import until
 
-from cluster.machine import forks
-from cluster.machine.forks import ChildFailed
-from cluster.runtime import LiveRuntime
-from harness.deadlines import scaled
+from replicated_exchange.cluster.machine import forks
+from replicated_exchange.cluster.machine.forks import ChildFailed
+from replicated_exchange.cluster.runtime import LiveRuntime
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.harness.deadlines import scaled
 
 pytestmark = pytest.mark.filterwarnings("error")
 
@@ -187,7 +187,7 @@ def test_a_fork_that_the_kernel_refuses_is_a_failure_like_any_other(call, code, 
 
 NODE = """
 import os, signal, sys, time
-from cluster.machine.forks import Forks
+from replicated_exchange.cluster.machine.forks import Forks
 def work():
     open(sys.argv[1] + ".new", "w").write(str(os.getpid()))
     os.rename(sys.argv[1] + ".new", sys.argv[1])

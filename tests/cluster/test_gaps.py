@@ -3,10 +3,16 @@
 import pytest
 from replica_lab import Log, frame, order
 
-from cluster.codec import RENUMBER, START_SHARD, ClientFrame, opening_frame, pack_commands
-from cluster.gaps import ORIGIN_NS, SHARD_NUMBERS, Gap, Gaps
-from cluster.interface import AppliedBatch
-from cluster.new_history import (
+from replicated_exchange.cluster.codec import (
+    RENUMBER,
+    START_SHARD,
+    ClientFrame,
+    opening_frame,
+    pack_commands,
+)
+from replicated_exchange.cluster.gaps import ORIGIN_NS, SHARD_NUMBERS, Gap, Gaps
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.new_history import (
     SECOND,
     Loss,
     term_after_rescue,
@@ -14,14 +20,14 @@ from cluster.new_history import (
     term_of_restored_entry,
     unrecorded_loss,
 )
-from cluster.replica import Replica
-from cluster.storage.event_store import EventStore
-from cluster.storage.journal import Journal
-from exchange.service.replicated import ExchangeService
-from marketdata.feed import ItchFeed
-from marketdata.message_store import MessageStore, scan
-from oms.events import EventKind
-from oms.events.table import decode
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.storage.event_store import EventStore
+from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.message_store import MessageStore, scan
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import decode
 
 S_NS = 10**9
 YEAR_NS = 365 * 86_400 * S_NS

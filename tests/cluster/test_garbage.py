@@ -4,8 +4,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.machine import garbage
-from cluster.machine.garbage import EVENTS_PER_COLLECTION, IncrementalGc, no_collection
+from replicated_exchange.cluster.machine import garbage
+from replicated_exchange.cluster.machine.garbage import (
+    EVENTS_PER_COLLECTION,
+    IncrementalGc,
+    no_collection,
+)
 
 
 @pytest.fixture

@@ -2,9 +2,9 @@
 
 import pytest
 
-from cluster.consensus import guard
-from cluster.consensus.guard import SafetyViolation, VoteCount
-from cluster.snapshots.node_storage import log_fits_snapshot
+from replicated_exchange.cluster.consensus import guard
+from replicated_exchange.cluster.consensus.guard import SafetyViolation, VoteCount
+from replicated_exchange.cluster.snapshots.node_storage import log_fits_snapshot
 
 
 class FakeLog:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.guarded_clock import GuardedClock
+from replicated_exchange.cluster.guarded_clock import GuardedClock
 from replicated_exchange.embedded.clock import VirtualClock
 
 SECOND = 10**9

@@ -15,15 +15,15 @@ import uvloop
 from local_cluster import LocalCluster, until
 from node_process import node_settings
 
-from cluster.consensus.member import Consensus
-from cluster.machine.timings import Pauses
-from cluster.node.http import NodeHttp
-from cluster.node.node import Node
-from cluster.settings import Address
-from cluster.status import Condition, Progress, not_ready
-from exchange.service.replicated import ExchangeService
-from harness.deadlines import scaled
+from replicated_exchange.cluster.consensus.member import Consensus
+from replicated_exchange.cluster.machine.timings import Pauses
+from replicated_exchange.cluster.node.http import NodeHttp
+from replicated_exchange.cluster.node.node import Node
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.status import Condition, Progress, not_ready
 from replicated_exchange.embedded.ports import free_base_port, free_port
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.deadlines import scaled
 
 pytestmark = pytest.mark.slow
 
@@ -259,7 +259,7 @@ def test_a_node_that_replays_its_journal_answers(
 
 def test_the_process_ends_even_if_it_has_no_descriptor_left():
     program = (
-        "import resource; from cluster.node.pages import _end; "
+        "import resource; from replicated_exchange.cluster.node.pages import _end; "
         "resource.setrlimit(resource.RLIMIT_NOFILE, (3, 3)); _end()"
     )
     assert (

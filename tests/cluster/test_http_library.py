@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from exchange.certificates import make_authority, save
+from replicated_exchange.exchange.certificates import make_authority, save
 
 pytestmark = pytest.mark.slow
 
@@ -34,7 +34,9 @@ def test_no_process_reads_the_authorities_of_the_machine_when_it_starts(tmp_path
     save(make_authority(), tmp_path, "machine")
     file = tmp_path / "machine.pem"
     assert authorities_held_after("import aiohttp", file)[0] != "0", "aiohttp has stopped doing it"
-    of_a_process = "import exchange.cli, cluster.server.http_library"
+    of_a_process = (
+        "import replicated_exchange.exchange.cli, replicated_exchange.cluster.server.http_library"
+    )
     assert authorities_held_after(of_a_process, file) == ["0", str(file)]
 
 

@@ -7,10 +7,10 @@ from contextlib import asynccontextmanager
 import pytest
 import uvloop
 
-from cluster.server.http_library import web
-from cluster.server.http_server import HttpServer
-from cluster.settings import Address
-from harness.deadlines import scaled, strict
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.deadlines import scaled, strict
 
 REQUEST = "GET /page HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n"
 
@@ -93,7 +93,7 @@ def test_a_connection_that_asks_for_nothing_is_closed(monkeypatch: pytest.Monkey
             assert await asyncio.wait_for(reader.read(), strict(10)) == b""
             writer.close()
 
-    monkeypatch.setattr("cluster.server.http_server.HTTP_IDLE_S", 0.05)
+    monkeypatch.setattr("replicated_exchange.cluster.server.http_server.HTTP_IDLE_S", 0.05)
     uvloop.run(run())
 
 

@@ -5,7 +5,7 @@ import re
 import pytest
 from members import ShortLog, introduction, member
 
-from cluster.identity import (
+from replicated_exchange.cluster.identity import (
     Identity,
     Introduction,
     PeerMismatch,
@@ -13,7 +13,7 @@ from cluster.identity import (
     new_cluster_id,
     read_introduction,
 )
-from oms.version import RULES_VERSION
+from replicated_exchange.oms.version import RULES_VERSION
 
 COMMON = [(b"begin", 0), (b"open", 1)]
 

@@ -7,8 +7,8 @@ from collections import Counter
 import pytest
 from local_cluster import NODES, EmbeddedCluster, Load
 
-from cluster.consensus.member import Consensus
-from cluster.machine import system
+from replicated_exchange.cluster.consensus.member import Consensus
+from replicated_exchange.cluster.machine import system
 
 pytestmark = pytest.mark.embedded
 

@@ -7,14 +7,14 @@ from contextlib import asynccontextmanager
 import pytest
 from support.embedded import new_embedded_exchange, started
 
-from cluster.client import ClusterClient, ConnectionState
-from cluster.codec import COMMANDS_PER_FRAME, Packed, Refusal
-from cluster.errors import InvalidCommand
-from exchange.config.settings import node_addresses
-from exchange.service.replicated import ExchangeService
-from oms.commands import CommandKind
-from oms.events import EventKind
-from oms.version import RULES_VERSION, SHARED_RULES_VERSION
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState
+from replicated_exchange.cluster.codec import COMMANDS_PER_FRAME, Packed, Refusal
+from replicated_exchange.cluster.errors import InvalidCommand
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.version import RULES_VERSION, SHARED_RULES_VERSION
 
 NODES = "node-1", "node-2", "node-3"
 

@@ -14,10 +14,16 @@ from random import Random
 import pytest
 from crc32c import crc32c
 
-from cluster.storage.disk import RealDisk
-from cluster.storage.journal import Journal, JournalError
-from cluster.storage.segment import AHEAD_BYTES, EMPTY, SegmentHeader, encode_header, scan_segment
-from harness.simulation.disk import PowerLoss, SimulatedDisk
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.journal import Journal, JournalError
+from replicated_exchange.cluster.storage.segment import (
+    AHEAD_BYTES,
+    EMPTY,
+    SegmentHeader,
+    encode_header,
+    scan_segment,
+)
+from replicated_exchange.harness.simulation.disk import PowerLoss, SimulatedDisk
 
 WAL = Path("wal")
 
@@ -308,7 +314,7 @@ def test_two_journals_never_share_a_directory(tmp_path: Path) -> None:
     program = f"""
 import sys
 from pathlib import Path
-from cluster.storage.journal import Journal, JournalError
+from replicated_exchange.cluster.storage.journal import Journal, JournalError
 try:
     Journal(Path({str(tmp_path)!r}))
 except JournalError as error:

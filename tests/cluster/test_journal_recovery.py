@@ -14,9 +14,9 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
-from cluster.storage.journal import Entry, Journal, JournalError
-from cluster.storage.segment import MARK_BYTES
-from harness.simulation.disk import PowerLoss, SimulatedDisk
+from replicated_exchange.cluster.storage.journal import Entry, Journal, JournalError
+from replicated_exchange.cluster.storage.segment import MARK_BYTES
+from replicated_exchange.harness.simulation.disk import PowerLoss, SimulatedDisk
 
 WAL = Path("wal")
 SEGMENT_BYTES = 512

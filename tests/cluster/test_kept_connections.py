@@ -11,13 +11,24 @@ import uvloop
 from port_lab import port_lab
 from tls_lab import Certificates
 
-from cluster import kept_connections
-from cluster.codec import TEMPORARY, FrameKind, FrameReader, decode_client_frame, frame
-from cluster.errors import NoQuorum, Unreachable
-from cluster.kept_connections import AGE_S_MAX, IDLE_MAX, IDLE_S, QueryConnection
-from cluster.server.tls import client_context
-from cluster.settings import Address
-from cluster.tools import admin
+from replicated_exchange.cluster import kept_connections
+from replicated_exchange.cluster.codec import (
+    TEMPORARY,
+    FrameKind,
+    FrameReader,
+    decode_client_frame,
+    frame,
+)
+from replicated_exchange.cluster.errors import NoQuorum, Unreachable
+from replicated_exchange.cluster.kept_connections import (
+    AGE_S_MAX,
+    IDLE_MAX,
+    IDLE_S,
+    QueryConnection,
+)
+from replicated_exchange.cluster.server.tls import client_context
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.tools import admin
 
 
 @pytest.fixture

@@ -10,13 +10,13 @@ from types import SimpleNamespace
 import pytest
 from port_lab import port_lab
 
-from cluster.gaps import Gaps
-from cluster.interface import AppliedBatch
-from exchange.records import posttrade_status
-from harness.local import wait_for
-from oms.events import EventKind
-from posttrade.consumer import Consumer
-from posttrade.follower import ConsumerRunner
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.exchange.records import posttrade_status
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.posttrade.consumer import Consumer
+from replicated_exchange.posttrade.follower import ConsumerRunner
 
 EVENT = (int(EventKind.ORDER_ACCEPTED), "A", "order")
 RESUMED = 62_704_412_345_001

@@ -5,10 +5,10 @@ import asyncio
 import pytest
 from port_lab import port_lab
 
-from cluster.client_port.long_answers import SLICE_S, WAITING_MAX, LongAnswers
-from cluster.codec import pack, unpack
-from cluster.tools import admin
-from harness.deadlines import scaled
+from replicated_exchange.cluster.client_port.long_answers import SLICE_S, WAITING_MAX, LongAnswers
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.harness.deadlines import scaled
 
 
 class Loop:

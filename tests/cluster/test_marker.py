@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 from crc32c import crc32c
 
-from cluster.identity import Identity
-from cluster.storage.disk import RealDisk
-from cluster.storage.marker import (
+from replicated_exchange.cluster.identity import Identity
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.marker import (
     FILE_NAME,
     counts_as_voter,
     find_marker,
@@ -16,7 +16,7 @@ from cluster.storage.marker import (
     remove_marker,
     write_marker,
 )
-from cluster.storage.segment import JournalError
+from replicated_exchange.cluster.storage.segment import JournalError
 
 DISK = RealDisk()
 PROD = Identity("prod", (1, 2, 3))

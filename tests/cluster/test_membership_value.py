@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.codec import ClientFrame, encode_batch, pack, pack_commands, unpack
-from cluster.member_view import MemberView, configured_membership
-from cluster.membership import Member, Membership, change_command, membership_of
-from cluster.replica import Replica
-from cluster.settings import Address
-from exchange.service.replicated import ExchangeService
-from harness.simulation.options import Options, with_members
+from replicated_exchange.cluster.codec import ClientFrame, encode_batch, pack, pack_commands, unpack
+from replicated_exchange.cluster.member_view import MemberView, configured_membership
+from replicated_exchange.cluster.membership import Member, Membership, change_command, membership_of
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.simulation.options import Options, with_members
 
 SETTINGS = with_members(replace(Options().nodes, node_id=1), (1, 2, 3))
 FIRST = configured_membership(SETTINGS)

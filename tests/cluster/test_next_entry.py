@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from snapshot_lab import MemoryDisk
 
-from cluster.consensus.raft import RaftCore
-from cluster.storage.journal import Journal
+from replicated_exchange.cluster.consensus.raft import RaftCore
+from replicated_exchange.cluster.storage.journal import Journal
 
 
 class Member:

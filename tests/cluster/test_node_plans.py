@@ -5,12 +5,18 @@ from pathlib import Path
 
 import pytest
 
-from cluster.codec import CodecError
-from cluster.directory import FILE_NAME, Learned, NodeDirectory, keep_learned, read_learned
-from cluster.membership import Member, Membership
-from cluster.node_plans import added_member, added_row, planned, without_leavers
-from harness.simulation.options import Options
-from harness.simulation.run import Run, as_it_was
+from replicated_exchange.cluster.codec import CodecError
+from replicated_exchange.cluster.directory import (
+    FILE_NAME,
+    Learned,
+    NodeDirectory,
+    keep_learned,
+    read_learned,
+)
+from replicated_exchange.cluster.membership import Member, Membership
+from replicated_exchange.cluster.node_plans import added_member, added_row, planned, without_leavers
+from replicated_exchange.harness.simulation.options import Options
+from replicated_exchange.harness.simulation.run import Run, as_it_was
 
 
 def node(node_id: int, host: str = "") -> Member:

@@ -10,9 +10,9 @@ from local_cluster import until
 from port_lab import port_lab
 from support.odd_nodes import ODD_ANSWERS, odd_node
 
-from cluster.client import ClientRefused, ClusterClient, ConnectionState
-from cluster.codec import NOT_KEPT, NOT_YET, Refusal, refusal_of
-from cluster.storage.event_store import EventStoreError
+from replicated_exchange.cluster.client import ClientRefused, ClusterClient, ConnectionState
+from replicated_exchange.cluster.codec import NOT_KEPT, NOT_YET, Refusal, refusal_of
+from replicated_exchange.cluster.storage.event_store import EventStoreError
 
 EVENT = (1, "A", "order")
 

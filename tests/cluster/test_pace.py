@@ -2,10 +2,10 @@
 
 from snapshot_lab import ManualRuntime
 
-from cluster.leader.pace import Pace
-from exchange.service.replicated import ExchangeService
-from oms.commands import CommandKind as Kind
-from oms.state.work import JobKind
+from replicated_exchange.cluster.leader.pace import Pace
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.state.work import JobKind
 
 TICK, CONTINUE = (Kind.CLOCK_TICK,), (Kind.CONTINUE_WORK,)
 SMALL_TICK, SMALL_PIECE = (Kind.WORK_BRIEFLY, True, 400), (Kind.WORK_BRIEFLY, False, 400)

@@ -7,11 +7,11 @@ import pytest
 import uvloop
 from node_process import node_settings
 
-from cluster.client_port.slots import UNIDENTIFIED_MAX
-from cluster.node.node import Node
-from cluster.tools import admin
-from exchange.service.replicated import ExchangeService
+from replicated_exchange.cluster.client_port.slots import UNIDENTIFIED_MAX
+from replicated_exchange.cluster.node.node import Node
+from replicated_exchange.cluster.tools import admin
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.service.replicated import ExchangeService
 
 SILENT = 400
 OTHER_HOST = "127.0.0.2"
@@ -34,7 +34,7 @@ async def is_open(reader: asyncio.StreamReader) -> bool:
 def test_one_address_with_many_silent_connections_pushes_out_its_own(
     port: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr("cluster.transport._HELLO_TIMEOUT_S", 60.0)
+    monkeypatch.setattr("replicated_exchange.cluster.transport._HELLO_TIMEOUT_S", 60.0)
 
     async def run() -> None:
         node = Node(node_settings(1, free_base_port(), tmp_path), ExchangeService, {})

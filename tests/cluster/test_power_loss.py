@@ -27,7 +27,7 @@ from power_loss_lab import (
 )
 from support.seeds import seeds
 
-from cluster.storage.journal import Journal, JournalError
+from replicated_exchange.cluster.storage.journal import Journal, JournalError
 
 SEGMENT_BYTES = 2048
 

@@ -21,17 +21,17 @@ from power_loss_lab import (
     let_journals_take_notes,
 )
 
-from cluster import core as core_module
-from cluster.codec import ClientFrame, batch_payload, pack_commands
-from cluster.core import NodeCore
-from cluster.interface import AppliedBatch
-from cluster.runtime import LiveRuntime
-from cluster.snapshots.node_storage import NodeFolders, NodeStorage
-from cluster.storage.marker import read_marker
-from exchange.service.replicated import ExchangeService
-from harness.deadlines import scaled
-from oms.commands import CommandKind, EnterOrder
+from replicated_exchange.cluster import core as core_module
+from replicated_exchange.cluster.codec import ClientFrame, batch_payload, pack_commands
+from replicated_exchange.cluster.core import NodeCore
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.runtime import LiveRuntime
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage
+from replicated_exchange.cluster.storage.marker import read_marker
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.oms.commands import CommandKind, EnterOrder
 
 pytestmark = pytest.mark.slow
 

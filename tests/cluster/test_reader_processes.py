@@ -8,10 +8,10 @@ import signal
 import pytest
 from local_cluster import EmbeddedCluster, Load, until
 
-from cluster.client import ClusterClient
-from cluster.reader import EventReader
-from cluster.tools import admin
-from harness.deadlines import scaled
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.harness.deadlines import scaled
 
 pytestmark = pytest.mark.embedded
 

@@ -6,7 +6,12 @@ import asyncio
 
 import pytest
 
-from cluster.server.reader_share import MAX_WAITING, SHARE, ReaderShare, TooManyReaders
+from replicated_exchange.cluster.server.reader_share import (
+    MAX_WAITING,
+    SHARE,
+    ReaderShare,
+    TooManyReaders,
+)
 
 
 class Clock:
@@ -22,7 +27,7 @@ class Clock:
             self.now_s += pause_s
             await really_sleep(0)
 
-        monkeypatch.setattr("cluster.server.reader_share.asyncio.sleep", sleep)
+        monkeypatch.setattr("replicated_exchange.cluster.server.reader_share.asyncio.sleep", sleep)
 
     def __call__(self) -> float:
         return self.now_s

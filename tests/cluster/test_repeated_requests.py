@@ -9,12 +9,12 @@ import pytest
 import uvloop
 from support.seeds import seeds
 
-from cluster.server import repeated_requests
-from cluster.server.http_library import web
-from cluster.server.http_server import HttpServer
-from cluster.server.repeated_requests import HEADS_MAX, REPEAT, Reply
-from cluster.settings import Address
-from harness.deadlines import scaled, strict
+from replicated_exchange.cluster.server import repeated_requests
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.cluster.server.repeated_requests import HEADS_MAX, REPEAT, Reply
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.deadlines import scaled, strict
 
 
 class Echo:

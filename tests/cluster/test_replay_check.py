@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 from keeper_lab import FOLDERS, LENGTH, STORY, Lab
 
-from cluster.machine.forks import ChildFailed
-from cluster.snapshots.node_storage import NodeFolders
-from cluster.snapshots.replay_check import ReplayCheck, ReplicaDiverged
-from cluster.snapshots.replay_process import ReplayProcess, replay
-from cluster.storage.journal import Journal
-from exchange.service.replicated import ExchangeService
-from harness.deadlines import scaled
+from replicated_exchange.cluster.machine.forks import ChildFailed
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders
+from replicated_exchange.cluster.snapshots.replay_check import ReplayCheck, ReplicaDiverged
+from replicated_exchange.cluster.snapshots.replay_process import ReplayProcess, replay
+from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.deadlines import scaled
 
 
 class CheckedLab(Lab):
@@ -164,7 +164,7 @@ def test_a_process_whose_node_is_gone_ends(folders, tmp_path):
     (tmp_path / "waits.py").write_text("import time\ntime.sleep(600)\n")
     arguments = ["15", "waits:Service", str(folders.wal), str(folders.snapshots)]
     with subprocess.Popen(
-        [sys.executable, "-m", "cluster.snapshots.replay_process", *arguments],
+        [sys.executable, "-m", "replicated_exchange.cluster.snapshots.replay_process", *arguments],
         stdin=subprocess.PIPE,
         env={"PYTHONPATH": f"{Path(__file__).parents[2]}:{tmp_path}"},
     ) as process:

@@ -2,19 +2,19 @@
 
 from replica_lab import Log, frame, order
 
-import native
-from cluster.codec import (
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import (
     MARK_STATE,
     TOOL_PREFIX,
     ClientFrame,
     decode_batch,
     opening_frame,
 )
-from cluster.leader.sequencer import Sequencer
-from cluster.replica import CLIENTS_MAX, Replica
-from exchange.service.replicated import ExchangeService
-from oms.events import EventKind
-from oms.version import RULES_VERSION
+from replicated_exchange.cluster.leader.sequencer import Sequencer
+from replicated_exchange.cluster.replica import CLIENTS_MAX, Replica
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.version import RULES_VERSION
 
 
 def accepted(batch) -> list[str]:

@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from random_log import OPENING, REFERENCE_DATA, SYMBOLS, RandomLog
 
-from cluster import replica as replica_module
-from cluster.codec import (
+from replicated_exchange.cluster import replica as replica_module
+from replicated_exchange.cluster.codec import (
     GRANT,
     IDENTIFY,
     OPERATE,
@@ -18,14 +18,14 @@ from cluster.codec import (
     pack_commands,
     unpack,
 )
-from cluster.identity import Identity
-from cluster.replica import Replica
-from exchange.service.replicated import ExchangeService
-from oms.events import EventKind, OperatorActed
-from oms.state import sessions
-from oms.state.snapshots import snapshot
-from oms.state.snapshots.invariants import check_invariants
-from oms.version import RULES_VERSION
+from replicated_exchange.cluster.identity import Identity
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms.events import EventKind, OperatorActed
+from replicated_exchange.oms.state import sessions
+from replicated_exchange.oms.state.snapshots import snapshot
+from replicated_exchange.oms.state.snapshots.invariants import check_invariants
+from replicated_exchange.oms.version import RULES_VERSION
 
 
 @pytest.fixture(autouse=True)

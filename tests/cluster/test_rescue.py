@@ -10,17 +10,23 @@ import pytest
 from click.testing import CliRunner
 from rescue_lab import COMMITTED, DISK, ENTRIES, STORY, TERM, node_folder
 
-from cluster.new_history import TERM_STEP
-from cluster.snapshots.install import MARKER
-from cluster.snapshots.node_storage import NodeFolders, NodeStorage
-from cluster.storage.journal import Journal
-from cluster.storage.marker import FILE_NAME, counts_as_voter, read_marker
-from cluster.tools.rescue import RescueError, check_target, inspect, make_member, stopped
-from cluster.tools.verify import verify
-from exchange.cli import cli
-from exchange.commands.options import ExitWith
-from exchange.service.replicated import ExchangeService
-from gateway.fix.session_layer.store import ProgressFile, SessionStore
+from replicated_exchange.cluster.new_history import TERM_STEP
+from replicated_exchange.cluster.snapshots.install import MARKER
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage
+from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.cluster.storage.marker import FILE_NAME, counts_as_voter, read_marker
+from replicated_exchange.cluster.tools.rescue import (
+    RescueError,
+    check_target,
+    inspect,
+    make_member,
+    stopped,
+)
+from replicated_exchange.cluster.tools.verify import verify
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.gateway.fix.session_layer.store import ProgressFile, SessionStore
 
 
 @pytest.fixture
@@ -152,7 +158,7 @@ def test_what_was_left_by_a_failure_does_not_look_like_a_node(
     def fail(*_: object) -> None:
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr("cluster.storage.marker.write_marker", fail)
+    monkeypatch.setattr("replicated_exchange.cluster.storage.marker.write_marker", fail)
     with pytest.raises(RescueError, match=r"node-2 was not made: .*No space left"):
         rescue(survivor, 2, survivor.with_name("node-2"))
     assert [path.name for path in survivor.parent.iterdir()] == ["node-1"]

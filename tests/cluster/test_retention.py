@@ -4,21 +4,28 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.codec import OPERATE, ClientFrame, encode_batch, pack, pack_commands, unpack
-from cluster.replica import Replica
-from cluster.retention.command_store import CommandStore
-from cluster.retention.keeper import fills_disk, superfluous
-from cluster.retention.source import entry_without_secrets
-from cluster.storage.day_files import DayFiles
-from cluster.storage.disk import RealDisk
-from cluster.storage.event_store import EVENT_FILES
-from exchange.service.replicated import ExchangeService
-from oms import commands as c
-from oms import credentials
-from oms.commands import CommandKind as Kind
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.state.approvals import Proposal
-from oms.state.operator_tasks import Needs, Task
+from replicated_exchange.cluster.codec import (
+    OPERATE,
+    ClientFrame,
+    encode_batch,
+    pack,
+    pack_commands,
+    unpack,
+)
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.retention.command_store import CommandStore
+from replicated_exchange.cluster.retention.keeper import fills_disk, superfluous
+from replicated_exchange.cluster.retention.source import entry_without_secrets
+from replicated_exchange.cluster.storage.day_files import DayFiles
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.event_store import EVENT_FILES
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms import commands as c
+from replicated_exchange.oms import credentials
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.state.approvals import Proposal
+from replicated_exchange.oms.state.operator_tasks import Needs, Task
 
 HOUR_NS = 3600 * 10**9
 

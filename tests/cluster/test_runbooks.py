@@ -29,24 +29,24 @@ from node_process import NODES
 from rescue_lab import node_folder
 from support.embedded import EmbeddedExchange, new_embedded_exchange, started, verb
 
-from cluster.client import ClusterClient, EventBatch
-from cluster.machine import system
-from cluster.server.tls import dial_options
-from cluster.snapshots.node_storage import NodeFolders, NodeStorage
-from cluster.storage.disk import RealDisk
-from cluster.storage.marker import FILE_NAME as VOTER
-from cluster.storage.segment import JournalError
-from exchange.certificates import Issued, issue, save
-from exchange.config.file import Config
-from exchange.config.settings import client_tls, node_addresses
-from exchange.service.replicated import ExchangeService
-from gateway.fix.session_layer.store import ProgressFile
-from harness.deadlines import scaled
-from harness.report import check_running, settle
-from harness.trading.ledger import Ledger
-from harness.trading.reconcile import check_sessions
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.client import ClusterClient, EventBatch
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.tls import dial_options
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.marker import FILE_NAME as VOTER
+from replicated_exchange.cluster.storage.segment import JournalError
 from replicated_exchange.embedded.commands import Outcome
+from replicated_exchange.exchange.certificates import Issued, issue, save
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.gateway.fix.session_layer.store import ProgressFile
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.report import check_running, settle
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.harness.trading.reconcile import check_sessions
 
 RUNBOOKS = " ".join((ROOT / "docs/operate/runbooks.md").read_text().split())
 AFTER_BYTES = 128 << 10

@@ -5,10 +5,16 @@ from random import Random
 
 import pytest
 
-from cluster.codec import ClientFrame, decode_batch, opening_frame, pack_commands, unpack_commands
-from cluster.leader.sequencer import ENTRY_NS, UNKNOWN_COMMAND_NS, Sequencer
-from exchange.service.replicated import ExchangeService
-from oms.version import RULES_VERSION
+from replicated_exchange.cluster.codec import (
+    ClientFrame,
+    decode_batch,
+    opening_frame,
+    pack_commands,
+    unpack_commands,
+)
+from replicated_exchange.cluster.leader.sequencer import ENTRY_NS, UNKNOWN_COMMAND_NS, Sequencer
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms.version import RULES_VERSION
 
 PLAIN, SLOW, QUERY, CONTINUE = 1, 2, 16, 24
 COST_NS = {PLAIN: 2_000, SLOW: 40_000, QUERY: 6_000_000, CONTINUE: 7_000_000}

@@ -11,13 +11,13 @@ from local_cluster import until
 from node_process import NODES, node_settings
 from register_service import PUT, Register
 
-from cluster.client import ClusterClient, EventBatch
-from cluster.codec import CodecError, pack_commands
-from cluster.node.node import Node
-from cluster.settings import NodeSettings
-from cluster.submissions import reader_of
-from cluster.tools import admin
-from cluster.tools.verify import verify
+from replicated_exchange.cluster.client import ClusterClient, EventBatch
+from replicated_exchange.cluster.codec import CodecError, pack_commands
+from replicated_exchange.cluster.node.node import Node
+from replicated_exchange.cluster.settings import NodeSettings
+from replicated_exchange.cluster.submissions import reader_of
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.tools.verify import verify
 from replicated_exchange.embedded.ports import free_base_port
 
 

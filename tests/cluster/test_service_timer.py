@@ -5,8 +5,8 @@ from __future__ import annotations
 from random import Random
 from types import SimpleNamespace
 
-from cluster.codec import unpack
-from cluster.leader.service_timer import CLIENTS_AWAITED_S, ServiceTimer
+from replicated_exchange.cluster.codec import unpack
+from replicated_exchange.cluster.leader.service_timer import CLIENTS_AWAITED_S, ServiceTimer
 
 
 class Leader:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from tls_lab import Certificates
 
-from cluster.server.tls import TlsError, shared_client_context
+from replicated_exchange.cluster.server.tls import TlsError, shared_client_context
 
 
 def test_a_context_is_shared_until_its_files_change(tmp_path):

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from cluster.server.small_files import PRIVATE, write_file
-from gateway.http.tokens import read_or_make_key
+from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
+from replicated_exchange.gateway.http.tokens import read_or_make_key
 
 
 @pytest.mark.parametrize("is_new", [False, True])

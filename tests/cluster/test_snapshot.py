@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from snapshot_lab import SNAPSHOTS, MemoryDisk, header_of
 
-from cluster.snapshots.store import (
+from replicated_exchange.cluster.snapshots.store import (
     KEPT,
     SnapshotError,
     SnapshotHeader,
@@ -20,8 +20,8 @@ from cluster.snapshots.store import (
     snapshot_index,
     snapshot_name,
 )
-from cluster.storage.disk import RealDisk
-from harness.simulation.disk import PowerLoss
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.harness.simulation.disk import PowerLoss
 
 FILE = Path("node/snapshots/00000000000000000007.snapshot")
 TINY = SnapshotHeader(

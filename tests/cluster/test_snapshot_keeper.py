@@ -8,12 +8,12 @@ import pytest
 from keeper_lab import AFTER_BYTES, FOLDERS, LENGTH, STORY, Lab
 from snapshot_lab import MemoryDisk, everything
 
-from cluster.machine.forks import ChildFailed
-from cluster.snapshots import keeper as keeper_module
-from cluster.snapshots.store import SnapshotStore, restore
-from cluster.storage import journal as journal_module
-from cluster.storage.day_files import UnsyncedDayFiles
-from exchange.service.replicated import ExchangeService
+from replicated_exchange.cluster.machine.forks import ChildFailed
+from replicated_exchange.cluster.snapshots import keeper as keeper_module
+from replicated_exchange.cluster.snapshots.store import SnapshotStore, restore
+from replicated_exchange.cluster.storage import journal as journal_module
+from replicated_exchange.cluster.storage.day_files import UnsyncedDayFiles
+from replicated_exchange.exchange.service.replicated import ExchangeService
 
 
 def test_a_snapshot_is_due_when_the_journal_has_grown_by_the_set_size():

@@ -23,23 +23,23 @@ from node_stand_ins import (
 from snapshot_lab import SNAPSHOTS, ManualRuntime, MemoryDisk, Story
 from support.replayed_snapshots import make_snapshot
 
-from cluster.client_port.port import ClientPort
-from cluster.codec import FrameKind, decode_node_frame, frame
-from cluster.consensus import guard
-from cluster.settings import Address
-from cluster.snapshots.keeper import SnapshotKeeper
-from cluster.snapshots.maker import write_draft
-from cluster.snapshots.node_storage import NodeFolders, NodeStorage
-from cluster.snapshots.turns import Turns
-from cluster.storage.disk import RealDisk
-from cluster.storage.event_store import EventStore
-from cluster.storage.journal import Journal
-from cluster.storage.segment import JournalError
-from cluster.tools.verify import verify
-from exchange.service.replicated import ExchangeService
-from harness.simulation.disk import PowerLoss
-from harness.simulation.options import Options
-from harness.simulation.run import Run, as_it_was
+from replicated_exchange.cluster.client_port.port import ClientPort
+from replicated_exchange.cluster.codec import FrameKind, decode_node_frame, frame
+from replicated_exchange.cluster.consensus import guard
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.snapshots.keeper import SnapshotKeeper
+from replicated_exchange.cluster.snapshots.maker import write_draft
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage
+from replicated_exchange.cluster.snapshots.turns import Turns
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.event_store import EventStore
+from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.cluster.tools.verify import verify
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.simulation.disk import PowerLoss
+from replicated_exchange.harness.simulation.options import Options
+from replicated_exchange.harness.simulation.run import Run, as_it_was
 
 pytestmark = pytest.mark.slow
 

@@ -9,9 +9,9 @@ from crc32c import crc32c
 from snapshot_lab import NODE, header_of
 from transfer_lab import DAY, FOLLOWER, INCOMING, Lab, piece_under_way, total_bytes
 
-from cluster.codec import CodecError
-from cluster.snapshots.install import MARKER
-from cluster.snapshots.store import SnapshotStore, snapshot_name
+from replicated_exchange.cluster.codec import CodecError
+from replicated_exchange.cluster.snapshots.install import MARKER
+from replicated_exchange.cluster.snapshots.store import SnapshotStore, snapshot_name
 
 # --- the whole way --------------------------------------------------------------------------------
 
@@ -32,7 +32,7 @@ def test_every_file_arrives_byte_for_byte_and_is_put_in_place_once():
 
 
 def test_of_too_many_day_files_the_newest_arrive(monkeypatch):
-    monkeypatch.setattr("cluster.snapshots.transfer.DAY_FILES_SENT", 1)
+    monkeypatch.setattr("replicated_exchange.cluster.snapshots.transfer.DAY_FILES_SENT", 1)
     lab = Lab()
     lab.finish()
     assert lab.installed == [100]

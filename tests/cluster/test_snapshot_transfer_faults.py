@@ -12,11 +12,11 @@ from snapshot_lab import SNAPSHOTS, MemoryDisk, header_of
 from storage_lab import expected, facts, open_storage, write_journal, write_snapshots
 from transfer_lab import DAY, FOLLOWER, INCOMING, Lab, piece_under_way, total_bytes
 
-from cluster.snapshots.install import MARKER, OfferedFile, encode_marker
-from cluster.snapshots.store import snapshot_name
-from cluster.snapshots.transfer import LIST
-from cluster.storage.segment import JournalError
-from harness.simulation.disk import PowerLoss
+from replicated_exchange.cluster.snapshots.install import MARKER, OfferedFile, encode_marker
+from replicated_exchange.cluster.snapshots.store import snapshot_name
+from replicated_exchange.cluster.snapshots.transfer import LIST
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.harness.simulation.disk import PowerLoss
 
 
 def disk_calls_of_a_transfer() -> int:

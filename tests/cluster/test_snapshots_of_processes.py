@@ -18,11 +18,11 @@ from local_cluster import (
 )
 from node_process import NODES
 
-from cluster.client import ClusterClient, EventBatch
-from cluster.machine import system
-from cluster.snapshots.store import snapshot_index
-from cluster.tools import admin
-from harness.deadlines import scaled
+from replicated_exchange.cluster.client import ClusterClient, EventBatch
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.snapshots.store import snapshot_index
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.harness.deadlines import scaled
 
 AFTER_BYTES = 64 << 10
 

@@ -4,10 +4,16 @@ import pytest
 from register_service import Register
 from snapshot_lab import ManualRuntime
 
-from cluster.codec import MARK_STATE, ClientFrame, encode_batch, opening_frame, pack_commands
-from cluster.hash_points import CHILDREN_MAX, MARKS_MAX, MarkGate, StateHashes
-from cluster.machine.forks import ChildFailed
-from cluster.replica import Replica, StateMark
+from replicated_exchange.cluster.codec import (
+    MARK_STATE,
+    ClientFrame,
+    encode_batch,
+    opening_frame,
+    pack_commands,
+)
+from replicated_exchange.cluster.hash_points import CHILDREN_MAX, MARKS_MAX, MarkGate, StateHashes
+from replicated_exchange.cluster.machine.forks import ChildFailed
+from replicated_exchange.cluster.replica import Replica, StateMark
 
 
 def mark(name, client=""):

@@ -23,15 +23,15 @@ from storage_lab import (
 )
 from support.replayed_snapshots import make_snapshot
 
-from cluster.replica import SNAPSHOT_VERSION
-from cluster.snapshots.node_storage import NodeStorage
-from cluster.snapshots.rebuild import rebuild
-from cluster.snapshots.store import SnapshotError, SnapshotStore
-from cluster.storage.journal import Journal
-from cluster.storage.segment import JournalError
-from exchange.journals import describe
-from exchange.service.replicated import ExchangeService
-from harness.simulation.disk import PowerLoss
+from replicated_exchange.cluster.replica import SNAPSHOT_VERSION
+from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
+from replicated_exchange.cluster.snapshots.rebuild import rebuild
+from replicated_exchange.cluster.snapshots.store import SnapshotError, SnapshotStore
+from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.exchange.journals import describe
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.simulation.disk import PowerLoss
 
 EVENT_FILE = "events-00000000000000000001.evt"
 

@@ -1,7 +1,7 @@
-from cluster.client import ClusterClient
-from cluster.codec import FrameKind
-from cluster.machine.timings import Pauses, Timings
-from oms.commands import CloseSession, CommandKind
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.codec import FrameKind
+from replicated_exchange.cluster.machine.timings import Pauses, Timings
+from replicated_exchange.oms.commands import CloseSession, CommandKind
 
 
 def test_pauses_are_counted_by_how_long_they_were():

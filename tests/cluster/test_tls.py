@@ -16,18 +16,18 @@ from members import introduction, member
 from node_process import NODES, node_settings
 from tls_lab import Certificates, answer, free_address
 
-from cluster import transport
-from cluster.client import ClientRefused, ClusterClient, ConnectionState
-from cluster.codec import FrameReader, frame, unpack
-from cluster.node.node import Node
-from cluster.server import tls
-from cluster.server.tls import TlsError, client_context, server_context
-from cluster.settings import Address, NodeSettings, TlsSettings
-from cluster.tools import admin
-from cluster.transport import PeerNetwork
-from exchange.service.replicated import ExchangeService
-from harness.deadlines import scaled
+from replicated_exchange.cluster import transport
+from replicated_exchange.cluster.client import ClientRefused, ClusterClient, ConnectionState
+from replicated_exchange.cluster.codec import FrameReader, frame, unpack
+from replicated_exchange.cluster.node.node import Node
+from replicated_exchange.cluster.server import tls
+from replicated_exchange.cluster.server.tls import TlsError, client_context, server_context
+from replicated_exchange.cluster.settings import Address, NodeSettings, TlsSettings
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.transport import PeerNetwork
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.deadlines import scaled
 
 pytestmark = pytest.mark.slow
 
@@ -230,7 +230,10 @@ async def test_a_client_that_cannot_start_logs_the_reason_for_each_node(certific
     nodes = {1: Address(*silent.sockets[0].getsockname()), 2: free_address()}
     context = client_context(certificates.of("client-operator"))
     client = ClusterClient("operator", nodes, on_batch=lambda batch: None, tls=context)
-    with caplog.at_level(logging.INFO, "cluster.client"), pytest.raises(TimeoutError):
+    with (
+        caplog.at_level(logging.INFO, "replicated_exchange.cluster.client"),
+        pytest.raises(TimeoutError),
+    ):
         await asyncio.wait_for(client.start(), 11)
     await client.close()
     silent.close()

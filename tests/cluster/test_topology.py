@@ -6,11 +6,17 @@ import json
 import re
 from typing import Any
 
-from cluster.node.metrics import _of_observers
-from cluster.tools.topology import is_plain, lines, problems, topology, upgrade_advice
-from exchange.monitoring.dashboards import dashboards
-from exchange.monitoring.rules import rule_file
-from gateway.operations.health import _of_nodes
+from replicated_exchange.cluster.node.metrics import _of_observers
+from replicated_exchange.cluster.tools.topology import (
+    is_plain,
+    lines,
+    problems,
+    topology,
+    upgrade_advice,
+)
+from replicated_exchange.exchange.monitoring.dashboards import dashboards
+from replicated_exchange.exchange.monitoring.rules import rule_file
+from replicated_exchange.gateway.operations.health import _of_nodes
 
 NODES = range(1, 7)
 

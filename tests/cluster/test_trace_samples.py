@@ -7,9 +7,9 @@ from collections import Counter
 
 import pytest
 
-from cluster.codec import TOOL_PREFIX, ClientFrame, array_length, pack_commands
-from cluster.replica import ClientRecord
-from cluster.traces import (
+from replicated_exchange.cluster.codec import TOOL_PREFIX, ClientFrame, array_length, pack_commands
+from replicated_exchange.cluster.replica import ClientRecord
+from replicated_exchange.cluster.traces import (
     FIRST_SAMPLED,
     NODE_PAGE,
     SAMPLES_KEPT,
@@ -19,9 +19,9 @@ from cluster.traces import (
     next_sampled,
     trace_id,
 )
-from exchange.tracing.requests import describe
-from marketdata import arrivals
-from oms.commands import CommandKind
+from replicated_exchange.exchange.tracing.requests import describe
+from replicated_exchange.marketdata import arrivals
+from replicated_exchange.oms.commands import CommandKind
 
 INCARNATION = 0x2A7F_1234_5678_9ABC
 

@@ -8,9 +8,13 @@ from node_stand_ins import Follower, Leader
 from snapshot_lab import SNAPSHOTS, MemoryDisk, everything
 from storage_lab import FOLDERS, LENGTH, STORY, disk_with, open_storage, write_journal
 
-from cluster.snapshots.store import SnapshotError, SnapshotStore, UnloadableSnapshot
-from exchange.service.replicated import ExchangeService
-from oms.state.snapshots.snapshot import SNAPSHOT_VERSION
+from replicated_exchange.cluster.snapshots.store import (
+    SnapshotError,
+    SnapshotStore,
+    UnloadableSnapshot,
+)
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms.state.snapshots.snapshot import SNAPSHOT_VERSION
 
 
 def rewrite(store: SnapshotStore, index: int, change=lambda parts: parts[:-1]) -> None:

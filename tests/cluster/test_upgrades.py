@@ -5,19 +5,25 @@ from dataclasses import replace
 import pytest
 from members import member
 
-from cluster import codec
-from cluster.codec import OPERATE, ClientFrame, CodecError, pack_commands, unpack_commands
-from cluster.identity import PeerMismatch, read_introduction
-from cluster.membership import Member, Membership
-from cluster.replica import Replica
-from cluster.settings import Address
-from cluster.snapshots import store
-from cluster.storage import day_files, segment
-from cluster.upgrades import TooNew, Upgrades
-from exchange.service.replicated import ExchangeService
-from harness.simulation.upgrades import NEXT_RULES, NextRelease
-from oms.state.snapshots import snapshot
-from oms.version import RULES_VERSION, SHARED_RULES_VERSION
+from replicated_exchange.cluster import codec
+from replicated_exchange.cluster.codec import (
+    OPERATE,
+    ClientFrame,
+    CodecError,
+    pack_commands,
+    unpack_commands,
+)
+from replicated_exchange.cluster.identity import PeerMismatch, read_introduction
+from replicated_exchange.cluster.membership import Member, Membership
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.snapshots import store
+from replicated_exchange.cluster.storage import day_files, segment
+from replicated_exchange.cluster.upgrades import TooNew, Upgrades
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.simulation.upgrades import NEXT_RULES, NextRelease
+from replicated_exchange.oms.state.snapshots import snapshot
+from replicated_exchange.oms.version import RULES_VERSION, SHARED_RULES_VERSION
 
 NODES = [Member(number, *[Address("localhost", number)] * 3) for number in (1, 2, 3, 4)]
 MEMBERS = Membership(voters=tuple(NODES[:3]), observers=(NODES[3],))

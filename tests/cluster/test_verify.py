@@ -10,12 +10,12 @@ import pytest
 from snapshot_lab import Story
 from support.replayed_snapshots import make_snapshot
 
-from cluster.snapshots.store import SnapshotStore, snapshot_name
-from cluster.storage.disk import RealDisk
-from cluster.storage.journal import Journal, JournalError
-from cluster.storage.segment import MARK_BYTES
-from cluster.tools.verify import VerifyReport, verify
-from exchange.service.replicated import ExchangeService
+from replicated_exchange.cluster.snapshots.store import SnapshotStore, snapshot_name
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.journal import Journal, JournalError
+from replicated_exchange.cluster.storage.segment import MARK_BYTES
+from replicated_exchange.cluster.tools.verify import VerifyReport, verify
+from replicated_exchange.exchange.service.replicated import ExchangeService
 
 SEGMENT_BYTES = 1024
 

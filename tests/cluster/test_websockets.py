@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from cluster.server.http_library import aiohttp, web
-from cluster.server.http_server import HttpServer
-from cluster.server.websockets import (
+from replicated_exchange.cluster.server.http_library import aiohttp, web
+from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.cluster.server.websockets import (
     SHARE_MAX,
     SHARE_MIN,
     TOO_SLOW,
@@ -21,8 +21,8 @@ from cluster.server.websockets import (
     _frame,
     new_socket,
 )
-from cluster.settings import Address
-from harness.deadlines import scaled
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.deadlines import scaled
 
 Pair = tuple[WebSocketReader, aiohttp.ClientWebSocketResponse]
 WRITE_S = 0.000_02

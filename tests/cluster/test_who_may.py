@@ -13,18 +13,26 @@ import pytest
 from client_port_lab import Client, Lab
 from node_stand_ins import FakeHost
 
-from cluster.access import Grant, Role
-from cluster.codec import GRANT, IDENTIFY, MARK_STATE, OPERATE, TEMPORARY, FrameKind, pack
-from cluster.interface import AppliedBatch
-from cluster.node.node import known_queries
-from cluster.server.tls import PeerRefused
-from exchange.service.replicated import ExchangeService
-from oms import commands as oms_commands
-from oms.commands import CommandKind
-from oms.events import EventKind
-from oms.events.clearing import OF_THE_LEDGER
-from oms.events.partitions import OF_THE_RELAY
-from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
+from replicated_exchange.cluster.access import Grant, Role
+from replicated_exchange.cluster.codec import (
+    GRANT,
+    IDENTIFY,
+    MARK_STATE,
+    OPERATE,
+    TEMPORARY,
+    FrameKind,
+    pack,
+)
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.node.node import known_queries
+from replicated_exchange.cluster.server.tls import PeerRefused
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms import commands as oms_commands
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
+from replicated_exchange.oms.events.partitions import OF_THE_RELAY
+from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
 
 GRANTS: Final = {
     "fix-1": Grant(Role.GATEWAY, ("CLIENT1", "CLIENT2")),

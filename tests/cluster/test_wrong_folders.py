@@ -12,8 +12,8 @@ import pytest
 from local_cluster import Cluster, EmbeddedCluster, Load, until
 from node_process import NODES
 
-from cluster.machine import system
-from cluster.tools import admin
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
 
 pytestmark = pytest.mark.embedded
 

@@ -5,11 +5,11 @@ import ssl
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from cluster.server.tls import client_context
-from cluster.settings import Address, TlsSettings
-from exchange.certificates import Issued, issue, make_authority, save
-from harness.deadlines import scaled
+from replicated_exchange.cluster.server.tls import client_context
+from replicated_exchange.cluster.settings import Address, TlsSettings
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.exchange.certificates import Issued, issue, make_authority, save
+from replicated_exchange.harness.deadlines import scaled
 
 GOOD = ("node-1", "node-2", "node-3", "node-9", "client-fix-1", "client-fix-2", "client-operator")
 

@@ -9,12 +9,12 @@ from typing import Any
 
 from snapshot_lab import NODE, SNAPSHOTS, MemoryDisk, header_of
 
-from cluster.codec import decode_raft_message, pack
-from cluster.snapshots.install import install_received
-from cluster.snapshots.receiver import SnapshotReceiver
-from cluster.snapshots.store import SnapshotStore, snapshot_name
-from cluster.snapshots.transfer import SnapshotSender
-from harness.simulation.disk import PowerLoss
+from replicated_exchange.cluster.codec import decode_raft_message, pack
+from replicated_exchange.cluster.snapshots.install import install_received
+from replicated_exchange.cluster.snapshots.receiver import SnapshotReceiver
+from replicated_exchange.cluster.snapshots.store import SnapshotStore, snapshot_name
+from replicated_exchange.cluster.snapshots.transfer import SnapshotSender
+from replicated_exchange.harness.simulation.disk import PowerLoss
 
 CHUNK = 400
 INCOMING = NODE / "incoming"

@@ -11,7 +11,7 @@ from typing import Any
 
 from services.installation import OPENTOFU, installed
 
-from harness.deadlines import scaled
+from replicated_exchange.harness.deadlines import scaled
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
 _TOOLS = "cat chmod cp cut dirname ln mkdir mktemp rm sed sha256sum tar touch"

@@ -23,9 +23,9 @@ from typing import Any
 
 from kubernetes_lab import ROOT, TURN_S, ControlPlane
 
-from exchange.healthcheck import check
-from harness.deadlines import scaled, strict
-from harness.machines import Machines
+from replicated_exchange.exchange.healthcheck import check
+from replicated_exchange.harness.deadlines import scaled, strict
+from replicated_exchange.harness.machines import Machines
 
 _CONTAINER = Path(__file__).with_name("pod_container.py")
 _SYSTEM = ("/usr", "/bin", "/lib", "/lib64", "/etc/ld.so.cache", "/etc/alternatives")

@@ -17,8 +17,8 @@ from typing import Any
 from cryptography.hazmat.primitives import serialization
 from services import installation
 
-from exchange.certificates import issue, make_authority, save
-from harness.deadlines import scaled
+from replicated_exchange.exchange.certificates import issue, make_authority, save
+from replicated_exchange.harness.deadlines import scaled
 
 ROOT = Path(__file__).resolve().parents[2]
 CHART = ROOT / "deploy" / "helm" / "exchange"

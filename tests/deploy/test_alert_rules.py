@@ -11,8 +11,8 @@ from services.monitors import check
 from support.markdown import ROOT, anchors
 
 from deploy.configuration import MONITORING, monitoring_files
-from exchange.monitoring.files import RULES
-from exchange.monitoring.rules import ALERTS, SUPERSEDED
+from replicated_exchange.exchange.monitoring.files import RULES
+from replicated_exchange.exchange.monitoring.rules import ALERTS, SUPERSEDED
 
 NAMES = {alert.name for alert in ALERTS}
 

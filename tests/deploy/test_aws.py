@@ -16,21 +16,21 @@ from aws_lab import Instance, fill_bucket, tofu_test
 from click.testing import CliRunner
 
 from deploy.aws.certificates import complete
-from exchange.cli import cli
-from exchange.config.file import load, unicast_addresses
-from exchange.config.settings import certificate_names, has_https
-from exchange.http_client import get_json, is_ready
-from exchange.new_folder import write_exchange_folder
-from exchange.pairs import pair_of
-from exchange.processes import command_line, find_process
-from harness import machines
-from harness.deadlines import scaled
-from harness.local import wait_for
-from harness.report import settle
-from harness.trading.ledger import Ledger
-from posttrade.archive.bucket import Bucket, BucketSettings
-from posttrade.consumer import OutOfReach
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.file import load, unicast_addresses
+from replicated_exchange.exchange.config.settings import certificate_names, has_https
+from replicated_exchange.exchange.http_client import get_json, is_ready
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.pairs import pair_of
+from replicated_exchange.exchange.processes import command_line, find_process
+from replicated_exchange.harness import machines
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.posttrade.archive.bucket import Bucket, BucketSettings
+from replicated_exchange.posttrade.consumer import OutOfReach
 
 pytestmark = [pytest.mark.services, pytest.mark.xdist_group("aws")]
 

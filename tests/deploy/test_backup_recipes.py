@@ -10,8 +10,14 @@ import pytest
 from support.compose_files import services_of
 
 from deploy.configuration import PATH
-from exchange.config.file import load
-from exchange.data_files import KINDS, POST_TRADE_FOLDERS, Backup, is_top_name, process_of
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.data_files import (
+    KINDS,
+    POST_TRADE_FOLDERS,
+    Backup,
+    is_top_name,
+    process_of,
+)
 
 ROOT = Path(__file__).parents[2]
 SAVED = [kind for kind in KINDS if kind.backup is not Backup.LEFT_OUT]

@@ -19,10 +19,10 @@ from deploy.configuration import (
     service_of,
     spares_targets,
 )
-from exchange.cli import cli
-from exchange.config.file import load
-from exchange.container_certificates import fill
-from exchange.container_keys import share
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.container_certificates import fill
+from replicated_exchange.exchange.container_keys import share
 
 
 def test_the_file_has_what_its_generator_writes() -> None:

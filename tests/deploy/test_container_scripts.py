@@ -10,7 +10,7 @@ from threading import Thread
 
 import pytest
 
-from harness.deadlines import scaled
+from replicated_exchange.harness.deadlines import scaled
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 

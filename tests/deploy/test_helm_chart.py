@@ -16,11 +16,11 @@ from kubernetes_lab import CHART, ROOT, run
 from services.monitors import check
 
 from deploy.configuration import MONITORING
-from exchange.config.file import load
-from exchange.config.process_table import LISTENERS, PROCESSES, RELAY, WITNESS
-from exchange.config.settings import certificate_names
-from exchange.monitoring.files import RULES, targets, watched
-from exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.process_table import LISTENERS, PROCESSES, RELAY, WITNESS
+from replicated_exchange.exchange.config.settings import certificate_names
+from replicated_exchange.exchange.monitoring.files import RULES, targets, watched
+from replicated_exchange.exchange.new_folder import write_exchange_folder
 
 pytestmark = pytest.mark.services
 

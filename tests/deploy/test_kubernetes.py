@@ -27,22 +27,26 @@ from kubernetes_lab import CHART, ROOT, ControlPlane, run, until
 from services.monitors import program
 from standardwebhooks import Webhook
 
-from cluster.machine.build import run_module
-from cluster.settings import Address
-from exchange.config.file import load
-from exchange.healthcheck import check as fetch
-from exchange.monitoring.files import targets, watched
-from exchange.new_folder import write_exchange_folder
-from harness.capture import FeedCapture
-from harness.deadlines import scaled
-from harness.local import wait_for
-from harness.machines import EDGE, Machines, machines, missing
-from harness.report import settle
-from harness.trading.ledger import Ledger
-from harness.trading.reconcile import check_executions_on_feed, check_sessions, check_trades
-from harness.trading.traders import Trader
-from marketdata.settings import LineSettings, unicast_lines
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.healthcheck import check as fetch
+from replicated_exchange.exchange.monitoring.files import targets, watched
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.harness.capture import FeedCapture
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.machines import EDGE, Machines, machines, missing
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.harness.trading.reconcile import (
+    check_executions_on_feed,
+    check_sessions,
+    check_trades,
+)
+from replicated_exchange.harness.trading.traders import Trader
+from replicated_exchange.marketdata.settings import LineSettings, unicast_lines
 
 pytestmark = [
     pytest.mark.services,
@@ -101,7 +105,12 @@ class Venue:
         print(self.plane.output(*self.helm_words("upgrade")))
 
     def roll(self, *words: str) -> list[str]:
-        verb = (*run_module("exchange"), "roll", "--kubernetes=venue", f"--namespace={NAMESPACE}")
+        verb = (
+            *run_module("replicated_exchange"),
+            "roll",
+            "--kubernetes=venue",
+            f"--namespace={NAMESPACE}",
+        )
         print(text := self.plane.output("env", f"PYTHONPATH={ROOT}", *verb, "--all", *words))
         return [line.partition(":")[0] for line in text.splitlines()]
 

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 from kubernetes_lab import CHART, ControlPlane, until
 
-from exchange.config.file import load
-from exchange.config.process_table import FIX
-from exchange.new_folder import write_exchange_folder
-from harness.machines import EDGE, Machines
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.process_table import FIX
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.harness.machines import EDGE, Machines
 
 pytestmark = [pytest.mark.services, pytest.mark.long, pytest.mark.xdist_group("kubernetes")]
 

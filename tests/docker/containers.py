@@ -10,7 +10,7 @@ from typing import Any
 
 from services.installation import COMPOSE, installed
 
-from harness.deadlines import scaled
+from replicated_exchange.harness.deadlines import scaled
 
 ROOT = Path(__file__).resolve().parents[2]
 NODES = ("node1", "node2", "node3")

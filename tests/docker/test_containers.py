@@ -27,24 +27,29 @@ from containers import (
 )
 from support.guide_reader import GUIDES, ROOT, Reader
 
-from cluster.settings import Address
-from cluster.tools import admin
-from cluster.tools.admin import Unreachable
-from exchange.healthcheck import check
-from exchange.http_client import get_json, is_ready, leader_of, node_statuses
-from exchange.journals import read_journals
-from exchange.new_folder import SAMPLE_PRICES
-from harness.deadlines import scaled
-from harness.fix_subscriber import FixSubscriber, subscription
-from harness.local import LocalExchangeError, wait_for
-from harness.report import settle
-from harness.trading.ledger import first_answer_after
-from harness.trading.reconcile import check_log, check_sessions, check_trades, lost_and_duplicated
-from harness.trading.traders import Trader
-from marketdata.depth import MarketDepth
-from marketdata.glimpse import snapshot_messages
-from marketdata.glimpse_client import fetch_snapshot
-from marketdata.stream_client import read_stream
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.tools.admin import Unreachable
+from replicated_exchange.exchange.healthcheck import check
+from replicated_exchange.exchange.http_client import get_json, is_ready, leader_of, node_statuses
+from replicated_exchange.exchange.journals import read_journals
+from replicated_exchange.exchange.new_folder import SAMPLE_PRICES
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.fix_subscriber import FixSubscriber, subscription
+from replicated_exchange.harness.local import LocalExchangeError, wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import first_answer_after
+from replicated_exchange.harness.trading.reconcile import (
+    check_log,
+    check_sessions,
+    check_trades,
+    lost_and_duplicated,
+)
+from replicated_exchange.harness.trading.traders import Trader
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.glimpse import snapshot_messages
+from replicated_exchange.marketdata.glimpse_client import fetch_snapshot
+from replicated_exchange.marketdata.stream_client import read_stream
 
 pytestmark = [
     pytest.mark.docker,
@@ -275,7 +280,8 @@ def test_the_image_has_the_libraries_of_each_destination(containers: Containers)
 
 def test_top_and_trace_run_in_the_container_for_commands(containers: Containers) -> None:
     program = (
-        "import exchange.top.screen, exchange.tracing.export as export\n"
+        "import replicated_exchange.exchange.top.screen\n"
+        "import replicated_exchange.exchange.tracing.export as export\n"
         "for protocol in ('otlp', 'zipkin'): export.exporter_for(protocol, 'http://127.0.0.1:1')"
     )
     run("docker", "exec", containers.container("cli"), "python", "-c", program)

@@ -20,32 +20,37 @@ from typing import Any
 import pytest
 from containers import ROOT, Containers, engine_is_there, run
 
-from cluster.settings import Address
 from deploy.configuration import WITH_SPARES, service_of
-from exchange.config.file import load
-from exchange.config.process_table import OPERATIONS, POST_TRADE, Process, ProcessKind
-from exchange.http_client import is_ready, one_ready
-from exchange.pairs import not_ready, reasons_of
-from harness.fix_subscriber import FixSubscriber, subscription
-from harness.local import wait_for
-from harness.report import settle
-from harness.trading.ledger import Ledger, Report, first_answer_after
-from harness.trading.ouch_ledger import OuchLedger
-from harness.trading.reconcile import (
+from replicated_exchange import AsyncTrader, Rejected
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.process_table import (
+    OPERATIONS,
+    POST_TRADE,
+    Process,
+    ProcessKind,
+)
+from replicated_exchange.exchange.http_client import is_ready, one_ready
+from replicated_exchange.exchange.pairs import not_ready, reasons_of
+from replicated_exchange.harness.fix_subscriber import FixSubscriber, subscription
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger, Report, first_answer_after
+from replicated_exchange.harness.trading.ouch_ledger import OuchLedger
+from replicated_exchange.harness.trading.reconcile import (
     check_executions_on_feed,
     check_sessions,
     check_trades,
     fills,
 )
-from harness.trading.traders import OuchTrader, Trader
-from marketdata.depth import MarketDepth
-from marketdata.glimpse import snapshot_messages
-from marketdata.glimpse_client import fetch_snapshot
-from marketdata.stream_client import read_stream
-from replicated_exchange import AsyncTrader, Rejected
-from replicated_exchange.clients.fix_client import FixClient
-from replicated_exchange.clients.ouch_client import OuchClient
-from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.harness.trading.traders import OuchTrader, Trader
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.glimpse import snapshot_messages
+from replicated_exchange.marketdata.glimpse_client import fetch_snapshot
+from replicated_exchange.marketdata.stream_client import read_stream
 
 pytestmark = [
     pytest.mark.docker,

@@ -16,14 +16,18 @@ import pytest
 from containers import NODES, ROOT, Containers, compose_command, engine_is_there, run
 from support.next_release import NEXT_RULES
 
-from cluster.machine.build import run_module
-from cluster.settings import Address
-from exchange.new_folder import SAMPLE_PRICES
-from harness.local import wait_for
-from harness.report import settle
-from harness.trading.reconcile import check_sessions, check_trades, lost_and_duplicated
-from harness.trading.traders import Trader
-from oms.version import RULES_VERSION
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.new_folder import SAMPLE_PRICES
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.reconcile import (
+    check_sessions,
+    check_trades,
+    lost_and_duplicated,
+)
+from replicated_exchange.harness.trading.traders import Trader
+from replicated_exchange.oms.version import RULES_VERSION
 
 pytestmark = [
     pytest.mark.docker,
@@ -70,7 +74,9 @@ def build_the_next_release(folder: Path) -> None:
 
 
 def roll(*words: str) -> list[str]:
-    text = run(*run_module("exchange"), "roll", "--compose", "--json", *words, timeout_s=600)
+    text = run(
+        *run_module("replicated_exchange"), "roll", "--compose", "--json", *words, timeout_s=600
+    )
     print(text)
     return [turn["process"] for turn in json.loads(text)["restarted"]]
 

@@ -9,10 +9,10 @@ import pytest
 from containers import Containers, Killed, engine_is_there
 from support.traders_lab import books_trade, open_orders
 
-from cluster.settings import Address
-from exchange.http_client import leader_of, node_statuses
-from exchange.new_folder import SAMPLE_PRICES
-from harness.local import LocalExchangeError, wait_for
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.http_client import leader_of, node_statuses
+from replicated_exchange.exchange.new_folder import SAMPLE_PRICES
+from replicated_exchange.harness.local import LocalExchangeError, wait_for
 
 pytestmark = [
     pytest.mark.docker,

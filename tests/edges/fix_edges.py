@@ -10,8 +10,13 @@ from collections import Counter
 from contextlib import suppress
 from itertools import count
 
-from cluster.machine import system
-from protocols.fix import DATA_FIELD_OF_LENGTH, FixDecoder, check_sum, format_utc_timestamp
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.protocols.fix import (
+    DATA_FIELD_OF_LENGTH,
+    FixDecoder,
+    check_sum,
+    format_utc_timestamp,
+)
 
 _WHOLE = ["0", "-1", "1", "007", *map(str, (2**31, 2**32, 2**63 - 1, 2**63, 2**64, -(2**63) - 1))]
 _WHOLE += ["9" * 4_400]  # int() refuses more than 4,300 digits

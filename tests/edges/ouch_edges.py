@@ -6,9 +6,9 @@ from collections import Counter
 from contextlib import suppress
 from itertools import count
 
-from protocols import ouch50
-from protocols.ouch50_appendage import Tag
-from protocols.soupbintcp import encode_login_request, encode_unsequenced_data
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_appendage import Tag
+from replicated_exchange.protocols.soupbintcp import encode_login_request, encode_unsequenced_data
 
 _NEW, _OPEN = "a new UserRefNum", "that of an open order"
 _ENTER = _NEW, b"B", 10, b"AAPL", 99_0000, b"0", b"Y", b"P", b"N", b"N", b"name"

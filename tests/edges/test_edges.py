@@ -16,9 +16,9 @@ from support.signup_lab import signup_lab
 from support.spare_lab import RISK_DESK
 from web_edges import EdgeClient
 
-from gateway.fix.application.requests import REQUESTS
-from harness.local import wait_for
-from protocols.fix_dictionary import VERSIONS
+from replicated_exchange.gateway.fix.application.requests import REQUESTS
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 pytestmark = pytest.mark.embedded
 

@@ -13,10 +13,10 @@ from urllib.parse import quote
 import msgspec
 from yarl import URL
 
-from gateway.http.errors import Code
-from gateway.web.alpaca.streams import _DataRequest, _Request
-from gateway.web.v1.stream import Subscription
-from gateway.web.v1.stream_orders import OrderMessage
+from replicated_exchange.gateway.http.errors import Code
+from replicated_exchange.gateway.web.alpaca.streams import _DataRequest, _Request
+from replicated_exchange.gateway.web.v1.stream import Subscription
+from replicated_exchange.gateway.web.v1.stream_orders import OrderMessage
 
 _WHOLE = [*map(str, (0, -1, 1, 2**31, 2**32, 2**63 - 1, 2**63, 2**64, -(2**63) - 1)), "9" * 4_400]
 _DECIMAL = [*_WHOLE, "0.0001", "0.00001", "199999.99", "1e400", "1e-400", "-0.0", '"NaN"', '"1e99"']

@@ -21,10 +21,10 @@ from pathlib import Path
 
 import pytest
 
-from cluster.machine import system
-from harness.deadlines import scaled
-from protocols import fix
 from replicated_exchange import CommandFailed, EmbeddedError, Exchange
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.protocols import fix
 
 pytestmark = pytest.mark.slow
 
@@ -309,9 +309,9 @@ def test_the_fixture_is_fresh_reports_events_and_costs_other_runs_no_import(tmp_
     (tmp_path / "conftest.py").write_text(
         "import sys\n\n"
         "def pytest_sessionstart():\n"
-        "    assert not {'cluster', 'exchange', 'oms', 'asyncio'} & set(sys.modules)\n\n"
+        "    assert not {'replicated_exchange.cluster', 'asyncio'} & set(sys.modules)\n\n"
         "def pytest_sessionfinish():\n"
-        "    assert '@py_builtins' not in vars(sys.modules['cluster.node.node'])\n"
+        "    assert '@py_builtins' not in vars(sys.modules['replicated_exchange.cluster.core'])\n"
     )
     others = entry_points(group="pytest11").names - {"replicated_exchange"}  # some import asyncio
     line = [sys.executable, "-m", "pytest", "--strict-markers", *(f"-pno:{x}" for x in others)]

@@ -6,7 +6,7 @@ import time
 import pytest
 from support.embedded import embedded_exchange
 
-from cluster.machine import system
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.clock import TURN_NS
 from replicated_exchange.embedded.fibers import block
 from replicated_exchange.embedded.folders import folders_of, put_back, read_image

@@ -5,15 +5,15 @@ from collections import Counter
 
 import pytest
 
-from cluster.client import ClusterClient
-from cluster.client_port.port import ClientConnection
-from cluster.consensus.member import Consensus
-from cluster.machine.timings import Timings
-from cluster.node.http import NodeHttp
-from gateway.operations.server import OperationsSite
-from gateway.process import GatewayProcess
 from replicated_exchange import Exchange
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.client_port.port import ClientConnection
+from replicated_exchange.cluster.consensus.member import Consensus
+from replicated_exchange.cluster.machine.timings import Timings
+from replicated_exchange.cluster.node.http import NodeHttp
 from replicated_exchange.embedded.poller import Poller
+from replicated_exchange.gateway.operations.server import OperationsSite
+from replicated_exchange.gateway.process import GatewayProcess
 
 SECONDS = 10
 LABELS = {

@@ -7,7 +7,7 @@ import socket
 
 import pytest
 
-from cluster.machine import system
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.ports import free_port
 
 pytestmark = pytest.mark.embedded

@@ -1,8 +1,8 @@
 """The order in which the services of an embedded exchange start."""
 
-from exchange.config.file import load
 from replicated_exchange import Exchange
 from replicated_exchange.embedded.services import Services
+from replicated_exchange.exchange.config.file import load
 
 
 def test_on_the_real_clock_the_receivers_of_the_feed_start_before_the_election(monkeypatch):

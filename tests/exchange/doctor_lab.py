@@ -5,10 +5,10 @@ from __future__ import annotations
 import tomllib
 from pathlib import Path
 
-from exchange.config.file import resolved
-from exchange.doctor.check import Check
-from exchange.doctor.examination import examine, named
-from exchange.doctor.machine import Machine
+from replicated_exchange.exchange.config.file import resolved
+from replicated_exchange.exchange.doctor.check import Check
+from replicated_exchange.exchange.doctor.examination import examine, named
+from replicated_exchange.exchange.doctor.machine import Machine
 
 CPUS = "sys/devices/system/cpu"
 CORES = range(8)

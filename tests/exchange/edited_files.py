@@ -7,7 +7,7 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 
-from exchange.config.file import LISTS
+from replicated_exchange.exchange.config.file import LISTS
 
 
 def set_key(path: Path, key: str, value: str) -> None:

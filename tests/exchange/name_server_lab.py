@@ -13,11 +13,11 @@ import tempfile
 import threading
 from pathlib import Path
 
-from exchange.config.keys import toml_text
-from harness.local import LocalExchange, new_local_exchange, wait_for
-from harness.report import settle
-from harness.trading.ledger import Ledger
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.harness.local import LocalExchange, new_local_exchange, wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger
 
 LOOPBACK = "127.0.0.1"
 SYSTEM_FILES = {

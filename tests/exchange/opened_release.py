@@ -28,24 +28,24 @@ from support.embedded import (
 from support.signup_lab import Inbox
 from support.web_lab import Key, WebLab
 
-import native
-from cluster.codec import batch_payload
-from cluster.machine import system
-from cluster.replica import Replica
-from cluster.server.http_library import aiohttp, web
-from cluster.storage.disk import RealDisk
-from cluster.storage.replay import recover
-from exchange.cli import cli
-from exchange.http_client import get_json
-from exchange.service.replicated import ExchangeService
-from gateway.login.codes import code_at
-from harness.capture import capture_of
-from harness.deadlines import scaled
-from harness.local import wait_for
-from marketdata.feed import ItchFeed
-from oms.events.schema import as_json
-from oms.state.users import STEP_S
-from protocols.standard_webhooks import is_signed, key_of
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import batch_payload
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.server.http_library import aiohttp, web
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.replay import recover
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.gateway.login.codes import code_at
+from replicated_exchange.harness.capture import capture_of
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.oms.events.schema import as_json
+from replicated_exchange.oms.state.users import STEP_S
+from replicated_exchange.protocols.standard_webhooks import is_signed, key_of
 
 LATER_NS = 2 * 3_600 * SECOND_NS
 """From the kill to the start, on the same day. The waiting notification is due by then."""

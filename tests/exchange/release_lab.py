@@ -19,13 +19,18 @@ from unittest import mock
 import pytest
 from support.embedded import EmbeddedExchange
 
-import native
-from cluster.machine import system
-from cluster.settings import Address
-from exchange.config.file import Config, load
-from harness.deadlines import scaled
-from protocols.fix import FixDecoder, FixEncoder, encode_body, format_utc_timestamp
+from replicated_exchange import native
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.config.file import Config, load
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.protocols.fix import (
+    FixDecoder,
+    FixEncoder,
+    encode_body,
+    format_utc_timestamp,
+)
 
 RELEASES = Path(__file__).with_name("releases")
 SECOND_NS = 10**9

@@ -21,8 +21,8 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from harness.deadlines import scaled
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.harness.deadlines import scaled
 
 RECORD = Path(__file__).with_name("releases") / "21407493-commands.json"
 FIX_CLIENT = Path(__file__).parents[2] / "examples" / "fix_client.py"

@@ -12,10 +12,10 @@ from typing import Any
 
 from click.testing import CliRunner
 
-from cluster.machine.build import run_module
-from exchange.commands.options import cli
-from harness.drill import Drill, run_drill
-from harness.local import (
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.exchange.commands.options import cli
+from replicated_exchange.harness.drill import Drill, run_drill
+from replicated_exchange.harness.local import (
     LocalExchange,
 )
 
@@ -44,7 +44,7 @@ def longest_gap_ms(drill: Drill, begun_ns: int, ended_ns: int) -> float:
 async def measured(drill: Drill, *words: object) -> None:
     """Run a verb as a process, and print each of its lines with the gap since the line before."""
     line = [
-        *run_module("exchange"),
+        *run_module("replicated_exchange"),
         *map(str, words),
         "--config",
         str(drill.exchange.config.source),

@@ -9,13 +9,13 @@ import pytest
 from click.testing import CliRunner, Result
 from edited_files import set_key
 
-from cluster.tools import admin
-from exchange import exchange_ids
-from exchange.certificates import certificates_of
-from exchange.cli import cli
-from exchange.commands.options import ExitWith
-from exchange.config.file import load
-from exchange.new_folder import write_exchange_folder
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange import exchange_ids
+from replicated_exchange.exchange.certificates import certificates_of
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.new_folder import write_exchange_folder
 
 GRANTS = {
     "bob": {"role": "nobody", "sessions": []},

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from exchange.commands.accounts.accounts import read_positions
-from exchange.commands.market.instruments import read_securities
-from exchange.config.csv_file import read_csv_members
-from exchange.config.file import read_table
-from exchange.config.keys import ConfigError
-from exchange.config.members import AccountSection
-from oms.accounts.limits import AccountType
+from replicated_exchange.exchange.commands.accounts.accounts import read_positions
+from replicated_exchange.exchange.commands.market.instruments import read_securities
+from replicated_exchange.exchange.config.csv_file import read_csv_members
+from replicated_exchange.exchange.config.file import read_table
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.members import AccountSection
+from replicated_exchange.oms.accounts.limits import AccountType
 
 HEADER = "account,symbol,quantity,price\n"
 

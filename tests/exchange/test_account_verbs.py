@@ -8,7 +8,7 @@ import pytest
 from support.embedded import embedded_exchange
 from support.typing_operator import Operator, refused
 
-from exchange.commands.accounts import accounts
+from replicated_exchange.exchange.commands.accounts import accounts
 
 
 def counting_starts_with_a_whole_file_or_not_at_all(operator: Operator) -> None:

@@ -8,15 +8,15 @@ from typing import Any
 
 import pytest
 
-from cluster.tools import admin
-from exchange import active_rules
-from exchange.active_rules import OldProgram, RulesCheck
-from exchange.config.file import load
-from exchange.config.process_table import FIX
-from exchange.new_folder import write_exchange_folder
-from exchange.wiring import running as wiring
-from exchange.wiring.failover.waiting import AtActiveSite
-from oms.version import RULES_VERSION
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange import active_rules
+from replicated_exchange.exchange.active_rules import OldProgram, RulesCheck
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.process_table import FIX
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.wiring import running as wiring
+from replicated_exchange.exchange.wiring.failover.waiting import AtActiveSite
+from replicated_exchange.oms.version import RULES_VERSION
 
 REFUSAL = f"under rules {RULES_VERSION + 1}, and this program knows rules up to {RULES_VERSION}"
 

@@ -8,15 +8,15 @@ import pytest
 from release_lab import AT_ANY_DATE, SECOND_NS, ExchangeAtDate, on_free_ports, unpacked
 from support.embedded import EmbeddedExchange, embedded_exchange, new_embedded_exchange, started
 
-from cluster.tools import admin
-from exchange.config.file import load
-from exchange.config.growth import with_new_partition
-from exchange.config.keys import ConfigError
-from exchange.config.settings import client_tls, node_addresses
-from exchange.new_folder import write_exchange_folder
-from oms.commands import CommandKind as Kind
-from protocols.ouch50_messages import EnterOrder
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.growth import with_new_partition
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.protocols.ouch50_messages import EnterOrder
 
 ADD = "partitions", "add", "--yes"
 

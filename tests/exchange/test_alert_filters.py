@@ -6,14 +6,18 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
-from cluster.errors import Unreachable
-from exchange.cli import cli
-from exchange.commands.compliance import alerts
-from exchange.commands.options import ExitWith
-from gateway.http.errors import ApiError
-from gateway.operations.compliance import AlertsQuery, Compliance, StoredOrdersQuery
-from gateway.operations.lookup import Lookup
-from oms.operators.surveillance import CLOSE, problem_of
+from replicated_exchange.cluster.errors import Unreachable
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands.compliance import alerts
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.gateway.http.errors import ApiError
+from replicated_exchange.gateway.operations.compliance import (
+    AlertsQuery,
+    Compliance,
+    StoredOrdersQuery,
+)
+from replicated_exchange.gateway.operations.lookup import Lookup
+from replicated_exchange.oms.operators.surveillance import CLOSE, problem_of
 
 NONE = {"alerts": [], "next": "", "total": 0}
 

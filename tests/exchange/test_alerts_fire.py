@@ -21,9 +21,12 @@ from services.monitors import Alertmanager, Prometheus
 from support.small_disks import leave_free, small_disk
 from support.verb_process import verb
 
-from cluster.server.http_library import web
-from exchange.monitoring.files import RULES
-from harness.local import (
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.exchange.monitoring.files import RULES
+from replicated_exchange.harness.local import (
     WITH_FIX_MARKET_DATA,
     WITH_FIX_SPARES,
     WITH_ITCH,
@@ -32,12 +35,9 @@ from harness.local import (
     new_local_exchange,
     wait_for,
 )
-from harness.report import settle
-from harness.trading.ledger import Ledger
-from protocols.ouch50_messages import EnterOrder
-from replicated_exchange.clients.fix_client import FixClient
-from replicated_exchange.clients.ouch_client import OuchClient
-from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.protocols.ouch50_messages import EnterOrder
 
 HEALTHY_S = int(os.environ.get("ALERTS_HEALTHY_SECONDS", "0"))
 CHANGES = {

@@ -10,13 +10,18 @@ from pathlib import Path
 import pytest
 from support.web_lab import Key, WebLab, web_lab
 
-from harness.drill import SEED, Drill
-from harness.local import wait_for
-from harness.report import check_stopped, settle
-from harness.trading.ledger import Ledger, Report
-from harness.trading.reconcile import check_executions_on_feed, check_sessions, check_trades, fills
-from harness.trading.traders import OuchTrader, Trader
-from oms.price import parse_price
+from replicated_exchange.harness.drill import SEED, Drill
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.report import check_stopped, settle
+from replicated_exchange.harness.trading.ledger import Ledger, Report
+from replicated_exchange.harness.trading.reconcile import (
+    check_executions_on_feed,
+    check_sessions,
+    check_trades,
+    fills,
+)
+from replicated_exchange.harness.trading.traders import OuchTrader, Trader
+from replicated_exchange.oms.price import parse_price
 
 SYMBOL = "AAPL"
 UNLIMITED = {"web.requests_per_minute": "60000", "web.burst": "10000"}

@@ -16,12 +16,12 @@ from click.testing import CliRunner
 from support.recorded_flow import itch_file
 from support.seeds import seeds
 
-from exchange.cli import cli
-from harness.deadlines import scaled
-from oms.queries.accounts import account_facts
-from protocols import itch50_messages as itch
 from replicated_exchange.backtest import Settings, Strategy, StrategyError, backtest, run
 from replicated_exchange.backtest.display import one_run, text_plot
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.oms.queries.accounts import account_facts
+from replicated_exchange.protocols import itch50_messages as itch
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "backtest_quoter.py"
 OPEN = 34_200
@@ -423,7 +423,7 @@ def test_a_text_plot_has_the_range_of_each_column():
 
 
 def verb(*words, env=None):
-    line = [sys.executable, "-m", "exchange", "backtest", *map(str, words)]
+    line = [sys.executable, "-m", "replicated_exchange", "backtest", *map(str, words)]
     env = os.environ | (env or {})
     return subprocess.run(line, capture_output=True, env=env, timeout=scaled(60), check=False)
 

@@ -22,31 +22,31 @@ from support.embedded import (
     started,
 )
 
-from cluster.snapshots.rebuild import rebuild
-from cluster.snapshots.store import SnapshotStore
-from cluster.storage.disk import RealDisk
-from cluster.storage.marker import counts_as_voter, find_marker
-from exchange.backups import make
-from exchange.backups.make import make_sure_of_room
-from exchange.backups.manifest import BackupError, Manifest, read_manifest
-from exchange.cli import cli
-from exchange.commands.options import ExitWith
-from exchange.config.file import load
-from exchange.config.sections import Addresses
-from exchange.http_client import get_json
-from exchange.new_folder import write_exchange_folder
-from exchange.service.replicated import ExchangeService
-from gateway.fix.session_layer.store import SessionStore
-from harness.deadlines import scaled
-from harness.drill import Drill, run_drill
-from harness.local import new_local_exchange, wait_for
-from harness.report import check_running, settle
-from harness.trading.ledger import Ledger
-from harness.trading.reconcile import check_sessions
-from harness.trading.traders import OuchTrader
-from marketdata.message_store import scan, stored_session
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.snapshots.rebuild import rebuild
+from replicated_exchange.cluster.snapshots.store import SnapshotStore
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.marker import counts_as_voter, find_marker
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.backups import make
+from replicated_exchange.exchange.backups.make import make_sure_of_room
+from replicated_exchange.exchange.backups.manifest import BackupError, Manifest, read_manifest
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.sections import Addresses
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.drill import Drill, run_drill
+from replicated_exchange.harness.local import new_local_exchange, wait_for
+from replicated_exchange.harness.report import check_running, settle
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.harness.trading.reconcile import check_sessions
+from replicated_exchange.harness.trading.traders import OuchTrader
+from replicated_exchange.marketdata.message_store import scan, stored_session
 
 COPY = {"cluster.id": '"a-copy"', "marketdata.feed_session": '"COPY000001"'}
 ANY_EXCHANGE = {"cluster.id": '""'}
@@ -54,7 +54,7 @@ ANY_EXCHANGE = {"cluster.id": '""'}
 
 
 def command_line(config: Path, *words: object) -> list[str]:
-    return [sys.executable, "-m", "exchange", *map(str, words), "--config", str(config)]
+    return [sys.executable, "-m", "replicated_exchange", *map(str, words), "--config", str(config)]
 
 
 def kill_when_there(line: list[str], path: Path) -> None:

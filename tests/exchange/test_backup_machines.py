@@ -18,10 +18,10 @@ from support.embedded import (
 from support.old_exchange import delete_events
 from support.web_lab import WebLab
 
-from cluster.server.http_library import aiohttp
-from exchange.config.file import load
-from harness.local import WITH_WEB, wait_for
-from marketdata.candles.store import file_name
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.harness.local import WITH_WEB, wait_for
+from replicated_exchange.marketdata.candles.store import file_name
 
 WEB, MARKET_DATA = "gateway-web-1", "marketdata"
 NODES = ("node-1", "node-2", "node-3")

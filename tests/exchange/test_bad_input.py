@@ -12,11 +12,11 @@ from support.embedded import (
     own_loop,
 )
 
-from cluster.machine import system
-from harness.deadlines import scaled
-from harness.local import wait_for
-from protocols.fix import FixDecoder, FixMessage, encode, format_utc_timestamp
 from replicated_exchange.clients.fix_client import FixClient, new_order_single, order_cancel_request
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.protocols.fix import FixDecoder, FixMessage, encode, format_utc_timestamp
 
 Fields = list[tuple[int, object]]
 

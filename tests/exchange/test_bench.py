@@ -16,16 +16,16 @@ from typing import Any
 
 import pytest
 
-from cluster.settings import Address
-from harness.bench import soak, web
-from harness.bench.fanout import Heard, delays
-from harness.bench.figures import PIECES, over_time, percentiles
-from harness.bench.floor import ROUNDS, measure_floor_ns, measure_group_ns
-from harness.bench.soak import OPEN_ORDERS, SoakSession, requests
-from harness.deadlines import scaled
-from harness.local import new_local_exchange
-from harness.machines import missing
-from protocols.fix import FixDecoder, encode
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.bench import soak, web
+from replicated_exchange.harness.bench.fanout import Heard, delays
+from replicated_exchange.harness.bench.figures import PIECES, over_time, percentiles
+from replicated_exchange.harness.bench.floor import ROUNDS, measure_floor_ns, measure_group_ns
+from replicated_exchange.harness.bench.soak import OPEN_ORDERS, SoakSession, requests
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import new_local_exchange
+from replicated_exchange.harness.machines import missing
+from replicated_exchange.protocols.fix import FixDecoder, encode
 
 
 class Wire:
@@ -160,7 +160,7 @@ def test_a_soak_notices_an_answer_that_comes_twice(monkeypatch: pytest.MonkeyPat
 
 def bench(*words: str, may_end_with: tuple[int, ...] = (0,)) -> Any:
     done = subprocess.run(
-        [sys.executable, "-m", "exchange", "bench", *words, "--json"],
+        [sys.executable, "-m", "replicated_exchange", "bench", *words, "--json"],
         capture_output=True,
         text=True,
         timeout=scaled(120),
@@ -346,7 +346,7 @@ def test_failover_of_the_gateway_measures_three_gaps_and_loses_nothing() -> None
 @pytest.mark.processes
 def test_a_partition_without_the_means_ends_with_2_and_says_what_is_missing() -> None:
     done = subprocess.run(
-        [sys.executable, "-m", "exchange", "bench", "failover", "--fault", "partition"],
+        [sys.executable, "-m", "replicated_exchange", "bench", "failover", "--fault", "partition"],
         env={**os.environ, "PATH": "/nonexistent"},
         capture_output=True,
         text=True,

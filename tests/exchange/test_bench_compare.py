@@ -9,11 +9,11 @@ import sys
 
 import pytest
 
-import native
-from harness.bench.compare import compared
-from harness.bench.usage import by_role, cpu_of_children
-from harness.deadlines import scaled
-from harness.local import WITH_WEB, LocalExchangeError, new_local_exchange
+from replicated_exchange import native
+from replicated_exchange.harness.bench.compare import compared
+from replicated_exchange.harness.bench.usage import by_role, cpu_of_children
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import WITH_WEB, LocalExchangeError, new_local_exchange
 
 BUSY = "import time\nwhile time.process_time() < 0.2: pass\nprint(flush=True); input()"
 
@@ -53,7 +53,16 @@ def test_a_ratio_is_that_of_the_medians():
 
 
 def compare(program, *words, **options):
-    line = [sys.executable, "-m", "exchange", "bench", "compare", "--program", program, *words]
+    line = [
+        sys.executable,
+        "-m",
+        "replicated_exchange",
+        "bench",
+        "compare",
+        "--program",
+        program,
+        *words,
+    ]
     return subprocess.run(
         line, capture_output=True, text=True, timeout=scaled(120), check=False, **options
     )
@@ -101,7 +110,7 @@ def test_the_other_program_runs_the_exchange_apart_from_this_tree(tmp_path):
     script(
         tmp_path / "other",
         f'[ "$1" = up ] && echo "$(pwd -P) ${{PYTHONPATH-none}}" >> {seen}\n'
-        f'EXCHANGE_PYTHON_ONLY=1 exec {sys.executable} -m exchange "$@"',
+        f'EXCHANGE_PYTHON_ONLY=1 exec {sys.executable} -m replicated_exchange "$@"',
     )
     load = [
         "throughput",

@@ -9,15 +9,20 @@ from random import Random
 
 import pytest
 
-import native
-from harness.bench.book_flow import BookFlow, Message, MessageKind
-from harness.bench.command_flow import CommandFlow
-from harness.bench.costly_members import measure_members
-from harness.bench.engine import measure_commands, measure_kinds, measure_matching, play
-from matching.order_book import MatchNumbers, OrderBook
-from matching.types import BookOrder, TimeInForce
-from oms.events import EventKind
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange import native
+from replicated_exchange.harness.bench.book_flow import BookFlow, Message, MessageKind
+from replicated_exchange.harness.bench.command_flow import CommandFlow
+from replicated_exchange.harness.bench.costly_members import measure_members
+from replicated_exchange.harness.bench.engine import (
+    measure_commands,
+    measure_kinds,
+    measure_matching,
+    play,
+)
+from replicated_exchange.matching.order_book import MatchNumbers, OrderBook
+from replicated_exchange.matching.types import BookOrder, TimeInForce
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 ORDERS = 2_000
 

@@ -12,13 +12,13 @@ from types import SimpleNamespace
 import pytest
 from support.seeds import seeds
 
-import native
-from cluster.settings import Address
-from harness.bench import state_machine_load
-from harness.bench.audit import Audit
-from harness.bench.drop_copy import DropCopy
-from harness.bench.fix_load import FlowScanner, fix_answers, fix_name
-from harness.bench.flow import (
+from replicated_exchange import native
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.bench import state_machine_load
+from replicated_exchange.harness.bench.audit import Audit
+from replicated_exchange.harness.bench.drop_copy import DropCopy
+from replicated_exchange.harness.bench.fix_load import FlowScanner, fix_answers, fix_name
+from replicated_exchange.harness.bench.flow import (
     BUY,
     CYCLE,
     MIDDLE_PRICE,
@@ -30,10 +30,10 @@ from harness.bench.flow import (
     Kind,
     Sweeps,
 )
-from harness.bench.load import Market
-from harness.bench.standing_orders import KEEPER, Keeper, standing_orders
-from oms.events import EventKind
-from protocols.fix import FixDecoder, encode
+from replicated_exchange.harness.bench.load import Market
+from replicated_exchange.harness.bench.standing_orders import KEEPER, Keeper, standing_orders
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.protocols.fix import FixDecoder, encode
 
 SYMBOLS = ("AAPL", "MSFT", "NVDA")
 MIXED = STYLES["mixed"]

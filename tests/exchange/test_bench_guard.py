@@ -6,9 +6,9 @@ import cProfile
 
 import pytest
 
-from harness.bench.counters import calls_of
-from harness.bench.guard import BOUNDS, excesses, frequent_calls
-from harness.bench.load import BOTH, Market
+from replicated_exchange.harness.bench.counters import calls_of
+from replicated_exchange.harness.bench.guard import BOUNDS, excesses, frequent_calls
+from replicated_exchange.harness.bench.load import BOTH, Market
 
 
 def of_request():

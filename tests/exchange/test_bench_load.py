@@ -14,13 +14,13 @@ from pathlib import Path
 import pytest
 from support.seeds import seeds
 
-from cluster.settings import Address
-from exchange.config import file as configuration
-from exchange.new_folder import write_exchange_folder
-from harness.bench.audit import Audit
-from harness.bench.driver import TICK_NS, Driver, Schedule
-from harness.bench.figures import NS_PER_S
-from harness.bench.fix_load import (
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.harness.bench.audit import Audit
+from replicated_exchange.harness.bench.driver import TICK_NS, Driver, Schedule
+from replicated_exchange.harness.bench.figures import NS_PER_S
+from replicated_exchange.harness.bench.fix_load import (
     BEGIN_STRINGS,
     FIX_REQUESTS_MAX,
     MSG_TYPES,
@@ -31,7 +31,7 @@ from harness.bench.fix_load import (
     fix_name,
     number_of,
 )
-from harness.bench.flow import (
+from replicated_exchange.harness.bench.flow import (
     CYCLE,
     MIDDLE_PRICE,
     MIX,
@@ -42,12 +42,18 @@ from harness.bench.flow import (
     Kind,
     opposite,
 )
-from harness.bench.load import Market
-from harness.bench.ouch_load import OuchFrames, OuchScanner
-from harness.bench.session import LoadError, LoadSession, Recording
-from protocols import ouch50, soupbintcp
-from protocols import ouch50_messages as ouch
-from protocols.fix import FixDecoder, FixEncoder, encode, encode_body, format_utc_timestamp
+from replicated_exchange.harness.bench.load import Market
+from replicated_exchange.harness.bench.ouch_load import OuchFrames, OuchScanner
+from replicated_exchange.harness.bench.session import LoadError, LoadSession, Recording
+from replicated_exchange.protocols import ouch50, soupbintcp
+from replicated_exchange.protocols import ouch50_messages as ouch
+from replicated_exchange.protocols.fix import (
+    FixDecoder,
+    FixEncoder,
+    encode,
+    encode_body,
+    format_utc_timestamp,
+)
 
 SYMBOLS = ("AAPL", "MSFT", "NVDA")
 

@@ -25,7 +25,7 @@ from bench.peers.replicator import (
     find_program,
     measure,
 )
-from cluster.codec import pack_commands
+from replicated_exchange.cluster.codec import pack_commands
 
 
 @pytest.mark.parametrize("number", [0, 1, 9_999_999])

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from exchange.config.file import load
-from harness.bench.reference_data import write_larger_files
-from harness.local import new_local_exchange
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.harness.bench.reference_data import write_larger_files
+from replicated_exchange.harness.local import new_local_exchange
 
 
 def test_the_larger_configuration_has_the_old_members_and_the_new_ones(tmp_path: Path) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.bench.stages import Sum
+from replicated_exchange.harness.bench.stages import Sum
 
 
 def test_a_stage_is_what_a_clock_has_added_since() -> None:

@@ -6,14 +6,14 @@ import subprocess
 
 import pytest
 
-from cluster.machine.build import run_module
-from harness.deadlines import scaled
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.harness.deadlines import scaled
 
 pytestmark = pytest.mark.processes
 
 
 def bench(*options: str) -> subprocess.CompletedProcess:
-    line = [*run_module("exchange"), "bench", "stalls", *options]
+    line = [*run_module("replicated_exchange"), "bench", "stalls", *options]
     return subprocess.run(line, capture_output=True, text=True, timeout=scaled(120), check=False)
 
 

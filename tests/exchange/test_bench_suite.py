@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-from exchange.cli import main
-from harness.bench.calibration import calibrate
-from harness.bench.figures import PIECES
-from harness.bench.html_report import make_page
-from harness.bench.stages import LEADER_STAGES
-from harness.bench.suite import (
+from replicated_exchange.exchange.cli import main
+from replicated_exchange.harness.bench.calibration import calibrate
+from replicated_exchange.harness.bench.figures import PIECES
+from replicated_exchange.harness.bench.html_report import make_page
+from replicated_exchange.harness.bench.stages import LEADER_STAGES
+from replicated_exchange.harness.bench.suite import (
     PARTS_OF_PEAK,
     SCHEMA,
     WINDOWS,
@@ -153,7 +153,7 @@ def test_a_page_needs_matplotlib_and_says_so(
     def absent(name: str) -> None:
         raise ImportError(name)
 
-    monkeypatch.setattr("harness.bench.html_report.import_module", absent)
+    monkeypatch.setattr("replicated_exchange.harness.bench.html_report.import_module", absent)
     assert "matplotlib>=" in refusal(facts)
 
 

@@ -8,9 +8,9 @@ import sys
 
 import pytest
 
-from exchange.config.file import load
-from harness.bench.followed import Place, fallen_behind, followed
-from harness.deadlines import scaled
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.harness.bench.followed import Place, fallen_behind, followed
+from replicated_exchange.harness.deadlines import scaled
 
 
 def test_a_reader_that_is_slower_than_the_events_falls_behind():
@@ -32,7 +32,7 @@ def test_a_rate_that_is_not_answered_is_not_kept_up():
 
 
 def exchange(*words):
-    line = [sys.executable, "-m", "exchange", *words]
+    line = [sys.executable, "-m", "replicated_exchange", *words]
     done = subprocess.run(line, capture_output=True, text=True, timeout=scaled(120), check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout

@@ -13,15 +13,15 @@ import pytest
 from click.testing import CliRunner, Result
 from edited_files import set_key
 
-from cluster.server.tls import TlsError
-from exchange.certificates import check, issue, make_authority, save
-from exchange.cli import cli
-from exchange.config.file import load
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import FIX, NODE
-from exchange.config.settings import tls_settings
-from exchange.new_folder import write_exchange_folder
-from exchange.wiring.running import run_process
+from replicated_exchange.cluster.server.tls import TlsError
+from replicated_exchange.exchange.certificates import check, issue, make_authority, save
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import FIX, NODE
+from replicated_exchange.exchange.config.settings import tls_settings
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.wiring.running import run_process
 
 pytestmark = pytest.mark.slow
 

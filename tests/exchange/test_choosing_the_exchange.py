@@ -8,11 +8,11 @@ import click
 import pytest
 from support.all_commands import all_parameters, chosen
 
-from exchange.cli import cli
-from exchange.commands import options
-from exchange.config.file import load
-from exchange.config.keys import ConfigError
-from exchange.output import config_words
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.output import config_words
 
 
 @pytest.fixture

@@ -10,12 +10,12 @@ from support.embedded import (
     embedded_exchange,
 )
 
-from cluster.machine import system
-from gateway.fix.session_layer.store import SessionStore
-from harness.local import wait_for
-from harness.report import settle
-from harness.trading.ledger import Ledger
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger
 
 DAY_S = 86_400
 

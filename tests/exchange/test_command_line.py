@@ -24,23 +24,25 @@ from edited_files import set_key
 from support.embedded import embedded_exchange
 from support.replayed_snapshots import make_snapshot
 
-from cluster.codec import ClientFrame, encode_batch, pack_commands
-from cluster.server.admission.passwords import PasswordHash
-from cluster.storage.disk import RealDisk
-from cluster.storage.journal import Journal
-from exchange import healthcheck
-from exchange.cli import cli
-from exchange.command_index import with_new_name
-from exchange.commands.market import tape
-from exchange.commands.options import ExitWith
-from exchange.config.file import load, reference_data
-from exchange.config.settings import feed_settings
-from exchange.exit_codes import exit_code_of
-from exchange.new_folder import write_exchange_folder
-from exchange.processes import pid_path, running_pid
-from harness.deadlines import scaled
-from marketdata.message_store import MessageStore
-from oms.commands import (
+from replicated_exchange.cluster.codec import ClientFrame, encode_batch, pack_commands
+from replicated_exchange.cluster.server.admission.passwords import PasswordHash
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.embedded.commands import Outcome
+from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange import healthcheck
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.command_index import with_new_name
+from replicated_exchange.exchange.commands.market import tape
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.config.file import load, reference_data
+from replicated_exchange.exchange.config.settings import feed_settings
+from replicated_exchange.exchange.exit_codes import exit_code_of
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.processes import pid_path, running_pid
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.marketdata.message_store import MessageStore
+from replicated_exchange.oms.commands import (
     Command,
     CommandKind,
     EnterOrder,
@@ -48,12 +50,10 @@ from oms.commands import (
     OpenSession,
     SetTradingState,
 )
-from oms.events import TradingState
-from oms.version import RULES_VERSION
-from protocols import itch50
-from protocols.itch50_messages import OrderDelete
-from replicated_exchange.embedded.commands import Outcome
-from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.version import RULES_VERSION
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols.itch50_messages import OrderDelete
 
 
 def verbs(group: click.Group, path: tuple[str, ...] = ()) -> list[tuple[str, ...]]:
@@ -76,7 +76,7 @@ def run(*words: str) -> Outcome:
 
 def run_process(*words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        [sys.executable, "-m", "exchange", *words],
+        [sys.executable, "-m", "replicated_exchange", *words],
         capture_output=True,
         text=True,
         timeout=scaled(30),
@@ -107,7 +107,17 @@ def test_every_verb_takes_the_values_of_its_options(words: tuple[str, ...]) -> N
 def test_a_node_loads_neither_other_verbs_nor_their_libraries(tmp_path: Path) -> None:
     """After a kill the kernel frees a node's memory first, and closes its connections then."""
     path = write_exchange_folder(tmp_path, base_port=free_base_port())
-    line = [sys.executable, "-v", "-m", "exchange", "node", "--id", "1", "--config", str(path)]
+    line = [
+        sys.executable,
+        "-v",
+        "-m",
+        "replicated_exchange",
+        "node",
+        "--id",
+        "1",
+        "--config",
+        str(path),
+    ]
     loaded = set()
     with subprocess.Popen(line, stderr=subprocess.PIPE, text=True) as node:
         for said in node.stderr:
@@ -115,8 +125,13 @@ def test_a_node_loads_neither_other_verbs_nor_their_libraries(tmp_path: Path) ->
                 loaded.add(said.split("'")[1])
             if "node 1 is up" in said:
                 node.kill()
-    assert "cluster.consensus.member" in loaded
-    assert not loaded & {"aiohttp", "rich", "harness", "exchange.commands.market.market"}
+    assert "replicated_exchange.cluster.consensus.member" in loaded
+    assert not loaded & {
+        "aiohttp",
+        "rich",
+        "harness",
+        "replicated_exchange.exchange.commands.market.market",
+    }
 
 
 def test_the_verbs_of_the_contract_are_there() -> None:
@@ -271,7 +286,7 @@ def test_the_check_of_a_container_uses_no_proxy() -> None:
         here = f"http://127.0.0.1:{server.server_port}"
         url = f"{here}/healthz"
         done = subprocess.run(
-            [sys.executable, "-m", "exchange.healthcheck", url],
+            [sys.executable, "-m", "replicated_exchange.exchange.healthcheck", url],
             env=os.environ | {"http_proxy": here, "no_proxy": ""},
             capture_output=True,
             text=True,
@@ -339,7 +354,7 @@ def test_a_node_is_found_however_its_number_was_given(arguments: str, tmp_path: 
 def test_the_check_of_a_container_without_a_process_fails(tmp_path: Path) -> None:
     write_exchange_folder(tmp_path / "x")
     done = subprocess.run(
-        [sys.executable, "-m", "exchange.healthcheck"],
+        [sys.executable, "-m", "replicated_exchange.exchange.healthcheck"],
         cwd=tmp_path / "x",
         capture_output=True,
         text=True,
@@ -550,7 +565,10 @@ def test_bust_says_where_the_number_of_a_trade_is(nobody: str) -> None:
 
 @pytest.mark.slow
 def test_a_verb_that_needs_no_state_machine_starts_without_loading_it() -> None:
-    program = "import sys, exchange.cli, exchange.commands.run; print(*sys.modules)"
+    program = (
+        "import sys, replicated_exchange.exchange.cli, replicated_exchange.exchange.commands.run;"
+        "print(*sys.modules)"
+    )
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
-    assert "exchange.config.file" in loaded
+    assert "replicated_exchange.exchange.config.file" in loaded
     assert [name for name in loaded if name.endswith((".exchange_state", ".handlers"))] == []

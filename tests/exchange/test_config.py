@@ -10,11 +10,11 @@ from unittest.mock import patch
 
 import pytest
 
-from cluster.settings import Address, Durability, TlsSettings
-from exchange.config.file import LISTS, TABLES, Config, load, parse
-from exchange.config.keys import ConfigError, keys_of
-from exchange.config.reference import part_on, reference_page
-from exchange.config.settings import (
+from replicated_exchange.cluster.settings import Address, Durability, TlsSettings
+from replicated_exchange.exchange.config.file import LISTS, TABLES, Config, load, parse
+from replicated_exchange.exchange.config.keys import ConfigError, keys_of
+from replicated_exchange.exchange.config.reference import part_on, reference_page
+from replicated_exchange.exchange.config.settings import (
     drop_copy_settings,
     feed_settings,
     fix_gateway_settings,
@@ -24,13 +24,13 @@ from exchange.config.settings import (
     ouch_gateway_settings,
     tls_settings,
 )
-from exchange.config.text import default_text
-from exchange.new_folder import write_exchange_folder
-from exchange.output import config_rows
-from oms.accounts.limits import AccountType
-from oms.commands import CommandKind
-from oms.events import TradingState
-from oms.state.reference_data import Account, Instrument, SessionDefinition
+from replicated_exchange.exchange.config.text import default_text
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.output import config_rows
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.state.reference_data import Account, Instrument, SessionDefinition
 
 
 def parse_text(text: str) -> Config:

@@ -8,12 +8,12 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from exchange.config.exposure import check_exposure
-from exchange.config.file import Config, parse
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import DROP_COPY
-from exchange.config.settings import drop_copy_settings, fix_gateway_settings
-from gateway.fix.session_layer.schedule import SessionSchedule
+from replicated_exchange.exchange.config.exposure import check_exposure
+from replicated_exchange.exchange.config.file import Config, parse
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import DROP_COPY
+from replicated_exchange.exchange.config.settings import drop_copy_settings, fix_gateway_settings
+from replicated_exchange.gateway.fix.session_layer.schedule import SessionSchedule
 
 SESSION = "[[fix_sessions]]\ncomp_id = 'CLIENT1'\naccount = 'ACC1'\n"
 

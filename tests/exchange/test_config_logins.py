@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from cluster.server.admission.passwords import hash_password
-from cluster.server.admission.tls import ListenerTls
-from exchange.config.file import Config, parse, resolved
-from exchange.config.keys import ConfigError
-from exchange.config.settings import marketdata_settings, ouch_gateway_settings
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.cluster.server.admission.tls import ListenerTls
+from replicated_exchange.exchange.config.file import Config, parse, resolved
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import marketdata_settings, ouch_gateway_settings
 
 PLAIN = str(hash_password("secret"))
 CASELESS = str(hash_password("secret", is_caseless=True))

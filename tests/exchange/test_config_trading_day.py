@@ -10,15 +10,15 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from exchange.cli import cli
-from exchange.config.file import Config, parse
-from exchange.config.keys import ConfigError
-from exchange.config.settings import node_settings, trading_days
-from exchange.config.trading_day import early_closing, phases
-from exchange.config.warnings import exchange_warnings
-from exchange.new_folder import write_exchange_folder
-from oms.commands import CommandKind
-from oms.events import TradingState
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.file import Config, parse
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import node_settings, trading_days
+from replicated_exchange.exchange.config.trading_day import early_closing, phases
+from replicated_exchange.exchange.config.warnings import exchange_warnings
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import TradingState
 
 ENABLED = "[trading_day]\nenabled = true\n"
 

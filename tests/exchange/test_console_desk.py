@@ -12,11 +12,11 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from exchange.console import language
-from exchange.console.desk import Desk
-from exchange.console.gateways import Gateways
-from exchange.console.prompt import run_script
-from exchange.console.session import Session
+from replicated_exchange.exchange.console import language
+from replicated_exchange.exchange.console.desk import Desk
+from replicated_exchange.exchange.console.gateways import Gateways
+from replicated_exchange.exchange.console.prompt import run_script
+from replicated_exchange.exchange.console.session import Session
 
 ORDER = {"orderId": "7", "side": "BUY", "quantity": 10, "symbol": "AAPL", "price": "99.50"}
 ORDER |= {"timeInForce": "DAY", "status": "OPEN", "filledQty": 0, "sequence": 5}

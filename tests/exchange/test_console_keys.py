@@ -12,7 +12,7 @@ pytestmark = pytest.mark.slow
 PROGRAM = """
 import signal, sys
 from unittest.mock import Mock
-from exchange.console import line_editor, prompt
+from replicated_exchange.exchange.console import line_editor, prompt
 
 def print_and_wait(text, **options):
     print(text, **options)
@@ -24,7 +24,7 @@ def run(line):
     return line != "fail"
 
 signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGUSR1, signal.SIGUSR2})
-sys.modules["exchange.console.updates"] = Mock()
+sys.modules["replicated_exchange.exchange.console.updates"] = Mock()
 line_editor.print = print_and_wait
 prompt.Prompt._take_news = lambda _: "* fill\\n" * bool(signal.sigtimedwait({signal.SIGUSR1}, 0))
 prompt.Prompt(Mock(run=run, desk=Mock(unknown={})), None, "ann", [*map(str, range(999))]).run()

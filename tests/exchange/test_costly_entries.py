@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from support.embedded import embedded_exchange
 
-from cluster.consensus.member import Consensus
-from cluster.snapshots import keeper
+from replicated_exchange.cluster.consensus.member import Consensus
+from replicated_exchange.cluster.snapshots import keeper
 
 pytestmark = pytest.mark.embedded
 

@@ -4,8 +4,8 @@ from decimal import Decimal
 
 import pytest
 
-from exchange.config.keys import ConfigError
-from exchange.records.custodian_file import read_statement
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.records.custodian_file import read_statement
 
 DAY = 2027_03_04
 HELD = {("ACC1", "AAPL"): 100, ("ACC1", "MSFT"): -40, ("ACC1", ""): 12_500_7500}

@@ -2,8 +2,12 @@
 
 import pytest
 
-from exchange.config.keys import ConfigError
-from exchange.records.custodian_file import read_account_names, read_asset_names, read_statement
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.records.custodian_file import (
+    read_account_names,
+    read_asset_names,
+    read_statement,
+)
 
 SYMBOLS, ACCOUNTS = ("AAPL", "MSFT", "TOTAL"), ("ACC1", "ACC2")
 CASH = {("ACC1", ""): 12_500_7500, ("ACC2", ""): -1_003_5000}

@@ -28,21 +28,28 @@ from click.testing import CliRunner
 from edited_files import ruin_table
 from release_lab import on_free_ports, unpacked
 
-from cluster.storage.copying import describe_file
-from cluster.storage.segment import JournalError
-from exchange.backups import containers, contents
-from exchange.backups.containers import as_folder, new_archive
-from exchange.backups.encryption import encrypting, make_keys, read_keys
-from exchange.backups.manifest import BackupError, read_manifest
-from exchange.backups.process_folders import folders_ahead
-from exchange.cli import cli
-from exchange.data_files import KINDS, Format, Rescue, as_markdown, kind_of, unknown_files
-from gateway.ouch.client_session import SavedSession
-from gateway.ouch.saved_state import SESSION_FORMAT
-from gateway.ouch.stream import MessageStream
-from harness.deadlines import scaled
-from marketdata.candles.store import CandleStore, file_name
-from marketdata.trades import Break, Trade, packed
+from replicated_exchange.cluster.storage.copying import describe_file
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.exchange.backups import containers, contents
+from replicated_exchange.exchange.backups.containers import as_folder, new_archive
+from replicated_exchange.exchange.backups.encryption import encrypting, make_keys, read_keys
+from replicated_exchange.exchange.backups.manifest import BackupError, read_manifest
+from replicated_exchange.exchange.backups.process_folders import folders_ahead
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.data_files import (
+    KINDS,
+    Format,
+    Rescue,
+    as_markdown,
+    kind_of,
+    unknown_files,
+)
+from replicated_exchange.gateway.ouch.client_session import SavedSession
+from replicated_exchange.gateway.ouch.saved_state import SESSION_FORMAT
+from replicated_exchange.gateway.ouch.stream import MessageStream
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.marketdata.candles.store import CandleStore, file_name
+from replicated_exchange.marketdata.trades import Break, Trade, packed
 
 JOURNAL = "gateway-web-1/events.db"
 CANDLES = "marketdata/candles-8B7ZIQB51Y.sqlite3"
@@ -335,8 +342,8 @@ def test_a_restore_on_a_full_disk_names_the_room_that_it_needs(data, backup, wor
     def journal_fails(*_):
         raise JournalError("start this node again") from OSError(errno.ENOSPC, "No space")
 
-    monkeypatch.setattr("exchange.backups.restore.become_voter", journal_fails)
-    monkeypatch.setattr("exchange.backups.process_folders.copy_file", fails)
+    monkeypatch.setattr("replicated_exchange.exchange.backups.restore.become_voter", journal_fails)
+    monkeypatch.setattr("replicated_exchange.exchange.backups.process_folders.copy_file", fails)
     remove_nodes_and_gateways(data)
     answer = typed("restore", backup, *words, "--yes")
     assert "not created: the disk is full. The restore needs about" in answer.text
@@ -537,7 +544,8 @@ def test_a_full_disk_fails_an_encrypted_backup_even_at_its_last_bytes(
 
 def test_plaintext_is_removed_when_its_command_is_killed(tmp_path):
     program = (
-        "import os, pathlib\nfrom exchange.backups.scratch import scratch_folder\n"
+        "import os, pathlib\n"
+        "from replicated_exchange.exchange.backups.scratch import scratch_folder\n"
         f"with scratch_folder(pathlib.Path({str(tmp_path)!r})) as folder:\n"
         "    (folder / 'plain').write_text('orders')\n"
         "    print(folder, flush=True)\n    os.kill(os.getpid(), 9)"

@@ -7,10 +7,10 @@ from zoneinfo import ZoneInfo
 import click
 import pytest
 
-from exchange.commands import dates
-from exchange.commands.options import cli
-from oms.calendar import Calendar
 from replicated_exchange import Exchange
+from replicated_exchange.exchange.commands import dates
+from replicated_exchange.exchange.commands.options import cli
+from replicated_exchange.oms.calendar import Calendar
 
 AUCKLAND = Calendar(ZoneInfo("Pacific/Auckland"))
 

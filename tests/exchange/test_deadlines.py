@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from harness.deadlines import VARIABLE, scaled, strict
-from harness.local import LocalExchangeError, wait_for
+from replicated_exchange.harness.deadlines import VARIABLE, scaled, strict
+from replicated_exchange.harness.local import LocalExchangeError, wait_for
 
 
 def test_a_wait_is_long_without_the_variable(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -15,20 +15,23 @@ from support.embedded import (
 )
 from support.replayed_snapshots import make_snapshot
 
-from cluster.codec import ClientFrame, encode_batch, pack_commands
-from cluster.storage.disk import RealDisk
-from cluster.storage.journal import Journal
-from exchange.config.differences import DIFFERS, differences, unknown_sessions
-from exchange.config.file import Config, load, parse
-from exchange.config.protection import Protection, protection_command
-from exchange.config.routing import VenueSection
-from exchange.config.settings import node_settings
-from exchange.new_folder import write_exchange_folder
-from exchange.stored_configuration import stored_configuration
-from oms.commands import Command, CommandKind
-from oms.state.replicated_configuration import ReplicatedConfiguration, replicated_configuration
-from oms.state_machine import ExchangeStateMachine
-from oms.version import RULES_VERSION
+from replicated_exchange.cluster.codec import ClientFrame, encode_batch, pack_commands
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.exchange.config.differences import DIFFERS, differences, unknown_sessions
+from replicated_exchange.exchange.config.file import Config, load, parse
+from replicated_exchange.exchange.config.protection import Protection, protection_command
+from replicated_exchange.exchange.config.routing import VenueSection
+from replicated_exchange.exchange.config.settings import node_settings
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.stored_configuration import stored_configuration
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.state.replicated_configuration import (
+    ReplicatedConfiguration,
+    replicated_configuration,
+)
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES_VERSION
 
 NEW = """
 [[instruments]]

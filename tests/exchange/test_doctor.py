@@ -19,16 +19,16 @@ import pytest
 from click.testing import CliRunner
 from doctor_lab import CORES, CPUS, TUNING, failures, limits_text, machine_in, the_failure
 
-from cluster.machine.build import run_module
-from exchange import certificates
-from exchange.cli import cli
-from exchange.config.file import load
-from exchange.doctor import clock, cores, disk, peers
-from exchange.doctor.examination import NAMES, examine, named
-from exchange.doctor.machine import Machine
-from exchange.new_folder import write_exchange_folder
-from harness.deadlines import scaled
+from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.embedded.ports import free_base_port, free_port
+from replicated_exchange.exchange import certificates
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.doctor import clock, cores, disk, peers
+from replicated_exchange.exchange.doctor.examination import NAMES, examine, named
+from replicated_exchange.exchange.doctor.machine import Machine
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.harness.deadlines import scaled
 
 OF_FILES = (
     *("configuration", "kernel", "cores", "limits"),
@@ -402,7 +402,7 @@ def test_the_verb_finds_real_limits_and_a_real_port(tmp_path):
     before = sorted(tmp_path.rglob("*"))
     with socket.create_server(load(path).addresses.ouch[0]):
         done = subprocess.run(
-            [*run_module("exchange"), "doctor", "--json", "--config", str(path)],
+            [*run_module("replicated_exchange"), "doctor", "--json", "--config", str(path)],
             preexec_fn=lower_limits,
             capture_output=True,
             timeout=scaled(60),

@@ -9,8 +9,8 @@ import pytest
 from doctor_lab import failures, machine_in, the_failure
 from support.markdown import ROOT
 
-from cluster.machine import versions
-from exchange.doctor.machine import Machine
+from replicated_exchange.cluster.machine import versions
+from replicated_exchange.exchange.doctor.machine import Machine
 
 POST_TRADE = '[addresses]\nposttrade = "127.0.0.1:8095"\n'
 KAFKA = f'{POST_TRADE}[kafka]\nbrokers = ["127.0.0.1:9092"]\n'

@@ -10,13 +10,13 @@ from support.drop_copy_reader import READER, Reader, facts_of, order
 from support.embedded import EmbeddedExchange, embedded_exchange
 from support.signup_lab import signup_lab
 
-from exchange.config.process_table import DROP_COPY
-from exchange.config.settings import first_grants
-from exchange.http_client import get_json
-from harness.local import wait_for
-from oms.events.users import ALL_WEB_SESSIONS
-from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.exchange.config.process_table import DROP_COPY
+from replicated_exchange.exchange.config.settings import first_grants
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.events.users import ALL_WEB_SESSIONS
+from replicated_exchange.protocols.fix import FixMessage
 
 ORDERS = 40
 

@@ -8,9 +8,9 @@ import subprocess
 import pytest
 from support.embedded import embedded_exchange
 
-from cluster.machine.build import run_module
-from exchange.processes import pid_path, running_pid
-from harness.local import wait_for
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.exchange.processes import pid_path, running_pid
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded
 
@@ -32,7 +32,13 @@ async def test_commands_see_which_services_run(tmp_path):
 @pytest.mark.embedded(start=None)
 async def test_kill_leader_in_a_terminal_spares_the_program_around_the_exchange(tmp_path):
     async with embedded_exchange(tmp_path) as exchange:
-        line = [*run_module("exchange"), "kill", "leader", "--config", exchange.config.source]
+        line = [
+            *run_module("replicated_exchange"),
+            "kill",
+            "leader",
+            "--config",
+            exchange.config.source,
+        ]
         done = await asyncio.to_thread(subprocess.run, line, capture_output=True, text=True)
         assert done.returncode == 1
         assert "Call kill_leader() in that program" in done.stderr

@@ -8,9 +8,9 @@ import pytest
 from support.operations_lab import OperationsLab, operations_lab
 from support.ouch_trader import OuchTrader
 
-from exchange.http_client import is_ready
-from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.exchange.http_client import is_ready
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded
 

@@ -21,10 +21,10 @@ from support.embedded import (
 )
 from support.ouch_trader import trade
 
-from cluster.reader import EventReader
-from exchange.cli import cli
-from exchange.config.settings import node_addresses
-from harness.deadlines import scaled
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.harness.deadlines import scaled
 
 DOCS = Path(__file__).parents[2] / "docs"
 
@@ -129,7 +129,7 @@ async def test_the_consumer_of_the_guide_continues_and_notices_a_restore(tmp_pat
 @pytest.mark.parametrize("name", ["schema", "reference"])
 def test_output_to_a_full_disk_ends_with_a_sentence(name):
     with Path("/dev/full").open("w") as full:
-        words = [sys.executable, "-m", "exchange", "events", name]
+        words = [sys.executable, "-m", "replicated_exchange", "events", name]
         done = subprocess.run(words, stdout=full, stderr=subprocess.PIPE, text=True, check=False)
     assert done.returncode == 1
     (line,) = done.stderr.splitlines()

@@ -10,16 +10,20 @@ from typing import Any
 
 import pytest
 
-from cluster.client import ClusterClient
-from cluster.codec import FrameKind, FrameReader, frame, unpack
-from cluster.settings import Address
-from exchange import exchange_ids
-from exchange.config.file import Config, resolved
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import FIX
-from exchange.exchange_ids import configured_exchange, exchange_of_gateway, note_exchange_once
-from exchange.wiring.services import _cluster_client
-from harness.deadlines import scaled
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.codec import FrameKind, FrameReader, frame, unpack
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange import exchange_ids
+from replicated_exchange.exchange.config.file import Config, resolved
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import FIX
+from replicated_exchange.exchange.exchange_ids import (
+    configured_exchange,
+    exchange_of_gateway,
+    note_exchange_once,
+)
+from replicated_exchange.exchange.wiring.services import _cluster_client
+from replicated_exchange.harness.deadlines import scaled
 
 GATEWAY = "gateway-fix"
 

@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 from edited_files import set_key
 
-from exchange.cli import main
-from exchange.config.exposure import Unsafe, check_exposure, findings
-from exchange.config.file import Config, load, parse
-from exchange.config.process_table import DROP_COPY
-from exchange.config.settings import certificate_names
-from exchange.new_folder import write_exchange_folder
-from exchange.supervision import supervisor
-from exchange.wiring import running as wiring
+from replicated_exchange.exchange.cli import main
+from replicated_exchange.exchange.config.exposure import Unsafe, check_exposure, findings
+from replicated_exchange.exchange.config.file import Config, load, parse
+from replicated_exchange.exchange.config.process_table import DROP_COPY
+from replicated_exchange.exchange.config.settings import certificate_names
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.supervision import supervisor
+from replicated_exchange.exchange.wiring import running as wiring
 
 HASH = "scrypt$16$1$1$000102030405060708090a0b0c0d0e0f$" + "00" * 32
 ALLOWED = "allow_plaintext_on_network = true\n"

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 from support.embedded import EmbeddedExchange, new_embedded_exchange
 
-from cluster.machine import system
-from exchange.config.sections import Addresses
-from harness.drill import Drill, Story, run_drill
-from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.config.sections import Addresses
+from replicated_exchange.harness.drill import Drill, Story, run_drill
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded
 

@@ -7,13 +7,13 @@ import tomllib
 import pytest
 from click.testing import CliRunner
 
-from exchange.cli import cli
-from exchange.config.file import parse
-from exchange.config.keys import ConfigError
-from exchange.config.settings import node_settings
-from exchange.config.text import default_text
-from oms.queries.fees import fee_facts
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.file import parse
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import node_settings
+from replicated_exchange.exchange.config.text import default_text
+from replicated_exchange.oms.queries.fees import fee_facts
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 COUNTED = "[risk]\nenabled = true\n"
 STANDARD = '[[fees]]\ntier = "standard"\nrates = { add = "-0.0020", remove = "0.0030" }\n'
@@ -80,7 +80,9 @@ def test_fees_need_an_exchange_that_counts_cash():
     ],
 )
 def test_wrong_options_are_refused_before_anything_is_sent(tmp_path, monkeypatch, options, words):
-    monkeypatch.setattr("exchange.commands.options.name_exchange", lambda config: None)
+    monkeypatch.setattr(
+        "replicated_exchange.exchange.commands.options.name_exchange", lambda config: None
+    )
     (tmp_path / "exchange.toml").write_text(COUNTED)
     line = ["fees", "set", *options.split(), "--config", str(tmp_path / "exchange.toml")]
     result = CliRunner().invoke(cli, line)

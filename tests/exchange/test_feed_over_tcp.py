@@ -12,18 +12,18 @@ import pytest
 from click.testing import CliRunner
 from support.embedded import embedded_exchange
 
-from exchange.cli import cli
-from exchange.config.exposure import findings
-from exchange.config.file import Config, parse
-from exchange.config.keys import ConfigError
-from exchange.config.settings import marketdata_settings
-from exchange.http_client import get_json, is_ready
-from harness.capture import capture_of
-from harness.deadlines import scaled
-from harness.local import WITH_ITCH, wait_for
-from harness.report import settle
-from harness.trading.traders import Trader
-from marketdata.stream_client import read_stream
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.exposure import findings
+from replicated_exchange.exchange.config.file import Config, parse
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import marketdata_settings
+from replicated_exchange.exchange.http_client import get_json, is_ready
+from replicated_exchange.harness.capture import capture_of
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import WITH_ITCH, wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.traders import Trader
+from replicated_exchange.marketdata.stream_client import read_stream
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 

@@ -3,28 +3,22 @@
 from __future__ import annotations
 
 import codecs
-import os
-import subprocess
-import sys
 import tomllib
 from decimal import Decimal
-from importlib.machinery import ModuleSpec
-from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 
-from cluster.server.admission.passwords import PasswordHash
-from exchange import installation
-from exchange.cli import cli
-from exchange.commands.accounts.accounts import read_positions
-from exchange.commands.market.instruments import read_securities
-from exchange.config.file import load, parse, reference_data
-from exchange.config.keys import ConfigError
-from exchange.config.risk import ledger_command, margin_commands
-from exchange.config.text_file import first_line
-from exchange.config.warnings import exchange_warnings
-from exchange.new_folder import write_exchange_folder
+from replicated_exchange.cluster.server.admission.passwords import PasswordHash
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands.accounts.accounts import read_positions
+from replicated_exchange.exchange.commands.market.instruments import read_securities
+from replicated_exchange.exchange.config.file import load, parse, reference_data
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.risk import ledger_command, margin_commands
+from replicated_exchange.exchange.config.text_file import first_line
+from replicated_exchange.exchange.config.warnings import exchange_warnings
+from replicated_exchange.exchange.new_folder import write_exchange_folder
 from replicated_exchange.play.members import Wishes, _read_passwords
 
 CLIENTS = {
@@ -262,32 +256,3 @@ def test_a_play_finds_its_passwords_however_they_are_saved(tmp_path, text):
 def test_a_password_from_a_file_of_windows_is_hashed():
     done = CliRunner().invoke(cli, ["hash-password"], input=codecs.BOM_UTF8 + b"sesame\r\n")
     assert PasswordHash.parse(done.stdout.strip()).fits("sesame")
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("foreign", ["gateway.py", "marketdata/__init__.py"])
-def test_a_start_names_a_foreign_package_and_does_not_run_it(tmp_path, foreign):
-    (tmp_path / foreign).parent.mkdir(exist_ok=True)
-    (tmp_path / foreign).write_text("raise SystemExit(99)\n")
-    paths = [str(tmp_path), str(Path(installation.__file__).parents[1])]
-    done = subprocess.run(
-        [sys.executable, "-m", "exchange", "init", "x"],
-        cwd=tmp_path,
-        env=os.environ | {"PYTHONPATH": os.pathsep.join(paths)},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert done.returncode == 2
-    assert f"is not this program's package, but {tmp_path / foreign}" in done.stderr
-
-
-def test_a_plain_folder_with_one_of_the_names_is_no_foreign_package(monkeypatch):
-    monkeypatch.setattr(installation, "find_spec", lambda name: ModuleSpec(name, None))
-    assert installation.foreign_packages() == []
-
-
-def test_every_installed_package_is_checked():
-    project = tomllib.loads((Path(installation.__file__).parents[1] / "pyproject.toml").read_text())
-    installed = project["tool"]["setuptools"]["packages"]["find"]["include"]
-    assert {name.rstrip("*") for name in installed} == set(installation.PACKAGES)

@@ -14,11 +14,11 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from exchange import command_index, command_reference
-from exchange.cli import cli
-from exchange.command_tree import all_commands
-from exchange.new_folder import write_exchange_folder
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange import command_index, command_reference
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.command_tree import all_commands
+from replicated_exchange.exchange.new_folder import write_exchange_folder
 
 
 def output(*words: str) -> str:
@@ -27,7 +27,9 @@ def output(*words: str) -> str:
 
 def test_the_generated_files_are_up_to_date():
     for path, text in command_reference.files().items():
-        assert path.read_text() == text, "run: python -m exchange.command_reference"
+        assert path.read_text() == text, (
+            "run: python -m replicated_exchange.exchange.command_reference"
+        )
 
 
 def test_the_help_fits_one_screen_and_names_every_command():
@@ -126,7 +128,7 @@ def test_bash_completes_commands_options_and_choices(typed, offered, tmp_path):
 
 _LOADS = """
 import contextlib, io, json, os, sys
-from exchange.exit_codes import exit_code_of
+from replicated_exchange.exchange.exit_codes import exit_code_of
 
 loaded = {}
 for words, typed in json.load(sys.stdin):
@@ -144,7 +146,13 @@ for words, typed in json.load(sys.stdin):
 print(json.dumps(loaded))
 """
 _HEAVY = {"aiohttp", "rich", "cryptography", "textual", "numpy", "matplotlib", "pyarrow", "boto3"}
-_HEAVY |= {"psycopg", "pysyncobj", "joserfc", "confluent_kafka", "oms.state_machine"}
+_HEAVY |= {
+    "psycopg",
+    "pysyncobj",
+    "joserfc",
+    "confluent_kafka",
+    "replicated_exchange.oms.state_machine",
+}
 
 
 def loaded_by(*commands, completions=(), folder=None):
@@ -162,7 +170,10 @@ def test_help_version_and_the_completion_of_names_load_no_command():
     groups = [name for name, each in all_commands().items() if isinstance(each, click.Group)]
     helps = [f"{name} --help" for name in command_index.GROUPS]
     loaded = loaded_by("--help", "--version", *helps, completions=["", *groups])
-    assert not among(loaded, {*_HEAVY, "asyncio", "cluster", "oms", "exchange.commands", "harness"})
+    assert not among(
+        loaded,
+        {*_HEAVY, "asyncio", "cluster", "oms", "replicated_exchange.exchange.commands", "harness"},
+    )
 
 
 @pytest.mark.slow
@@ -174,16 +185,25 @@ def test_the_help_of_a_command_loads_no_heavy_library():
 def test_status_loads_little(tmp_path):
     """The configuration imports commands and events from their own modules (oms/exports.py)."""
     write_exchange_folder(tmp_path, base_port=free_base_port())
-    slow = {"oms.commands.all_names", "oms.events.all_names", "oms.accounts.ledger", "crc32c"}
+    slow = {
+        "replicated_exchange.oms.commands.all_names",
+        "replicated_exchange.oms.events.all_names",
+        "replicated_exchange.oms.accounts.ledger",
+        "crc32c",
+    }
     loaded = loaded_by("status", folder=tmp_path)
-    assert "exchange.commands.status" in loaded
-    assert not among(loaded, {*_HEAVY, *slow, "exchange.commands.market.market"})
+    assert "replicated_exchange.exchange.commands.status" in loaded
+    assert not among(
+        loaded, {*_HEAVY, *slow, "replicated_exchange.exchange.commands.market.market"}
+    )
 
 
 def test_a_module_of_commands_or_events_can_be_imported_first():
     """One that needed its whole package would be exported before it has defined its names."""
     program = (
-        "import oms.commands.all_names, oms.events.all_names\n"
-        "assert '__getattr__' in vars(oms.commands) and '__getattr__' in vars(oms.events)"
+        "import replicated_exchange.oms.commands.all_names\n"
+        "import replicated_exchange.oms.events.all_names\n"
+        "assert '__getattr__' in vars(replicated_exchange.oms.commands)\n"
+        "assert '__getattr__' in vars(replicated_exchange.oms.events)"
     )
     subprocess.run([sys.executable, "-c", program], check=True)

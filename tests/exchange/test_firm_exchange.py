@@ -11,16 +11,16 @@ import pytest
 from support.typing_operator import Operator, refused
 from support.web_lab import Key, WebLab, web_lab
 
-from cluster.tools import admin
-from exchange.config.differences import differences
-from exchange.config.file import load
-from exchange.config.settings import client_tls, node_addresses
-from exchange.stored_configuration import held_on_this_machine
-from harness.deadlines import strict
-from harness.local import wait_for
-from oms.events.users import TO_WEB_GATEWAYS
 from replicated_exchange.clients.fix_client import FixClient, FixClientError, new_order_single
 from replicated_exchange.clients.ouch_client import LoginRejected, OuchClient
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.differences import differences
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.stored_configuration import held_on_this_machine
+from replicated_exchange.harness.deadlines import strict
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
 
 ACCOUNTS = "".join(
     f'\n[[accounts]]\naccount = "{name}"\nfirm = "{firm}"\n'

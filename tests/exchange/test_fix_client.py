@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from cluster.settings import Address
-from harness.deadlines import scaled
-from harness.local import wait_for
-from protocols.fix import FixDecoder, FixMessage, encode
 from replicated_exchange.clients.fix_client import FixClient, FixClientError, new_order_single
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.protocols.fix import FixDecoder, FixMessage, encode
 
 NOW = "20260101-09:30:00.000"
 

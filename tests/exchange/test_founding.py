@@ -6,8 +6,8 @@ import shutil
 import pytest
 from support.embedded import new_embedded_exchange, started
 
-from exchange.config.file import load
-from harness.local import WITH_OBSERVER, WITH_POST_TRADE
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.harness.local import WITH_OBSERVER, WITH_POST_TRADE
 
 pytestmark = pytest.mark.embedded
 VOTERS = ("node-1", "node-2", "node-3")

@@ -13,12 +13,12 @@ from pathlib import Path
 import pytest
 from support.small_disks import needs_mounts, small_disk
 
-from harness.deadlines import scaled
-from harness.local import LocalExchange, new_local_exchange, wait_for
-from harness.report import settle
-from harness.trading.ledger import Ledger
-from harness.trading.reconcile import check_sessions
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import LocalExchange, new_local_exchange, wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.harness.trading.reconcile import check_sessions
 
 SEGMENT_BYTES = 8 << 20
 NODES = (1, 2, 3)
@@ -42,7 +42,14 @@ def log_of(exchange: LocalExchange, node: int) -> str:
 
 
 def command(exchange: LocalExchange, *words: str) -> subprocess.CompletedProcess[str]:
-    line = [sys.executable, "-m", "exchange", *words, "--config", str(exchange.config.source)]
+    line = [
+        sys.executable,
+        "-m",
+        "replicated_exchange",
+        *words,
+        "--config",
+        str(exchange.config.source),
+    ]
     return subprocess.run(line, capture_output=True, text=True, timeout=scaled(60), check=False)
 
 

@@ -10,17 +10,17 @@ from pathlib import Path
 
 import pytest
 
-from cluster.codec import batch_payload
-from cluster.snapshots.node_storage import NodeFolders, NodeStorage
-from cluster.storage.disk import RealDisk
-from cluster.tools.verify import verify
-from exchange.config.settings import node_settings
-from exchange.service.replicated import ExchangeService
-from harness.bench.history import OrderFlow, write_history
-from harness.bench.recovery import measure_load
-from harness.local import new_local_exchange
-from oms.events import EventKind
-from oms.state.snapshots.invariants import check_invariants
+from replicated_exchange.cluster.codec import batch_payload
+from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.tools.verify import verify
+from replicated_exchange.exchange.config.settings import node_settings
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.bench.history import OrderFlow, write_history
+from replicated_exchange.harness.bench.recovery import measure_load
+from replicated_exchange.harness.local import new_local_exchange
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.state.snapshots.invariants import check_invariants
 
 pytestmark = pytest.mark.slow
 

@@ -5,25 +5,25 @@ import sys
 
 import pytest
 
-from exchange.cli import cli
+from replicated_exchange.exchange.cli import cli
 
 PROGRAM = """
-import pathlib, sys, exchange.cli, exchange.commands.run
-from exchange.config.file import load
-from exchange.wiring.running import factory_of
+import pathlib, sys, replicated_exchange.exchange.cli, replicated_exchange.exchange.commands.run
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.wiring.running import factory_of
 config = load(pathlib.Path(sys.argv[1]))
 factory_of(config, next(each for each in config.processes() if each.name == sys.argv[2]))
 print(*sys.modules)
 """
 SERVICES = {
-    "node-1": "cluster.node.node",
-    "gateway-fix": "gateway.fix.server",
-    "gateway-ouch-1": "gateway.ouch.server",
-    "gateway-web-1": "gateway.web.server",
-    "gateway-market-data": "marketdata.fix.follower",
-    "marketdata": "marketdata.server",
-    "posttrade": "posttrade.server",
-    "operations": "gateway.operations.server",
+    "node-1": "replicated_exchange.cluster.node.node",
+    "gateway-fix": "replicated_exchange.gateway.fix.server",
+    "gateway-ouch-1": "replicated_exchange.gateway.ouch.server",
+    "gateway-web-1": "replicated_exchange.gateway.web.server",
+    "gateway-market-data": "replicated_exchange.marketdata.fix.follower",
+    "marketdata": "replicated_exchange.marketdata.server",
+    "posttrade": "replicated_exchange.posttrade.server",
+    "operations": "replicated_exchange.gateway.operations.server",
 }
 UNUSED = {
     "harness",

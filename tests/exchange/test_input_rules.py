@@ -12,14 +12,14 @@ from click.types import FloatParamType, IntParamType
 from support.all_commands import all_parameters, chosen, parsed
 from support.embedded import embedded_exchange
 
-from cluster.machine import system
-from exchange.command_tree import all_commands
-from exchange.commands import dates
-from exchange.commands.amounts import amount_of, price_of
-from exchange.commands.parameters import takes_separators
-from exchange.console import language
-from oms.calendar import Calendar
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.commands.strategy_files import symbols_of
+from replicated_exchange.exchange.command_tree import all_commands
+from replicated_exchange.exchange.commands import dates
+from replicated_exchange.exchange.commands.amounts import amount_of, price_of
+from replicated_exchange.exchange.commands.parameters import takes_separators
+from replicated_exchange.exchange.console import language
+from replicated_exchange.oms.calendar import Calendar
 
 ROOT = Path(__file__).parents[2]
 NO_RANGES = {

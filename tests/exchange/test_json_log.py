@@ -7,14 +7,16 @@ import logging
 
 import pytest
 
-from exchange import log
+from replicated_exchange.exchange import log
 
 
 def logged(tmp_path, message, *arguments, error=None):
     path = tmp_path / "node-1.log"
     handler = log.BackgroundHandler(log.LogFile(path), log.JsonFormatter("node-1"))
     info = error and (type(error), error, None)
-    record = logging.LogRecord("cluster.node.node", logging.ERROR, "", 0, message, arguments, info)
+    record = logging.LogRecord(
+        "replicated_exchange.cluster.node.node", logging.ERROR, "", 0, message, arguments, info
+    )
     record.created, record.msecs = 1_800_000_000.25, 250
     handler.handle(record)
     handler.flush()

@@ -1,6 +1,6 @@
 """The secret of the KYC webhook may be a link that changes, as in a volume of Kubernetes."""
 
-from exchange.config.file import resolved
+from replicated_exchange.exchange.config.file import resolved
 
 
 def test_the_configured_path_follows_the_link_to_its_new_target(tmp_path):

@@ -9,8 +9,8 @@ import pytest
 from support.operations_lab import ADDRESS
 from support.web_lab import TWO_GATEWAYS
 
-from harness.local import WITH_WEB, new_local_exchange
 from replicated_exchange.embedded import ports
+from replicated_exchange.harness.local import WITH_WEB, new_local_exchange
 
 
 def another_process_reserves(*each: list[int]) -> list[bool]:

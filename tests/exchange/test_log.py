@@ -16,17 +16,17 @@ from typing import Any
 
 import pytest
 
-from cluster.machine import system
-from cluster.server.limited_log import LimitedLog
-from exchange import log
-from exchange.config.file import load
-from exchange.new_folder import write_exchange_folder
-from exchange.processes import command_line, find_process
-from harness.local import SeparateExchange, local_exchange, wait_for
-from harness.report import settle
-from harness.trading.ledger import Ledger
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange import log
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.processes import command_line, find_process
+from replicated_exchange.harness.local import SeparateExchange, local_exchange, wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger
 
 LINES = 3 * log.LINES_MAX
 
@@ -104,7 +104,7 @@ def test_strangers_cause_a_line_a_second(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     now_s = [1_000.0]
-    monkeypatch.setattr("cluster.machine.system.monotonic", lambda: now_s[0])
+    monkeypatch.setattr("replicated_exchange.cluster.machine.system.monotonic", lambda: now_s[0])
     limited = LimitedLog(logging.getLogger("port"))
     for number in range(10_000):
         limited.warning("%d has sent nonsense", number)
@@ -115,7 +115,7 @@ def test_strangers_cause_a_line_a_second(
 
 
 def test_each_embedded_service_has_its_own_limit(monkeypatch, caplog):
-    monkeypatch.setattr("cluster.machine.system.monotonic", lambda: 0.0)
+    monkeypatch.setattr("replicated_exchange.cluster.machine.system.monotonic", lambda: 0.0)
     limited = LimitedLog(logging.getLogger("port"))
     for _ in range(2):
         context = contextvars.copy_context()

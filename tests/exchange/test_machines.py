@@ -15,7 +15,7 @@ from typing import IO
 
 import pytest
 
-from harness.machines import EDGE, Machines, machines, missing
+from replicated_exchange.harness.machines import EDGE, Machines, machines, missing
 
 pytestmark = pytest.mark.skipif(missing() is not None, reason=str(missing()))
 

@@ -7,13 +7,13 @@ import asyncio
 import pytest
 from support.embedded import embedded_exchange
 
-from exchange.config.file import load
-from exchange.http_client import get_json, get_text, is_ready
-from harness.fix_subscriber import FixSubscriber, subscription
-from harness.local import WITH_FIX_MARKET_DATA, wait_for
-from harness.report import settle
-from harness.trading.traders import Trader
-from protocols.fix_dictionary import VERSIONS
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.http_client import get_json, get_text, is_ready
+from replicated_exchange.harness.fix_subscriber import FixSubscriber, subscription
+from replicated_exchange.harness.local import WITH_FIX_MARKET_DATA, wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.traders import Trader
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 pytestmark = pytest.mark.embedded
 

@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from cluster.tools import admin
-from exchange.cli import cli
-from exchange.new_folder import write_exchange_folder
-from oms.queries.market_status import market_status
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.oms.queries.market_status import market_status
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 SECOND_NS = 1_000_000_000
 NOON_NS = 1_772_470_800 * SECOND_NS  # 2026-03-02 12:00 in New York

@@ -10,10 +10,10 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 from support.embedded import EmbeddedExchange, embedded_exchange
 
-from exchange.http_client import get_json, get_text, is_ready
-from harness.local import wait_for
-from harness.trading.ledger import Ledger
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.exchange.http_client import get_json, get_text, is_ready
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.trading.ledger import Ledger
 
 LOG_ENTRIES = 500
 CLOSE = 100

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.deadlines import scaled
-from harness.machines import missing
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.machines import missing
 
 LAB = Path(__file__).with_name("name_server_lab.py")
 

@@ -10,16 +10,21 @@ from support.small_disks import MIB, leave_free, needs_mounts, small_disk
 from support.verb_process import verb
 from support.web_lab import WebLab
 
-from cluster.server.http_library import aiohttp
-from harness.local import WITH_WEB, new_local_exchange, wait_for
-from harness.report import settle
-from harness.trading.ledger import Ledger
-from harness.users import add_user
-from protocols import ouch50
-from protocols.ouch50_codes import RejectReason
-from protocols.ouch50_messages import CancelOrder, EnterOrder, OrderAccepted, OrderCanceled
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.harness.local import WITH_WEB, new_local_exchange, wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.harness.users import add_user
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_codes import RejectReason
+from replicated_exchange.protocols.ouch50_messages import (
+    CancelOrder,
+    EnterOrder,
+    OrderAccepted,
+    OrderCanceled,
+)
 
 ORDER = {"symbol": "AAPL", "side": "BUY", "type": "LIMIT", "quantity": 10, "price": "95.00"}
 REFUSAL = "new orders are refused, because the disk of node 3 is nearly full"

@@ -18,18 +18,18 @@ import pytest
 from roll_lab import longest_gap_ms, measured, under_load, verb
 from support.embedded import EmbeddedExchange, embedded_exchange, started
 
-from cluster.directory import FILE_NAME
-from cluster.reader import EventReader
-from exchange.commands.options import ExitWith
-from exchange.config.file import load, with_learned
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import NODE
-from exchange.config.settings import node_addresses
-from exchange.exchange_ids import learn_nodes
-from exchange.http_client import is_ready
-from exchange.processes import running_pid
-from harness.drill import Drill
-from harness.local import (
+from replicated_exchange.cluster.directory import FILE_NAME
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.config.file import load, with_learned
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import NODE
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.exchange_ids import learn_nodes
+from replicated_exchange.exchange.http_client import is_ready
+from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.local import (
     LocalExchange,
     local_exchange,
     new_local_exchange,

@@ -6,17 +6,17 @@ from contextlib import AsyncExitStack
 import pytest
 from support.web_lab import web_lab
 
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.reader import EventReader, Position
-from exchange.config import settings
-from exchange.http_client import get_json
-from gateway.web.alpaca.ids import version_of
-from harness.local import WITH_POST_TRADE, wait_for
-from harness.trading.ledger import Ledger
-from protocols.ouch50_messages import EnterOrder
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.gateway.web.alpaca.ids import version_of
+from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.protocols.ouch50_messages import EnterOrder
 
 pytestmark = pytest.mark.embedded
 

@@ -13,8 +13,8 @@ from support.embedded import (
     verb,
 )
 
-from exchange.config.file import load
-from exchange.config.keys import toml_text
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.keys import toml_text
 
 
 def as_a_monitoring_host_sees_it(exchange: EmbeddedExchange, refusing_ports: list[int]) -> Path:

@@ -17,20 +17,20 @@ from support.embedded import (
     verb,
 )
 
-from cluster.reader import EventReader, Position
-from cluster.tools import admin
-from exchange.config.settings import client_tls, node_addresses
-from exchange.doctor import peers
-from exchange.doctor.machine import Machine
-from exchange.http_client import get_text, is_ready
-from exchange.top import panels
-from exchange.top.monitor import Monitor
-from harness.deadlines import scaled
-from harness.local import WITH_OBSERVER, wait_for
-from harness.report import settle
-from harness.trading.ledger import Ledger
-from oms.events import EventKind
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.doctor import peers
+from replicated_exchange.exchange.doctor.machine import Machine
+from replicated_exchange.exchange.http_client import get_text, is_ready
+from replicated_exchange.exchange.top import panels
+from replicated_exchange.exchange.top.monitor import Monitor
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import WITH_OBSERVER, wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.oms.events import EventKind
 
 pytestmark = pytest.mark.embedded
 

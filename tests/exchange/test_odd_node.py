@@ -18,8 +18,8 @@ from support.odd_nodes import ODD_ANSWERS, odd_node
 from support.old_exchange import WITH_PAGES, start_again
 from support.ouch_trader import trade
 
-from exchange.config.file import load
 from replicated_exchange.embedded.ports import HIGHEST_SHIFT
+from replicated_exchange.exchange.config.file import load
 
 pytestmark = pytest.mark.embedded
 

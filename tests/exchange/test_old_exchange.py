@@ -9,9 +9,9 @@ from support.drop_copy_reader import READER, Reader
 from support.old_exchange import WITH_PAGES, delete_events, next_day, old_exchange, start_again
 from support.ouch_trader import OuchTrader, trade
 
-from exchange.config.file import load
-from exchange.http_client import get_json
-from harness.local import wait_for
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded
 

@@ -11,19 +11,19 @@ from support.embedded import embedded_exchange, new_embedded_exchange, started
 from support.operations_lab import operations_lab
 from support.spare_lab import COPIES, GATEWAYS, NODES, SpareLab, spare_lab
 
-from cluster.spares import IS_READY, RAN_ALONE, WAITS
-from exchange import pairs
-from exchange.config.exposure import findings
-from exchange.config.file import load
-from exchange.doctor import spares
-from exchange.doctor.machine import Machine
-from exchange.new_folder import write_exchange_folder
-from exchange.processes import _has_verb, find_process
-from exchange.roll import steps
-from exchange.roll.kubernetes import Kubernetes
-from exchange.roll.platform import CommandFailed, RollStopped, roll
-from harness.local import WITH_FIX_SPARES, WITH_SPARES
 from replicated_exchange import Exchange
+from replicated_exchange.cluster.spares import IS_READY, RAN_ALONE, WAITS
+from replicated_exchange.exchange import pairs
+from replicated_exchange.exchange.config.exposure import findings
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.doctor import spares
+from replicated_exchange.exchange.doctor.machine import Machine
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.processes import _has_verb, find_process
+from replicated_exchange.exchange.roll import steps
+from replicated_exchange.exchange.roll.kubernetes import Kubernetes
+from replicated_exchange.exchange.roll.platform import CommandFailed, RollStopped, roll
+from replicated_exchange.harness.local import WITH_FIX_SPARES, WITH_SPARES
 
 FIRST, SPARE = GATEWAYS
 BEHIND = f"{WAITS}cannot take over, because it is reading the log"

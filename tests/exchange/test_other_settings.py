@@ -16,12 +16,12 @@ from support.embedded import (
     verb,
 )
 
-from exchange.config.file import load
-from exchange.http_client import get_json
-from exchange.new_folder import write_exchange_folder
-from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.harness.local import wait_for
 
 
 def settings(exchange: EmbeddedExchange, name: str, changes: dict[str, str]) -> Path:

@@ -5,10 +5,10 @@ from contextlib import closing
 
 import pytest
 
-from cluster.machine.address import Address
-from harness.local import wait_for
-from protocols import soupbintcp as soup
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.machine.address import Address
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.protocols import soupbintcp as soup
 
 REJECTED = soup.encode_login_rejected(soup.LoginRejectReason.SESSION_NOT_AVAILABLE)
 LOGIN_BYTES = len(soup.encode_login_request("U", "P", "", 1))

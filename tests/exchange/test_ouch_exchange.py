@@ -10,19 +10,20 @@ import pytest
 from support.embedded import EmbeddedExchange, embedded_exchange
 from support.ouch_trader import OuchTrader
 
-from cluster.codec import batch_payload
-from cluster.replica import Replica
-from cluster.storage.disk import RealDisk
-from cluster.storage.replay import recover
-from exchange.http_client import get_json
-from exchange.journals import read_journals
-from exchange.service.replicated import ExchangeService
-from gateway.ouch.outbound import Outbound
-from harness.local import wait_for
-from oms.state.cancels import CANCELED_TOGETHER
-from protocols import ouch50
-from protocols.ouch50_codes import NS_PER_DAY
-from protocols.ouch50_messages import (
+from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.codec import batch_payload
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.replay import recover
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.journals import read_journals
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.gateway.ouch.outbound import Outbound
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.state.cancels import CANCELED_TOGETHER
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_codes import NS_PER_DAY
+from replicated_exchange.protocols.ouch50_messages import (
     AccountQuery,
     AccountQueryResponse,
     EnterOrder,
@@ -32,7 +33,6 @@ from protocols.ouch50_messages import (
     OrderCanceled,
     OrderExecuted,
 )
-from replicated_exchange.clients.ouch_client import OuchClient
 
 pytestmark = pytest.mark.embedded
 

@@ -6,12 +6,12 @@ from datetime import UTC, datetime, time
 
 import pytest
 
-from cluster.codec import TOOL_PREFIX
-from exchange.service.outage import CallsAfterOutage
-from exchange.service.trading_day import Phase, TradingDays
-from oms.commands import CommandKind
-from oms.events import TradingState
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.cluster.codec import TOOL_PREFIX
+from replicated_exchange.exchange.service.outage import CallsAfterOutage
+from replicated_exchange.exchange.service.trading_day import Phase, TradingDays
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 SECOND_NS = 1_000_000_000
 PHASES = (

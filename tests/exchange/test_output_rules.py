@@ -10,9 +10,9 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from exchange.command_tree import all_commands
-from exchange.table_style import styled
 from replicated_exchange import Exchange
+from replicated_exchange.exchange.command_tree import all_commands
+from replicated_exchange.exchange.table_style import styled
 
 HERE = Path(__file__).parent
 LINES = (HERE / "tour.commands").read_text().splitlines()

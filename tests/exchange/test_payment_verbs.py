@@ -8,8 +8,8 @@ import io
 import pytest
 from support.embedded import embedded_exchange
 
-from exchange.commands import payments
-from exchange.commands.accounts import accounts
+from replicated_exchange.exchange.commands import payments
+from replicated_exchange.exchange.commands.accounts import accounts
 
 pytestmark = pytest.mark.embedded
 

@@ -7,9 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from cluster.errors import Unreachable
-from exchange.backups.contents import verify_all
-from exchange.personal_data import KEYS, RECORDS, PersonalData, PersonalDataError
+from replicated_exchange.cluster.errors import Unreachable
+from replicated_exchange.exchange.backups.contents import verify_all
+from replicated_exchange.exchange.personal_data import (
+    KEYS,
+    RECORDS,
+    PersonalData,
+    PersonalDataError,
+)
 
 OWNER = {"name": "Müller <b>", "document": "X1234567"}
 

@@ -12,15 +12,21 @@ from support.embedded import embedded_exchange, new_embedded_exchange
 from support.few_levels import Watcher, with_levels, write_pair
 from support.recorded_flow import AAPL_HOUR, MBO_HEADER, Flow, mbo_line, public_file
 
-import native
-from exchange.config.settings import client_tls, node_addresses
-from exchange.node_queries import read_events
-from harness.local import wait_for
-from matching.types import TimeInForce
-from oms.events import ORDER_FIELDS, EventKind, OrderFields, TradingAction, TradingState
-from oms.price import parse_price
+from replicated_exchange import native
 from replicated_exchange.backtest import Settings, backtest
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.node_queries import read_events
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.matching.types import TimeInForce
+from replicated_exchange.oms.events import (
+    ORDER_FIELDS,
+    EventKind,
+    OrderFields,
+    TradingAction,
+    TradingState,
+)
+from replicated_exchange.oms.price import parse_price
 from replicated_exchange.play.market import python_share
 
 pytestmark = pytest.mark.embedded

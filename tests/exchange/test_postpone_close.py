@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from support.embedded import embedded_exchange
 
-from cluster.tools import admin
-from exchange.config.settings import node_addresses
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import node_addresses
 
 
 @pytest.mark.embedded

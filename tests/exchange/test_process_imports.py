@@ -19,7 +19,8 @@ STATE, COMMANDS = "oms.state.exchange_state", "oms.commands.all_names"
     ],
 )
 def test_a_process_imports_only_its_components(modules, unwanted):
-    of_all = "sys, exchange.cli, exchange.commands.run, exchange.wiring.running"
-    program = f"import {of_all}, {modules}; print(*sys.modules)"
+    of_all = "exchange.cli, exchange.commands.run, exchange.wiring.running"
+    names = [f"replicated_exchange.{name}" for name in f"{of_all}, {modules}".split(", ")]
+    program = f"import sys, {', '.join(names)}; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
-    assert not unwanted.intersection(loaded)
+    assert not unwanted.intersection(name.removeprefix("replicated_exchange.") for name in loaded)

@@ -10,9 +10,9 @@ from pkgutil import resolve_name
 import pytest
 from support.compose_files import services_of
 
-from exchange.config.file import LISTS, Config, load
-from exchange.config.process_table import PROCESSES, ProcessKind
-from exchange.config.settings import certificate_names
+from replicated_exchange.exchange.config.file import LISTS, Config, load
+from replicated_exchange.exchange.config.process_table import PROCESSES, ProcessKind
+from replicated_exchange.exchange.config.settings import certificate_names
 
 ROOT = Path(__file__).resolve().parents[2]
 

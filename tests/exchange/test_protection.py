@@ -11,16 +11,16 @@ import pytest
 from edited_files import set_key
 from support.embedded import EmbeddedExchange, embedded_exchange
 
-from exchange.config.file import parse
-from exchange.config.keys import ConfigError
-from exchange.config.settings import node_settings
-from exchange.config.text import default_text
-from harness.local import wait_for
-from harness.report import settle
-from harness.trading.ledger import Ledger
-from oms.commands import CommandKind
-from oms.state.price_protection_rules import NO_PROTECTION, SECOND_NS
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.exchange.config.file import parse
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import node_settings
+from replicated_exchange.exchange.config.text import default_text
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION, SECOND_NS
 
 KEYS = """
 [protection]

@@ -8,9 +8,9 @@ import pytest
 from support.embedded import embedded_exchange
 from support.typing_operator import Operator, refused
 
-from exchange.http_client import get_json, is_ready
-from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.exchange.http_client import get_json, is_ready
+from replicated_exchange.harness.local import wait_for
 
 
 @pytest.mark.quick

@@ -15,18 +15,23 @@ from support.spare_lab import GATEWAYS, NODES, Member, SpareLab, spare_lab
 from support.verb_process import verb
 from support.web_lab import web_lab
 
-import native
-from cluster.errors import RUNBOOK, EntryFailed
-from cluster.machine import system
-from exchange.failed_nodes import rehearsal_of
-from exchange.http_client import get_text
-from harness.local import WITH_OBSERVER, WITH_POST_TRADE, new_local_exchange, wait_for
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind
-from protocols import ouch50
-from protocols.ouch50_messages import EnterOrder
+from replicated_exchange import native
 from replicated_exchange.clients.fix_client import new_order_single
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.errors import RUNBOOK, EntryFailed
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.failed_nodes import rehearsal_of
+from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.harness.local import (
+    WITH_OBSERVER,
+    WITH_POST_TRADE,
+    new_local_exchange,
+    wait_for,
+)
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_messages import EnterOrder
 
 RECORDS = WITH_POST_TRADE | {"archive.folder": '"archive"', "audit.checkpoint_s": "3600"}
 ORDER = "EnterOrder (limit) in AAPL of session CLIENT1"
@@ -248,7 +253,7 @@ async def test_a_rehearsal_after_a_snapshot_logs_nothing(tmp_path, monkeypatch):
     async with trading(tmp_path) as (_, exchange, _):
         await exchange.verb("cluster", "snapshot")
         await exchange.terminate("node-1")
-        monkeypatch.delattr("cluster.storage.day_files.logger")
+        monkeypatch.delattr("replicated_exchange.cluster.storage.day_files.logger")
         with rehearsal_of(exchange.config.data_dir / "node-1") as rehearsal:
             assert rehearsal.first_failure() is None
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 
-from harness.trading.ledger import Ledger, Report, Request
-from harness.trading.reconcile import (
+from replicated_exchange.harness.trading.ledger import Ledger, Report, Request
+from replicated_exchange.harness.trading.reconcile import (
     check_executions_on_feed,
     check_log,
     check_sessions,

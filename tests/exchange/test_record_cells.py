@@ -2,7 +2,7 @@
 
 from datetime import UTC
 
-from exchange.commands.records.orders_and_trades import _cells
+from replicated_exchange.exchange.commands.records.orders_and_trades import _cells
 
 
 def test_instructions_are_shown_by_name():

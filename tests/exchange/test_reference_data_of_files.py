@@ -18,22 +18,27 @@ from click.testing import CliRunner
 from hypothesis import event, given
 from hypothesis import strategies as st
 
-from cluster.codec import ClientFrame, encode_batch, pack_commands, unpack_commands
-from cluster.interface import AppliedBatch
-from cluster.storage.journal import Journal
-from exchange.cli import cli
-from exchange.config.file import Config, load, parse, reference_data
-from exchange.config.keys import ConfigError
-from exchange.config.settings import node_settings, trading_days
-from exchange.config.warnings import exchange_warnings
-from exchange.new_folder import write_exchange_folder
-from harness.deadlines import scaled
-from marketdata.feed import ItchFeed
-from oms.commands import ClockTick, Command, CommandKind, LoadReferenceData
-from oms.price import HIGHEST_PRICE, format_price
-from oms.state_machine import ExchangeStateMachine
-from oms.version import RULES_VERSION
+from replicated_exchange.cluster.codec import (
+    ClientFrame,
+    encode_batch,
+    pack_commands,
+    unpack_commands,
+)
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.storage.journal import Journal
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.file import Config, load, parse, reference_data
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import node_settings, trading_days
+from replicated_exchange.exchange.config.warnings import exchange_warnings
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.oms.commands import ClockTick, Command, CommandKind, LoadReferenceData
+from replicated_exchange.oms.price import HIGHEST_PRICE, format_price
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES_VERSION
 
 NOW_NS = 1_800_000_000 * 10**9
 
@@ -202,7 +207,7 @@ def test_a_folder_with_a_wrong_first_entry_says_what_to_do(tmp_path: Path) -> No
     journal.setRaftCommitIndex(2)
     journal._destroy()
     done = subprocess.run(
-        [sys.executable, "-m", "exchange", "node", "--id", "1", "--config", str(path)],
+        [sys.executable, "-m", "replicated_exchange", "node", "--id", "1", "--config", str(path)],
         capture_output=True, text=True, timeout=scaled(30), check=False,
     )  # fmt: skip
     assert done.returncode == 70

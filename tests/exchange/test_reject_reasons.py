@@ -5,9 +5,9 @@ from enum import IntEnum
 import pytest
 from support.markdown import ROOT
 
-from exchange.reject_reasons import explanations, reference_page
-from gateway.web.refusals import rejected
-from oms.events import OrderRejected, RejectReason
+from replicated_exchange.exchange.reject_reasons import explanations, reference_page
+from replicated_exchange.gateway.web.refusals import rejected
+from replicated_exchange.oms.events import OrderRejected, RejectReason
 
 
 class Unexplained(IntEnum):
@@ -23,9 +23,7 @@ class WithoutRemedy(IntEnum):
 
 def test_the_page_is_that_of_the_code():
     page = (ROOT / "docs/reference/reject-reasons.md").read_text()
-    assert page == reference_page(), (
-        "run: python -m exchange.reject_reasons > docs/reference/reject-reasons.md"
-    )
+    assert page == reference_page(), "run: make reference"
 
 
 def test_a_row_has_the_remedy_and_the_code_of_each_protocol():

@@ -36,15 +36,19 @@ from support.embedded import (
     started,
 )
 
-import native
-from cluster.machine import system
-from exchange.cli import cli
-from harness.local import wait_for
-from oms.version import RULES_VERSION
-from protocols import ouch50
-from protocols.ouch50_messages import AccountQuery, AccountQueryResponse, EnterOrder
-from protocols.standard_webhooks import key_of, signed_headers
+from replicated_exchange import native
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.version import RULES_VERSION
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_messages import (
+    AccountQuery,
+    AccountQueryResponse,
+    EnterOrder,
+)
+from replicated_exchange.protocols.standard_webhooks import key_of, signed_headers
 
 pytestmark = pytest.mark.slow
 

@@ -29,12 +29,12 @@ from release_lab import (
     use_core,
 )
 
-import native
-from harness.local import wait_for
-from harness.software_passkey import SoftwarePasskey
-from oms.version import RULES_VERSION
-from posttrade.surveillance.writer import AlertWriter
+from replicated_exchange import native
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.software_passkey import SoftwarePasskey
+from replicated_exchange.oms.version import RULES_VERSION
+from replicated_exchange.posttrade.surveillance.writer import AlertWriter
 
 RULES = 6
 BOTH_FOLDERS = pytest.mark.parametrize("name", ["day1", "partitions"])

@@ -37,19 +37,24 @@ from support.embedded import (
 )
 from support.web_lab import Key, WebLab
 
-from cluster.machine.build import run_module
-from cluster.reader import EventReader
-from cluster.server.http_library import aiohttp
-from exchange.config.settings import node_addresses
-from exchange.http_client import get_json
-from exchange.node_queries import read_events
-from gateway.ouch.trading_days import session_of_day
-from harness.capture import capture_of
-from harness.deadlines import scaled
-from harness.local import wait_for
-from protocols import ouch50
-from protocols.ouch50_messages import AccountQuery, AccountQueryResponse, EnterOrder, OrderAccepted
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.node_queries import read_events
+from replicated_exchange.gateway.ouch.trading_days import session_of_day
+from replicated_exchange.harness.capture import capture_of
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_messages import (
+    AccountQuery,
+    AccountQueryResponse,
+    EnterOrder,
+    OrderAccepted,
+)
 
 HOUR_NS = 3_600 * SECOND_NS
 SAME_DAY_NS, YEARS_LATER_NS = 12 * HOUR_NS, 800 * 24 * HOUR_NS
@@ -308,7 +313,12 @@ def test_each_node_replays_to_the_state_of_the_release(
     use_core(is_compiled, monkeypatch)
     folder, expected = read_folder(tmp_path)
     for node in expected["hash"]["nodes"]:
-        line = [*run_module("exchange"), "replay", f"{folder}/data/node-{node['node']}", "--json"]
+        line = [
+            *run_module("replicated_exchange"),
+            "replay",
+            f"{folder}/data/node-{node['node']}",
+            "--json",
+        ]
         state = json.loads(subprocess.check_output(line, timeout=scaled(60)))
         assert (state["event_seq"], state["state_hash"]) == (node["event_seq"], node["state_hash"])
 

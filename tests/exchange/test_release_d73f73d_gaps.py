@@ -20,9 +20,9 @@ from support.embedded import (
 from support.old_exchange import delete_events
 from support.web_lab import Key, WebLab
 
-from cluster.server.http_library import aiohttp
-from exchange.http_client import is_ready
-from harness.local import wait_for
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.http_client import is_ready
+from replicated_exchange.harness.local import wait_for
 
 GATEWAY = "gateway-web-1"
 MICROSECOND_TEXT = len("2026-12-26T05:45:33.062540")

@@ -16,20 +16,20 @@ from release_lab import BOTH_BUILDS, on_free_ports, unpacked, use_core
 from support.embedded import verb
 from support.new_members import NEW, reports_of_a_trade
 
-from cluster.machine import system
-from cluster.tools.admin import state_hash
-from exchange.backups.manifest import damaged_files, load_state, read_manifest
-from exchange.config.differences import differences
-from exchange.config.settings import node_addresses
-from exchange.exchange_ids import configured_exchange, running_exchanges
-from exchange.http_client import get_json
-from exchange.stored_configuration import held_on_this_machine
-from harness.deadlines import scaled
-from harness.local import LocalExchange, wait_for
-from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools.admin import state_hash
 from replicated_exchange.embedded.fibers import in_fiber
+from replicated_exchange.exchange.backups.manifest import damaged_files, load_state, read_manifest
+from replicated_exchange.exchange.config.differences import differences
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.exchange_ids import configured_exchange, running_exchanges
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.stored_configuration import held_on_this_machine
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import LocalExchange, wait_for
+from replicated_exchange.protocols.fix import FixMessage
 
 
 def opened(folder: Path) -> LocalExchange:

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from exchange.config.file import load
-from exchange.config.process_table import FIX
-from exchange.config.settings import fix_gateway_settings
-from exchange.wiring.services import reread_settings
-from gateway.control import Refused
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.process_table import FIX
+from replicated_exchange.exchange.config.settings import fix_gateway_settings
+from replicated_exchange.exchange.wiring.services import reread_settings
+from replicated_exchange.gateway.control import Refused
 
 LOCAL = "base_port = 0\n"
 ON_A_NETWORK = '[addresses]\nfix = ["192.0.2.1:9001"]\n'

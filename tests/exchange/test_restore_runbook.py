@@ -10,21 +10,21 @@ from support.embedded import new_embedded_exchange
 from support.old_exchange import next_day
 from support.web_lab import WebLab
 
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.reader import EventReader, Position
-from cluster.server.http_library import aiohttp
-from exchange.config.settings import line_settings, node_addresses
-from exchange.http_client import get_json, is_ready
-from gateway.http.errors import Code
-from gateway.web.alpaca.ids import order_uuid
-from harness.deadlines import scaled
-from harness.local import WITH_WEB, wait_for
-from harness.trading.ledger import Ledger
-from marketdata.receiver import FeedReceiver
-from oms.events import EventKind
-from protocols import soupbintcp
 from replicated_exchange.clients.fix_client import FixClient, FixClientError
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.config.settings import line_settings, node_addresses
+from replicated_exchange.exchange.http_client import get_json, is_ready
+from replicated_exchange.gateway.http.errors import Code
+from replicated_exchange.gateway.web.alpaca.ids import order_uuid
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import WITH_WEB, wait_for
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.marketdata.receiver import FeedReceiver
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.protocols import soupbintcp
 
 RUNBOOKS = (Path(__file__).parents[2] / "docs/operate/runbooks.md").read_text()
 UNDONE = [

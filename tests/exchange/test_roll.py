@@ -24,30 +24,30 @@ from support import next_release
 from support.next_release import NEXT_RULES
 from support.web_lab import WebLab
 
-from cluster.machine.build import run_module
-from cluster.tools.verify import verify
-from exchange.commands.cluster import upgrade
-from exchange.commands.options import ExitWith, cli
-from exchange.config.file import Config, load
-from exchange.config.process_table import NODE
-from exchange.http_client import is_ready
-from exchange.new_folder import write_exchange_folder
-from exchange.roll import control, hosts, steps
-from exchange.roll.platform import RollInterrupted, RollStopped, output_of, roll
-from exchange.service.replicated import ExchangeService
-from gateway.control import Refused
-from harness.deadlines import scaled
-from harness.drill import Drill
-from harness.local import (
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.tools.verify import verify
+from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.commands.cluster import upgrade
+from replicated_exchange.exchange.commands.options import ExitWith, cli
+from replicated_exchange.exchange.config.file import Config, load
+from replicated_exchange.exchange.config.process_table import NODE
+from replicated_exchange.exchange.http_client import is_ready
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.roll import control, hosts, steps
+from replicated_exchange.exchange.roll.platform import RollInterrupted, RollStopped, output_of, roll
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.gateway.control import Refused
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.local import (
     WITH_OBSERVER,
     LocalExchange,
     SeparateExchange,
     new_local_exchange,
     wait_for,
 )
-from oms.commands import CommandKind
-from oms.version import RULES_VERSION, SHARED_RULES_VERSION
-from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.version import RULES_VERSION, SHARED_RULES_VERSION
 
 
 def node_status(node: int, **facts: Any) -> dict[str, Any]:
@@ -288,11 +288,12 @@ def command_of(path: Path, *line: object) -> Path:
 @pytest.mark.processes
 def test_an_upgrade_under_load_loses_and_doubles_nothing(tmp_path, capsys, monkeypatch):
     program = next_release.install(tmp_path / "next")
-    earlier = command_of(tmp_path / "earlier", *run_module("exchange"))
+    earlier = command_of(tmp_path / "earlier", *run_module("replicated_exchange"))
 
     def read_with_the_next_release(folders: list[Path]) -> Any:
         code = (
-            "import pathlib, pickle, sys; from exchange.journals import read_journals;"
+            "import pathlib, pickle, sys;"
+            "from replicated_exchange.exchange.journals import read_journals;"
             "pickle.dump(read_journals([*map(pathlib.Path, sys.argv[1:])]), sys.stdout.buffer)"
         )
         line = [sys.executable, "-c", code, *folders]
@@ -323,7 +324,9 @@ def test_an_upgrade_under_load_loses_and_doubles_nothing(tmp_path, capsys, monke
         await verb(exchange, "roll", "gateway-ouch-1")
         assert await rules_of(exchange) == {(NEXT_RULES, NEXT_RULES)}
 
-    monkeypatch.setattr("harness.report.read_journals", read_with_the_next_release)
+    monkeypatch.setattr(
+        "replicated_exchange.harness.report.read_journals", read_with_the_next_release
+    )
     with capsys.disabled():
         exchange = new_local_exchange(tmp_path / "exchange", WITH_OBSERVER, tls=True)
         drill = under_load(exchange, story)
@@ -334,7 +337,7 @@ def test_an_upgrade_under_load_loses_and_doubles_nothing(tmp_path, capsys, monke
 @pytest.mark.processes
 def test_each_release_takes_the_snapshots_of_the_other_and_all_go_back(tmp_path, monkeypatch):
     program = next_release.install(tmp_path / "next")
-    earlier = command_of(tmp_path / "earlier", *run_module("exchange"))
+    earlier = command_of(tmp_path / "earlier", *run_module("replicated_exchange"))
 
     async def with_an_empty_folder(drill: Drill, node: int, command: Path) -> None:
         exchange, name = drill.exchange, f"node-{node}"
@@ -364,7 +367,7 @@ def test_each_release_takes_the_snapshots_of_the_other_and_all_go_back(tmp_path,
         found = verify(ExchangeService, sorted(exchange.config.data_dir.glob("node-?")))
         return {"journals": [] if found.ok else [*found.lines()]}
 
-    monkeypatch.setattr("harness.drill.check_stopped", verified)
+    monkeypatch.setattr("replicated_exchange.harness.drill.check_stopped", verified)
     changes = {"cluster.segment_bytes": "65536"}
     under_load(new_local_exchange(tmp_path / "exchange", changes), story)
 
@@ -404,7 +407,7 @@ def test_an_upgrade_from_a_release_under_load_loses_and_doubles_nothing(commit, 
     released, rules = program_of(commit, tmp_path), SHARING_RELEASES[commit]
     # The release's `exchange up` passes its environment on.
     own_environment = "env", "-u", "PYTHONPATH", "-u", "EXCHANGE_PYTHON_ONLY"
-    program = command_of(tmp_path / "current", *own_environment, *run_module("exchange"))
+    program = command_of(tmp_path / "current", *own_environment, *run_module("replicated_exchange"))
     old, mixed, new = (rules, rules), (rules, RULES_VERSION), (RULES_VERSION, RULES_VERSION)
 
     async def story(drill: Drill) -> None:
@@ -446,7 +449,7 @@ async def test_web_gateways_of_a_release_and_of_this_program_serve_nodes_of_the_
 ):
     released = program_of(commit, tmp_path)
     own_environment = "env", "-u", "PYTHONPATH", "-u", "EXCHANGE_PYTHON_ONLY"
-    program = command_of(tmp_path / "current", *own_environment, *run_module("exchange"))
+    program = command_of(tmp_path / "current", *own_environment, *run_module("replicated_exchange"))
     exchange, keys = LocalExchange(initialized_by(released, tmp_path), released), []
     order = {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": "95"}
 

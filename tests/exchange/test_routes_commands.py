@@ -6,9 +6,9 @@ import pytest
 from support.embedded import embedded_exchange, verb
 from support.router_stand_in import children_after
 
-from oms.commands import CommandKind as Kind
-from oms.events.routing import OF_THE_ROUTER
-from oms.terms import Instruction, Terms
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.terms import Instruction, Terms
 
 pytestmark = pytest.mark.embedded
 

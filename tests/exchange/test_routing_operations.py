@@ -8,11 +8,11 @@ from support.embedded import verb
 from support.router_stand_in import children_after
 from support.web_lab import web_lab
 
-from exchange.certificates import make_certificates
-from harness.local import WITH_FIX_MARKET_DATA, WITH_ROUTER, wait_for
-from oms.commands import CommandKind as Kind
-from oms.events.routing import OF_THE_ROUTER
-from oms.terms import Instruction, Terms
+from replicated_exchange.exchange.certificates import make_certificates
+from replicated_exchange.harness.local import WITH_FIX_MARKET_DATA, WITH_ROUTER, wait_for
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.terms import Instruction, Terms
 
 pytestmark = pytest.mark.embedded
 

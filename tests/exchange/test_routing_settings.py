@@ -9,26 +9,26 @@ from pathlib import Path
 
 import pytest
 
-from cluster.access import Denied, Grant, Role, check_submission
-from cluster.codec import OPERATE, ClientFrame, encode_batch, pack_commands
-from cluster.replica import Replica
-from cluster.upgrades import TooNew, Upgrades
-from exchange.config.differences import has_other_routing
-from exchange.config.exposure import findings
-from exchange.config.file import parse
-from exchange.config.keys import ConfigError
-from exchange.config.routing import routing_command
-from exchange.config.settings import first_commands, first_grants
-from exchange.config.warnings import exchange_warnings
-from exchange.service.replicated import ExchangeService as Service
-from exchange.service.user_access import UserAccess
-from oms.commands import CommandKind
-from oms.events import EventKind
-from oms.events.routing import OF_THE_ROUTER
-from oms.operators.routing import routing_facts, routing_metrics
-from oms.state.exchange_state import ExchangeState
-from oms.state.replicated_configuration import replicated_configuration
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.cluster.access import Denied, Grant, Role, check_submission
+from replicated_exchange.cluster.codec import OPERATE, ClientFrame, encode_batch, pack_commands
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.upgrades import TooNew, Upgrades
+from replicated_exchange.exchange.config.differences import has_other_routing
+from replicated_exchange.exchange.config.exposure import findings
+from replicated_exchange.exchange.config.file import parse
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.routing import routing_command
+from replicated_exchange.exchange.config.settings import first_commands, first_grants
+from replicated_exchange.exchange.config.warnings import exchange_warnings
+from replicated_exchange.exchange.service.replicated import ExchangeService as Service
+from replicated_exchange.exchange.service.user_access import UserAccess
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.operators.routing import routing_facts, routing_metrics
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.replicated_configuration import replicated_configuration
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 FILE = """
 [addresses]

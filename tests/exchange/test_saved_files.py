@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from exchange.config.file import Config, load, parse
-from exchange.config.keys import ConfigError
-from exchange.config.text import default_text
-from exchange.config.warnings import exchange_warnings
+from replicated_exchange.exchange.config.file import Config, load, parse
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.text import default_text
+from replicated_exchange.exchange.config.warnings import exchange_warnings
 
 TEXT = default_text(base_port=700)
 

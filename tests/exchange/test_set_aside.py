@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from support.embedded import new_embedded_exchange, started
 
-from gateway.fix.session_layer.store import ProgressFile
+from replicated_exchange.gateway.fix.session_layer.store import ProgressFile
 
 ROOT = Path(__file__).parents[2]
 NODES = ("node-1", "node-2", "node-3")

@@ -2,10 +2,10 @@
 
 import pytest
 
-from exchange.commands.clearing.settlement import doubt_about_run
-from exchange.config.clearing import HolidayRow, InstrumentRow
-from exchange.config.file import read_table
-from exchange.config.keys import ConfigError
+from replicated_exchange.exchange.commands.clearing.settlement import doubt_about_run
+from replicated_exchange.exchange.config.clearing import HolidayRow, InstrumentRow
+from replicated_exchange.exchange.config.file import read_table
+from replicated_exchange.exchange.config.keys import ConfigError
 
 
 @pytest.mark.parametrize(

@@ -4,11 +4,11 @@ import click
 import pytest
 from support.embedded import embedded_exchange
 
-from exchange.commands import options, payments
-from exchange.commands.accounts import accounts
-from exchange.commands.rates import BasisPoints
-from exchange.config.clearing import read_penalty
 from replicated_exchange import Exchange
+from replicated_exchange.exchange.commands import options, payments
+from replicated_exchange.exchange.commands.accounts import accounts
+from replicated_exchange.exchange.commands.rates import BasisPoints
+from replicated_exchange.exchange.config.clearing import read_penalty
 
 
 def options_in(group):

@@ -10,14 +10,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
-from exchange.config.file import load
-from exchange.new_folder import write_exchange_folder
-from harness.deadlines import scaled
-from harness.local import COMMON_CHANGES, LocalExchange, wait_for
-from harness.report import settle
-from harness.trading.ledger import Ledger
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import COMMON_CHANGES, LocalExchange, wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger
 
 if TYPE_CHECKING:
     from services.servers import Jaeger
@@ -62,7 +62,7 @@ async def follow_orders(exchange: LocalExchange, path: Path, jaeger: Jaeger) -> 
     await client.start()
     jaeger.kill()
     follow = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "exchange", "trace", "--config", path),
+        *(sys.executable, "-m", "replicated_exchange", "trace", "--config", path),
         *("--follow", "--json", "--zipkin", jaeger.url),
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,

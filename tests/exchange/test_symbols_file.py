@@ -12,15 +12,15 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 
-from cluster.tools import admin
-from exchange.cli import cli
-from exchange.config.file import Config, load
-from exchange.config.keys import ConfigError
-from exchange.config.members import InstrumentSection
-from exchange.config.settings import node_settings
-from oms.commands import Command
-from oms.queries.market_status import market_status
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.file import Config, load
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.members import InstrumentSection
+from replicated_exchange.exchange.config.settings import node_settings
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.queries.market_status import market_status
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 pytestmark = pytest.mark.slow
 
@@ -198,7 +198,7 @@ def test_what_thousands_of_instruments_did_is_a_line(
     async def running(*_: Any) -> dict[int, str]:
         return {}  # the default ports may be those of somebody's exchange
 
-    monkeypatch.setattr("exchange.exchange_ids.running_exchanges", running)
+    monkeypatch.setattr("replicated_exchange.exchange.exchange_ids.running_exchanges", running)
     monkeypatch.setattr(admin, "submit_operator_command", submit)
     monkeypatch.setattr(admin, "ask_leader", market)
     halted = run("market", "halt", "--config", large)

@@ -16,20 +16,20 @@ from click import UsageError
 from support.embedded import EmbeddedExchange, embedded_exchange
 from support.terminal_lab import DOWN, Terminal
 
-import native
-from cluster.machine import system
-from exchange.commands.options import cli
-from exchange.http_client import get_text
-from exchange.new_folder import write_exchange_folder
-from exchange.tracing.collector import Collector
-from exchange.tracing.spans import Trace
-from harness.local import wait_for
-from harness.report import settle
-from harness.trading.ledger import Ledger
-from harness.trading.ouch_ledger import OuchLedger
+from replicated_exchange import native
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.commands.options import cli
+from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.tracing.collector import Collector
+from replicated_exchange.exchange.tracing.spans import Trace
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.harness.trading.ouch_ledger import OuchLedger
 
 CHANGES = {
     "addresses.web": '["127.0.0.1:8080"]',

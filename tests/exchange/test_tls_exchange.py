@@ -18,16 +18,16 @@ from support.embedded import (
     verb,
 )
 
-from cluster.machine import system
-from exchange.config.file import load
-from harness.local import LocalExchange
-from harness.report import check_running, check_stopped, settle
-from harness.trading.ledger import Ledger
-from harness.trading.ouch_ledger import OuchLedger
-from harness.trading.reconcile import check_sessions
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.harness.local import LocalExchange
+from replicated_exchange.harness.report import check_running, check_stopped, settle
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.harness.trading.ouch_ledger import OuchLedger
+from replicated_exchange.harness.trading.reconcile import check_sessions
 
 
 def shout(host: str, port: int) -> bytes:

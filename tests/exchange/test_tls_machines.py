@@ -9,12 +9,18 @@ from pathlib import Path
 
 import pytest
 
-from exchange.config.file import load
-from exchange.config.keys import toml_text
-from harness.deadlines import scaled
-from harness.machines import EDGE, SpreadExchange, machines, missing, write_spread_folder
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.machines import (
+    EDGE,
+    SpreadExchange,
+    machines,
+    missing,
+    write_spread_folder,
+)
 
 pytestmark = pytest.mark.skipif(missing() is not None, reason=str(missing()))
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from cluster.traces import ClientSample, NodeSample
-from exchange.tracing.spans import STAGES, Trace, joined, summary
+from replicated_exchange.cluster.traces import ClientSample, NodeSample
+from replicated_exchange.exchange.tracing.spans import STAGES, Trace, joined, summary
 
 ID = "0123456789abcdef" * 2
 CLIENT = ClientSample(ID, 1_000, 1_010, 1_020, 0, 1_900, 1_950)

@@ -9,21 +9,21 @@ from typing import Any
 import pytest
 from support.embedded import EmbeddedExchange, new_embedded_exchange
 
-from cluster.machine import system
-from cluster.tools import admin
-from cluster.tools.admin import state_hash
-from exchange.config.settings import node_addresses
-from harness.capture import FeedCapture, capture_of
-from harness.local import wait_for
-from harness.report import check_stopped
-from harness.trading.ledger import Ledger, Report
-from harness.trading.reconcile import check_sessions, check_trades
-from oms.local_time import local_date, local_time_ns
-from oms.state.price_protection_rules import SECOND_NS
-from protocols import itch50
-from protocols.fix import format_utc_timestamp
-from protocols.itch50_messages import CrossTrade, SystemEvent
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.tools.admin import state_hash
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.harness.capture import FeedCapture, capture_of
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.report import check_stopped
+from replicated_exchange.harness.trading.ledger import Ledger, Report
+from replicated_exchange.harness.trading.reconcile import check_sessions, check_trades
+from replicated_exchange.oms.local_time import local_date, local_time_ns
+from replicated_exchange.oms.state.price_protection_rules import SECOND_NS
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols.fix import format_utc_timestamp
+from replicated_exchange.protocols.itch50_messages import CrossTrade, SystemEvent
 
 pytestmark = pytest.mark.embedded(start="2027-03-01T09:00:00-05:00")
 

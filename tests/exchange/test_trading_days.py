@@ -8,11 +8,11 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from exchange.service.outage import CallsAfterOutage
-from exchange.service.trading_day import Phase, TradingDays
-from oms.events import TradingState
-from oms.state.exchange_state import ExchangeState
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.exchange.service.outage import CallsAfterOutage
+from replicated_exchange.exchange.service.trading_day import Phase, TradingDays
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 NEW_YORK = ZoneInfo("America/New_York")
 PHASES = (

@@ -17,21 +17,21 @@ from pathlib import Path
 import pytest
 from doctor_lab import failures
 
-from cluster.machine import cores
-from cluster.machine.build import run_module
-from cluster.machine.forks import Forks
-from exchange.config.file import load, parse
-from exchange.config.keys import ConfigError
-from exchange.config.tuning import Tuning, ranges_text, read_ranges
-from exchange.doctor.examination import examine
-from exchange.doctor.machine import Machine
-from exchange.new_folder import write_exchange_folder
-from exchange.processes import find_process, has_started
-from exchange.supervision.supervisor import next_pause_s
-from exchange.tuning import environment_of, use_cores
-from harness.deadlines import scaled
-from harness.local import new_local_exchange, wait_for
+from replicated_exchange.cluster.machine import cores
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.machine.forks import Forks
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.config.file import load, parse
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.tuning import Tuning, ranges_text, read_ranges
+from replicated_exchange.exchange.doctor.examination import examine
+from replicated_exchange.exchange.doctor.machine import Machine
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.processes import find_process, has_started
+from replicated_exchange.exchange.supervision.supervisor import next_pause_s
+from replicated_exchange.exchange.tuning import environment_of, use_cores
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import new_local_exchange, wait_for
 
 pytestmark = pytest.mark.default_heartbeats
 
@@ -196,7 +196,9 @@ async def test_a_process_that_is_started_alone_gets_huge_pages(tmp_path, start):
         line = line.replace("%i", "node-2").replace("/etc/exchange", str(tmp_path))
         words = shlex.split(line)[1:]
     environment = {key: value for key, value in os.environ.items() if key != "GLIBC_TUNABLES"}
-    child = await asyncio.create_subprocess_exec(*run_module("exchange"), *words, env=environment)
+    child = await asyncio.create_subprocess_exec(
+        *run_module("replicated_exchange"), *words, env=environment
+    )
     try:
         await wait_for(lambda: has_started(load(path), "node-2", child.pid), "it starts", 30)
         assert HUGE in variables_of(child.pid)

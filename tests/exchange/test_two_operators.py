@@ -10,7 +10,7 @@ from edited_files import set_key
 from support.embedded import EmbeddedExchange, embedded_exchange
 from support.typing_operator import Operator, refused
 
-from exchange.config.file import load
+from replicated_exchange.exchange.config.file import load
 
 NEW_MEMBERS = """
 [[accounts]]

@@ -12,19 +12,19 @@ from typing import Any
 import pytest
 from support.embedded import embedded_exchange
 
-from cluster.settings import Address
-from exchange.config.file import Config, load
-from exchange.http_client import get_json, is_ready
-from exchange.new_folder import write_exchange_folder
-from exchange.processes import running_pid
-from exchange.supervision import supervisor
-from harness.deadlines import scaled
-from harness.local import LocalExchange, local_exchange, wait_for
-from harness.report import settle
-from harness.trading.ledger import Ledger
-from harness.trading.reconcile import check_sessions
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.config.file import Config, load
+from replicated_exchange.exchange.http_client import get_json, is_ready
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.exchange.supervision import supervisor
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import LocalExchange, local_exchange, wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.harness.trading.reconcile import check_sessions
 
 pytestmark = pytest.mark.default_heartbeats
 
@@ -35,7 +35,7 @@ async def command(
     """Run `exchange WORDS --config ...`; returns exit code and stdout."""
     source = (config or exchange.config).source
     child = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "exchange", *words, "--config", str(source),
+        sys.executable, "-m", "replicated_exchange", *words, "--config", str(source),
         stdout=asyncio.subprocess.PIPE,
     )  # fmt: skip
     try:
@@ -148,7 +148,7 @@ def test_a_whole_exchange_from_init_to_the_death_of_its_leader(tmp_path: Path) -
         assert code == 0
         folders = [str(tmp_path / "x" / "data" / f"node-{number}") for number in (1, 2, 3)]
         child = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "exchange", "verify", *folders, "--json",
+            sys.executable, "-m", "replicated_exchange", "verify", *folders, "--json",
             stdout=asyncio.subprocess.PIPE,
         )  # fmt: skip
         output, _ = await child.communicate()
@@ -207,7 +207,7 @@ async def a_gateway_started_by_hand_is_known_by_its_pid_file(exchange: LocalExch
     """As a container starts it; its health check and `exchange cluster kill-leader` look for it."""
     await exchange.kill("gateway-ouch-1")
     child = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "exchange", "gateway", "ouch",
+        sys.executable, "-m", "replicated_exchange", "gateway", "ouch",
         "--config", str(exchange.config.source),
     )  # fmt: skip
     await wait_for(lambda: exchange.pid("gateway-ouch-1") == child.pid, "it is known", 20)
@@ -235,7 +235,7 @@ async def test_nothing_starts_twice_and_a_killed_up_leaves_no_process(tmp_path: 
 WHO_STARTS_ONE = """
 import asyncio, sys
 from pathlib import Path
-from harness.local import local_exchange
+from replicated_exchange.harness.local import local_exchange
 
 async def run():
     async with local_exchange(Path(sys.argv[1])):
@@ -282,7 +282,7 @@ async def test_orders_are_accepted_and_announced_while_market_data_is_not_ready(
         is_late = address == config.addresses.marketdata_http[0] and not books_are_complete.is_set()
         return "" if not is_late and await is_ready(address) else "late"
 
-    monkeypatch.setattr("exchange.pairs.readiness", ready)
+    monkeypatch.setattr("replicated_exchange.exchange.pairs.readiness", ready)
 
     up = asyncio.create_task(supervisor.Supervisor(config, emit=told.append).run())
     await wait_for(lambda: told or up.done(), "orders are accepted", 30)

@@ -15,20 +15,20 @@ import tracemalloc
 import pytest
 from click.testing import CliRunner
 
-from cluster.machine.folders import make_folder, working_in
-from cluster.storage.disk import RealDisk
-from exchange.cli import cli
-from exchange.config.file import load
-from exchange.exit_codes import exit_code_of
-from exchange.log import LogFile
-from exchange.log_reader import LogReader
-from exchange.new_folder import write_exchange_folder
-from exchange.processes import pid_path, running_pid
-from exchange.supervision import lifecycle
-from harness.deadlines import scaled
+from replicated_exchange.cluster.machine.folders import make_folder, working_in
+from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.exit_codes import exit_code_of
+from replicated_exchange.exchange.log import LogFile
+from replicated_exchange.exchange.log_reader import LogReader
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.processes import pid_path, running_pid
+from replicated_exchange.exchange.supervision import lifecycle
+from replicated_exchange.harness.deadlines import scaled
 
-EXCHANGE = [sys.executable, "-m", "exchange"]
+EXCHANGE = [sys.executable, "-m", "replicated_exchange"]
 
 
 @pytest.fixture

@@ -14,16 +14,16 @@ import pytest
 from click.testing import CliRunner
 from edited_files import set_key
 
-from exchange.cli import cli
-from exchange.config.differences import DIFFERS
-from exchange.exit_codes import _explain
-from exchange.new_folder import write_exchange_folder
-from harness.deadlines import scaled
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.differences import DIFFERS
+from replicated_exchange.exchange.exit_codes import _explain
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.harness.deadlines import scaled
 
 
 def up(path: Path) -> subprocess.Popen[str]:
-    line = [sys.executable, "-m", "exchange", "up", "--config", str(path)]
+    line = [sys.executable, "-m", "replicated_exchange", "up", "--config", str(path)]
     return subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 
@@ -40,7 +40,10 @@ def test_a_folder_that_cannot_be_written_is_said_once(tmp_path: Path) -> None:
 
 def test_a_full_disk_is_no_mistake_of_the_configuration(tmp_path, monkeypatch, capsys) -> None:
     path, full = write_exchange_folder(tmp_path), OSError(errno.ENOSPC, "No space left")
-    monkeypatch.setattr("exchange.processes.tempfile", Mock(TemporaryFile=Mock(side_effect=full)))
+    monkeypatch.setattr(
+        "replicated_exchange.exchange.processes.tempfile",
+        Mock(TemporaryFile=Mock(side_effect=full)),
+    )
     done = CliRunner().invoke(cli, ["up", "--config", str(path)])
     assert _explain(done.exception) == 2
     assert (said := capsys.readouterr().err).startswith("exchange: data_dir: ")

@@ -5,14 +5,21 @@ import subprocess
 
 import pytest
 
-from cluster.machine.build import run_module
-from harness.deadlines import scaled
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.harness.deadlines import scaled
 
 
 @pytest.mark.long
 @pytest.mark.processes
 def test_an_order_is_filled_at_three_exchanges(tmp_path):
-    line = [*run_module("exchange"), "demo", "--venues", "--json", "--dir", str(tmp_path)]
+    line = [
+        *run_module("replicated_exchange"),
+        "demo",
+        "--venues",
+        "--json",
+        "--dir",
+        str(tmp_path),
+    ]
     done = subprocess.run(line, capture_output=True, text=True, timeout=scaled(240), check=False)
     assert done.returncode == 0, done.stderr
     fills = json.loads(done.stdout)["fills"]

@@ -18,20 +18,20 @@ from support.embedded import (
     started,
 )
 
-from cluster.codec import FrameKind, frame
-from cluster.machine import system
-from cluster.server.http_library import aiohttp
-from cluster.server.tls import load_pair
-from cluster.settings import Address
-from exchange.config.file import Config
-from exchange.config.settings import client_tls, node_addresses
-from exchange.node_queries import read_events
-from harness.deadlines import scaled
-from harness.local import wait_for
-from oms.events import EventKind
-from protocols.fix import FixEncoder, format_utc_timestamp
-from protocols.soupbintcp import SoupBinTCPError, encode_login_request
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.codec import FrameKind, frame
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.tls import load_pair
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.node_queries import read_events
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.protocols.fix import FixEncoder, format_utc_timestamp
+from replicated_exchange.protocols.soupbintcp import SoupBinTCPError, encode_login_request
 
 RISK_PASSWORD: Final = "reads-all-day"
 RISK: Final = f"""

@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 
-from cluster.tools import admin
-from exchange import exchange_ids
-from exchange.cli import cli
-from exchange.commands.options import ExitWith
-from exchange.new_folder import write_exchange_folder
-from exchange.supervision import supervisor
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange import exchange_ids
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.supervision import supervisor
 
 
 @pytest.fixture

@@ -9,13 +9,13 @@ import pytest
 from support.embedded import embedded_exchange
 from support.web_lab import WebLab
 
-from cluster.server.http_library import aiohttp
-from exchange.backups.manifest import read_manifest
-from exchange.config.process_table import PROCESSES, RELAY, WITNESS
-from exchange.data_files import KINDS, Backup, kind_of, unknown_files
-from harness.local import WITH_FIX_SPARES, WITH_ROUTER
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.backups.manifest import read_manifest
+from replicated_exchange.exchange.config.process_table import PROCESSES, RELAY, WITNESS
+from replicated_exchange.exchange.data_files import KINDS, Backup, kind_of, unknown_files
+from replicated_exchange.harness.local import WITH_FIX_SPARES, WITH_ROUTER
 
 FEATURES = {
     **WITH_ROUTER,
@@ -63,7 +63,7 @@ async def use_everything(exchange):
 async def test_each_file_has_a_kind_and_the_backup_has_each_kind_that_it_should(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("gateway.ouch.order_entry.SAVED_EVERY_EVENTS", 10)
+    monkeypatch.setattr("replicated_exchange.gateway.ouch.order_entry.SAVED_EVERY_EVENTS", 10)
     options = {"with_pages": True, "more": DROP_COPY}
     async with embedded_exchange(tmp_path, FEATURES, **options) as exchange:
         data = exchange.config.data_dir

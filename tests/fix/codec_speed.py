@@ -15,7 +15,7 @@ from collections.abc import Callable
 
 import simplefix
 
-from protocols.fix import FixDecoder, FixEncoder, check_sum
+from replicated_exchange.protocols.fix import FixDecoder, FixEncoder, check_sum
 
 NOW = "20240102-09:30:00.123"
 ROUNDS = 41

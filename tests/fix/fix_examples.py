@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from protocols.fix import FixDecoder, FixMessage, encode
-from protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
-from protocols.fix_validation import FixDictionary
+from replicated_exchange.protocols.fix import FixDecoder, FixMessage, encode
+from replicated_exchange.protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
+from replicated_exchange.protocols.fix_validation import FixDictionary
 
 NOW = "20240102-09:30:00.123"
 Fields = list[tuple[object, object]]

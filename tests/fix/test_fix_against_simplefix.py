@@ -13,7 +13,7 @@ import pytest
 import simplefix
 from support.seeds import seeds
 
-from protocols.fix import FixDecoder, FixEncoder, check_sum, encode_body
+from replicated_exchange.protocols.fix import FixDecoder, FixEncoder, check_sum, encode_body
 
 MESSAGES = int(os.environ.get("FIX_MESSAGES", "100000"))
 SEEDS = range(1, 5)

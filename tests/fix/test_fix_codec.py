@@ -11,8 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from simplefix.data import RAW_DATA_TAGS, RAW_LEN_TAGS
 
-from protocols import fix
-from protocols.fix import (
+from replicated_exchange.protocols import fix
+from replicated_exchange.protocols.fix import (
     MAX_LEARNED_FIELDS,
     MAX_MESSAGE_BYTES,
     FixDecoder,

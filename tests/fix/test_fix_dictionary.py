@@ -17,11 +17,11 @@ from fix_examples import (
 from hypothesis import given
 from hypothesis import strategies as st
 
-from protocols.fix import FixDecoder, check_sum
-from protocols.fix_dictionary import FIX42, FIX44, FIX50SP2, VERSIONS
-from protocols.fix_fields import FIELDS
-from protocols.fix_tables import LayoutField, parse_layout, parse_tag_ranges
-from protocols.fix_validation import TYPE_CHECKS, SessionRejectReason
+from replicated_exchange.protocols.fix import FixDecoder, check_sum
+from replicated_exchange.protocols.fix_dictionary import FIX42, FIX44, FIX50SP2, VERSIONS
+from replicated_exchange.protocols.fix_fields import FIELDS
+from replicated_exchange.protocols.fix_tables import LayoutField, parse_layout, parse_tag_ranges
+from replicated_exchange.protocols.fix_validation import TYPE_CHECKS, SessionRejectReason
 
 HEADER_TAGS = {8, 9, 35, 49, 56, 34, 52}
 IDS = [f"{dictionary.name}-{msg_type}" for dictionary, msg_type, _ in EVERY_EXAMPLE]

@@ -14,7 +14,7 @@ from fix_examples import DICTIONARIES, EVERY_EXAMPLE, NOW
 from hypothesis import HealthCheck, given, seed, settings
 from hypothesis import strategies as st
 
-from protocols.fix import FixDecoder, check_sum, encode
+from replicated_exchange.protocols.fix import FixDecoder, check_sum, encode
 
 ROUNDS = int(os.environ.get("FUZZ_ROUNDS", "10"))
 EXAMPLES_PER_ROUND = 100

@@ -9,8 +9,8 @@ from __future__ import annotations
 import pytest
 from fix_examples import DICTIONARIES, EXAMPLES, NOW, PARTIES, reject_of
 
-from protocols.fix import FixDecoder, check_sum
-from protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
+from replicated_exchange.protocols.fix import FixDecoder, check_sum
+from replicated_exchange.protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
 
 every_version = pytest.mark.parametrize("dictionary", DICTIONARIES, ids=lambda d: d.name)
 ORDERS = {dictionary.name: examples["D"] for dictionary, examples in EXAMPLES}

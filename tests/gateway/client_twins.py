@@ -18,11 +18,11 @@ from random import Random
 from fix_random import damaged
 from fix_script import ScriptTransport
 
-import native
-from cluster.client import ClusterClient, NodeLink
-from cluster.codec import CodecError, FrameKind, frame, pack
-from cluster.machine.timings import Timings
-from native.events import NumberedEvents
+from replicated_exchange import native
+from replicated_exchange.cluster.client import ClusterClient, NodeLink
+from replicated_exchange.cluster.codec import CodecError, FrameKind, frame, pack
+from replicated_exchange.cluster.machine.timings import Timings
+from replicated_exchange.native.events import NumberedEvents
 
 
 @contextmanager

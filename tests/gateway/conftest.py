@@ -6,10 +6,10 @@ import logging
 
 import pytest
 
-import native
-from cluster.server.limited_log import LimitedLog
-from gateway.fix import admission
-from gateway.ouch import connection
+from replicated_exchange import native
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.gateway.fix import admission
+from replicated_exchange.gateway.ouch import connection
 
 
 @pytest.fixture(autouse=True)

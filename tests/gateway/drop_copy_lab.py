@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from fix_socket import ANY_PORT
 
-from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.gateway.fix.session_layer.settings import (
+    FixGatewaySettings,
+    FixSessionSettings,
+)
 
 TRADERS = ("CLIENT1", "CLIENT2")
 SECRET = "OUCH1"

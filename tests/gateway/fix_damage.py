@@ -13,20 +13,29 @@ from random import Random
 from fix_random import RandomClient, damaged, frame, mutated
 from support.fake_cluster import START_NS
 
-import native
-from cluster.codec import FrameKind, pack, unpack
-from gateway.audience import events_by_reader
-from gateway.fix.application.dialects import DIALECTS
-from gateway.fix.application.open_requests import Notes
-from gateway.fix.application.report_templates import report_templates
-from gateway.fix.application.reports import application_message
-from gateway.fix.application.request_templates import request_templates, rules_of
-from gateway.fix.application.requests import Sender, translate
-from gateway.fix.drop_copy import copied_message
-from gateway.fix.session_layer.session import FixSession, Received, Role, SessionState, Traffic
-from native.events import NumberedEvents
-from protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
+from replicated_exchange import native
 from replicated_exchange.clients.fix_client import SentMessages
+from replicated_exchange.cluster.codec import FrameKind, pack, unpack
+from replicated_exchange.gateway.audience import events_by_reader
+from replicated_exchange.gateway.fix.application.dialects import DIALECTS
+from replicated_exchange.gateway.fix.application.open_requests import Notes
+from replicated_exchange.gateway.fix.application.report_templates import report_templates
+from replicated_exchange.gateway.fix.application.reports import application_message
+from replicated_exchange.gateway.fix.application.request_templates import (
+    request_templates,
+    rules_of,
+)
+from replicated_exchange.gateway.fix.application.requests import Sender, translate
+from replicated_exchange.gateway.fix.drop_copy import copied_message
+from replicated_exchange.gateway.fix.session_layer.session import (
+    FixSession,
+    Received,
+    Role,
+    SessionState,
+    Traffic,
+)
+from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
 
 MESSAGES_PER_CLIENT = 500
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from itertools import pairwise
 from random import Random
 
-from protocols.fix import NS_PER_SECOND, check_sum, format_utc_timestamp
-from protocols.fix_dictionary import VERSIONS
+from replicated_exchange.protocols.fix import NS_PER_SECOND, check_sum, format_utc_timestamp
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 SYMBOLS = ("AAPL", "MSFT")
 HEADER = {8, 9, 35, 34, 43, 49, 50, 52, 56, 57, 97, 115, 122, 142, 369, 1128}

@@ -46,16 +46,24 @@ import simplefix
 from support.account_script import operator_command
 from support.fake_cluster import START_NS, FakeCluster, FakeClusterClient
 
-from cluster.client import ConnectionState
-from cluster.settings import Address
-from gateway.fix.connection import Connection
-from gateway.fix.order_entry import OrderEntry
-from gateway.fix.session_layer.schedule import SessionSchedule
-from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from oms.commands import ClockTick, CommandKind, EndDay, GatewayLost
-from oms.events import TradingState
-from protocols.fix import NS_PER_SECOND, FixDecoder, check_sum, format_utc_timestamp
-from protocols.fix_dictionary import VERSIONS
+from replicated_exchange.cluster.client import ConnectionState
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.order_entry import OrderEntry
+from replicated_exchange.gateway.fix.session_layer.schedule import SessionSchedule
+from replicated_exchange.gateway.fix.session_layer.settings import (
+    FixGatewaySettings,
+    FixSessionSettings,
+)
+from replicated_exchange.oms.commands import ClockTick, CommandKind, EndDay, GatewayLost
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.protocols.fix import (
+    NS_PER_SECOND,
+    FixDecoder,
+    check_sum,
+    format_utc_timestamp,
+)
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 TICK_NS = NS_PER_SECOND // 10
 HIDDEN_TAGS = frozenset((9, 49, 56, 52, 60, 10))

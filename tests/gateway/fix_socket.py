@@ -6,12 +6,15 @@ import asyncio
 import random
 from collections import Counter
 
-from cluster.machine import system
-from cluster.settings import Address
-from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from harness.deadlines import scaled
-from protocols.fix import FixEncoder, encode_body, format_utc_timestamp
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.fix.session_layer.settings import (
+    FixGatewaySettings,
+    FixSessionSettings,
+)
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.protocols.fix import FixEncoder, encode_body, format_utc_timestamp
 
 COMP_IDS = tuple(f"CLIENT{number}" for number in range(1, 5))
 ANY_PORT = Address("127.0.0.1", 0)

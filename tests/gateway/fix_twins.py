@@ -24,21 +24,24 @@ from fix_random import RandomClient, cut, damaged, frame, mutated
 from fix_script import NOWHERE, ScriptTransport
 from support.fake_cluster import START_NS, FakeCluster
 
-import native
-from cluster.client import ConnectionState
-from cluster.traces import ClientTrace
-from gateway.fix.connection import Connection
-from gateway.fix.drop_copy import DropCopy
-from gateway.fix.order_entry import OrderEntry
-from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from gateway.fix.session_layer.store import SessionStore
-from gateway.ouch.translate import translate
-from oms.commands import CommandKind
-from oms.events import TradingState
-from protocols import ouch50
-from protocols.fix import NS_PER_SECOND
-from protocols.fix_dictionary import VERSIONS
-from protocols.ouch50_messages import CancelOrder, EnterOrder, ReplaceOrder
+from replicated_exchange import native
+from replicated_exchange.cluster.client import ConnectionState
+from replicated_exchange.cluster.traces import ClientTrace
+from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.drop_copy import DropCopy
+from replicated_exchange.gateway.fix.order_entry import OrderEntry
+from replicated_exchange.gateway.fix.session_layer.settings import (
+    FixGatewaySettings,
+    FixSessionSettings,
+)
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.gateway.ouch.translate import translate
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.fix import NS_PER_SECOND
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
+from replicated_exchange.protocols.ouch50_messages import CancelOrder, EnterOrder, ReplaceOrder
 
 TRADERS = ("CLIENT1", "CLIENT2", "CLIENT3")
 OUCH_USER = "OUCH1"

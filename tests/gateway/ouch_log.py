@@ -8,11 +8,17 @@ from ouch_random import RandomMessages
 from ouch_users import ouch_settings
 from support.fake_cluster import START_NS, FakeCluster
 
-from cluster.client import EventBatch
-from gateway.ouch.order_entry import OuchOrderEntry
-from gateway.ouch.translate import translate
-from oms.commands import CancelOrder, CloseSession, CommandKind, EnterOrder, OpenSession
-from protocols import ouch50
+from replicated_exchange.cluster.client import EventBatch
+from replicated_exchange.gateway.ouch.order_entry import OuchOrderEntry
+from replicated_exchange.gateway.ouch.translate import translate
+from replicated_exchange.oms.commands import (
+    CancelOrder,
+    CloseSession,
+    CommandKind,
+    EnterOrder,
+    OpenSession,
+)
+from replicated_exchange.protocols import ouch50
 
 USERS = ("OUCH1", "OUCH2")
 

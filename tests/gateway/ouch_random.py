@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import random
 
-from protocols import ouch50_messages as m
-from protocols.ouch50_appendage import NO_APPENDAGE, Appendage
-from protocols.ouch50_codes import MARKET_PRICE
+from replicated_exchange.protocols import ouch50_messages as m
+from replicated_exchange.protocols.ouch50_appendage import NO_APPENDAGE, Appendage
+from replicated_exchange.protocols.ouch50_codes import MARKET_PRICE
 
 HARMLESS = ({"firm": "FIRM"}, {"group_id": 5}, {"shares_located": "Y", "locate_broker": "LOCB"})
 REFUSED = ({"route": "SCAN"}, {"trade_now": "Y"}, {"firm": "NOPE"}, {"price_type": "Q"})

@@ -45,17 +45,23 @@ from ouch_users import ouch_settings, stream_of
 from support.account_script import operator_command
 from support.fake_cluster import START_NS, FakeCluster, at_once
 
-from cluster.client import ConnectionState
-from gateway.ouch.connection import Connection
-from gateway.ouch.order_entry import OuchOrderEntry
-from gateway.ouch.settings import OuchGatewaySettings, SelfTrades
-from gateway.ouch.trading_days import session_of_day
-from oms.commands import ClockTick, CommandKind, EndDay, GatewayLost, SetTradingState
-from oms.events import TradingState
-from protocols.fix import NS_PER_SECOND
-from protocols.ouch50 import decode_outbound
-from protocols.ouch50_codes import NS_PER_DAY
-from protocols.soupbintcp import (
+from replicated_exchange.cluster.client import ConnectionState
+from replicated_exchange.gateway.ouch.connection import Connection
+from replicated_exchange.gateway.ouch.order_entry import OuchOrderEntry
+from replicated_exchange.gateway.ouch.settings import OuchGatewaySettings, SelfTrades
+from replicated_exchange.gateway.ouch.trading_days import session_of_day
+from replicated_exchange.oms.commands import (
+    ClockTick,
+    CommandKind,
+    EndDay,
+    GatewayLost,
+    SetTradingState,
+)
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.protocols.fix import NS_PER_SECOND
+from replicated_exchange.protocols.ouch50 import decode_outbound
+from replicated_exchange.protocols.ouch50_codes import NS_PER_DAY
+from replicated_exchange.protocols.soupbintcp import (
     Direction,
     PacketReader,
     decode_debug,

@@ -10,12 +10,12 @@ from contextlib import asynccontextmanager
 from ouch_users import ouch_settings
 from support.fake_cluster import FakeCluster
 
-from cluster.machine import system
-from gateway.ouch.server import OuchGateway
-from harness.deadlines import scaled
-from protocols import ouch50
-from protocols.ouch50_messages import EnterOrder
-from protocols.soupbintcp import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.ouch.server import OuchGateway
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_messages import EnterOrder
+from replicated_exchange.protocols.soupbintcp import (
     DEBUG,
     LOGIN_ACCEPTED,
     SEQUENCED_DATA,

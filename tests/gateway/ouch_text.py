@@ -10,11 +10,11 @@ from __future__ import annotations
 import re
 from typing import get_args, get_type_hints
 
-from protocols import ouch50, ouch50_messages
-from protocols.ouch50_appendage import NO_APPENDAGE, Appendage
-from protocols.ouch50_codes import MARKET_PRICE, RejectReason
-from protocols.ouch50_messages import InboundMessage
-from protocols.soupbintcp import (
+from replicated_exchange.protocols import ouch50, ouch50_messages
+from replicated_exchange.protocols.ouch50_appendage import NO_APPENDAGE, Appendage
+from replicated_exchange.protocols.ouch50_codes import MARKET_PRICE, RejectReason
+from replicated_exchange.protocols.ouch50_messages import InboundMessage
+from replicated_exchange.protocols.soupbintcp import (
     CLIENT_HEARTBEAT_PACKET,
     LOGOUT_REQUEST_PACKET,
     encode_debug,

@@ -26,19 +26,19 @@ from ouch_script import OuchTransport
 from ouch_users import ouch_settings, stream_of, users_of
 from support.fake_cluster import START_NS, FakeCluster
 
-import native
-from cluster.codec import CodecError, pack, unpack
-from gateway.ouch.connection import Connection, ConnectionState
-from gateway.ouch.order_entry import OuchOrderEntry
-from gateway.ouch.outbound import Outbound
-from gateway.ouch.request_templates import request_templates
-from gateway.ouch.settings import SelfTrades
-from gateway.ouch.stream import MessageStream
-from gateway.ouch.translate import translate_any
-from oms.commands import CommandKind, EndDay
-from protocols import ouch50
-from protocols.ouch50_appendage import Tag
-from protocols.soupbintcp import (
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import CodecError, pack, unpack
+from replicated_exchange.gateway.ouch.connection import Connection, ConnectionState
+from replicated_exchange.gateway.ouch.order_entry import OuchOrderEntry
+from replicated_exchange.gateway.ouch.outbound import Outbound
+from replicated_exchange.gateway.ouch.request_templates import request_templates
+from replicated_exchange.gateway.ouch.settings import SelfTrades
+from replicated_exchange.gateway.ouch.stream import MessageStream
+from replicated_exchange.gateway.ouch.translate import translate_any
+from replicated_exchange.oms.commands import CommandKind, EndDay
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_appendage import Tag
+from replicated_exchange.protocols.soupbintcp import (
     CLIENT_HEARTBEAT_PACKET,
     encode_login_request,
     encode_sequenced_data,

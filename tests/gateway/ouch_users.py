@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from cluster.settings import Address
-from gateway.ouch.settings import OuchGatewaySettings, OuchUserSettings
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.ouch.settings import OuchGatewaySettings, OuchUserSettings
 
 ANY_PORT = Address("127.0.0.1", 0)
 

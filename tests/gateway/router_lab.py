@@ -7,19 +7,25 @@ import shutil
 from collections import Counter, deque
 from pathlib import Path
 
-from cluster.settings import Address
-from gateway.fix.session_layer.session import FixSession, LogonReceived, Received, Role, Traffic
-from gateway.router.router import Router
-from gateway.router.settings import RouterSettings, VenueSettings
-from oms.commands import CommandKind as Kind
-from oms.events.routing import OF_THE_ROUTER
-from oms.events.table import decode
-from oms.operators.routing import children_page
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Instruction, Terms
-from protocols.fix import FixDecoder, encode_body, format_utc_timestamp
-from protocols.fix_dictionary import VERSIONS
 from replicated_exchange.clients.fix_client import SentMessages
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.fix.session_layer.session import (
+    FixSession,
+    LogonReceived,
+    Received,
+    Role,
+    Traffic,
+)
+from replicated_exchange.gateway.router.router import Router
+from replicated_exchange.gateway.router.settings import RouterSettings, VenueSettings
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.operators.routing import children_page
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.protocols.fix import FixDecoder, encode_body, format_utc_timestamp
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 START_NS = 1_800_000_000 * 10**9
 

@@ -10,23 +10,23 @@ from support.ouch_trader import OuchTrader
 from support.spare_lab import COPIES, Member, spare_lab
 from support.web_lab import web_lab
 
-from cluster import client
-from cluster.errors import InvalidCommand
-from exchange.config.process_table import DROP_COPY
-from gateway.fix import order_entry
-from gateway.fix.application import reports, request_templates
-from gateway.fix.partitions import joins
-from gateway.fix.session_layer.session import FixSession
-from gateway.ouch import order_entry as ouch_entry
-from gateway.ouch import request_templates as ouch_templates
-from gateway.router import children
-from gateway.router.prices import VenuePrices
-from harness.fix_subscriber import FixSubscriber
-from marketdata.fix.subscriptions import Subscriber
-from oms.events import EventKind
-from protocols.fix import FixDecoder
-from protocols.fix_validation import FixDictionary
-from protocols.ouch50_messages import EnterOrder
+from replicated_exchange.cluster import client
+from replicated_exchange.cluster.errors import InvalidCommand
+from replicated_exchange.exchange.config.process_table import DROP_COPY
+from replicated_exchange.gateway.fix import order_entry
+from replicated_exchange.gateway.fix.application import reports, request_templates
+from replicated_exchange.gateway.fix.partitions import joins
+from replicated_exchange.gateway.fix.session_layer.session import FixSession
+from replicated_exchange.gateway.ouch import order_entry as ouch_entry
+from replicated_exchange.gateway.ouch import request_templates as ouch_templates
+from replicated_exchange.gateway.router import children
+from replicated_exchange.gateway.router.prices import VenuePrices
+from replicated_exchange.harness.fix_subscriber import FixSubscriber
+from replicated_exchange.marketdata.fix.subscriptions import Subscriber
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.protocols.fix import FixDecoder
+from replicated_exchange.protocols.fix_validation import FixDictionary
+from replicated_exchange.protocols.ouch50_messages import EnterOrder
 
 pytestmark = pytest.mark.usefixtures("abandoned_stores")
 

@@ -8,8 +8,8 @@ import pytest
 from support.spare_lab import GATEWAYS, Member, spare_lab
 from support.web_lab import web_lab
 
-from gateway.web import order_entry
 from replicated_exchange.clients.fix_client import new_order_single, order_cancel_request
+from replicated_exchange.gateway.web import order_entry
 
 pytestmark = pytest.mark.embedded
 

@@ -19,14 +19,14 @@ from fix_random import frame as fix_frame
 from ouch_users import users_of
 from support.fake_cluster import START_NS
 
-import native
-from cluster.codec import FrameKind, FrameReader, frame, unpack, unpack_commands
-from cluster.machine.timings import Timings
-from gateway.metrics import GatewayMetrics
-from protocols import ouch50
-from protocols.ouch50_fields import AppendageError
-from protocols.ouch50_messages import EnterOrder
-from protocols.soupbintcp import encode_unsequenced_data
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import FrameKind, FrameReader, frame, unpack, unpack_commands
+from replicated_exchange.cluster.machine.timings import Timings
+from replicated_exchange.gateway.metrics import GatewayMetrics
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_fields import AppendageError
+from replicated_exchange.protocols.ouch50_messages import EnterOrder
+from replicated_exchange.protocols.soupbintcp import encode_unsequenced_data
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 

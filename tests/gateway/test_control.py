@@ -14,10 +14,10 @@ from fix_socket import Trader, settings_for, until
 from ouch_socket import new_cluster, running_gateway
 from support.fake_cluster import FakeCluster
 
-from cluster.machine import system
-from exchange.http_client import tell_gateway
-from gateway.control import FILE_NAME, Control, Refused, short_name
-from gateway.fix.server import FixGateway
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.http_client import tell_gateway
+from replicated_exchange.gateway.control import FILE_NAME, Control, Refused, short_name
+from replicated_exchange.gateway.fix.server import FixGateway
 
 
 class Told:

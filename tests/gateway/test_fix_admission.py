@@ -11,8 +11,8 @@ import socket
 from fix_socket import answer_to_logon, settings_for, until
 from support.fake_cluster import FakeCluster
 
-from cluster.server.admission.passwords import hash_password
-from gateway.fix.server import FixGateway
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.gateway.fix.server import FixGateway
 
 
 def networks(*texts: str) -> tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...]:

@@ -13,17 +13,17 @@ from fix_twins import RandomRun, Twins
 from support.fake_cluster import START_NS, as_the_client_has_them
 from support.seeds import seeds
 
-import native
-from gateway.fix.application import request_templates, requests
-from gateway.fix.application.dialects import DIALECTS
-from gateway.fix.application.open_requests import Notes
-from gateway.fix.application.report_templates import report_templates
-from gateway.fix.application.reports import application_message
-from gateway.fix.application.request_templates import TEMPLATES_PER_SESSION
-from gateway.fix.session_layer.store import SessionStore, StoreError
-from oms.price import format_price
-from protocols.fix import FixEncoder, format_utc_timestamp
-from protocols.fix_dictionary import VERSIONS
+from replicated_exchange import native
+from replicated_exchange.gateway.fix.application import request_templates, requests
+from replicated_exchange.gateway.fix.application.dialects import DIALECTS
+from replicated_exchange.gateway.fix.application.open_requests import Notes
+from replicated_exchange.gateway.fix.application.report_templates import report_templates
+from replicated_exchange.gateway.fix.application.reports import application_message
+from replicated_exchange.gateway.fix.application.request_templates import TEMPLATES_PER_SESSION
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore, StoreError
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.protocols.fix import FixEncoder, format_utc_timestamp
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 

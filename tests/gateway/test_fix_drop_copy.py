@@ -15,14 +15,14 @@ from fix_socket import Trader, burst, kill, settings_for, until
 from support.client_certificates import NAME
 from support.fake_cluster import FakeCluster
 
-from cluster.machine import system
-from cluster.server.admission.passwords import hash_password
-from gateway.fix.server import DropCopyGateway, FixGateway
-from gateway.ouch.translate import translate
-from harness.deadlines import scaled
-from protocols import ouch50
-from protocols.ouch50_messages import CancelOrder, EnterOrder, ReplaceOrder
 from replicated_exchange.clients.fix_client import FixClient, FixClientError
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.gateway.fix.server import DropCopyGateway, FixGateway
+from replicated_exchange.gateway.ouch.translate import translate
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_messages import CancelOrder, EnterOrder, ReplaceOrder
 
 pytestmark = pytest.mark.embedded
 

@@ -9,14 +9,14 @@ import pytest
 from fix_socket import COMP_IDS, DEADLINE_S, kill, settings_for, until
 from support.fake_cluster import FakeCluster
 
-import native
-from cluster.machine import system
-from gateway.fix.faults.pending import PENDING_MAX
-from gateway.fix.server import FaultyFixGateway, FixGateway
-from gateway.outage import expire_stale
-from oms.commands import CommandKind
-from oms.faults import COUNTERPARTY, COUNTERPARTY_SESSION, Fault
-from protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
+from replicated_exchange import native
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.fix.faults.pending import PENDING_MAX
+from replicated_exchange.gateway.fix.server import FaultyFixGateway, FixGateway
+from replicated_exchange.gateway.outage import expire_stale
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.faults import COUNTERPARTY, COUNTERPARTY_SESSION, Fault
+from replicated_exchange.protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
 
 pytestmark = pytest.mark.embedded
 

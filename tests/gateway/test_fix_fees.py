@@ -5,17 +5,17 @@ from __future__ import annotations
 import pytest
 from support.fake_cluster import as_the_client_has_them
 
-import native
-from gateway.fix.application.dialects import DIALECTS
-from gateway.fix.application.open_requests import Notes
-from gateway.fix.application.report_templates import report_templates
-from gateway.fix.application.reports import application_message
-from gateway.fix.drop_copy import copied_message
-from oms.events import EventKind
-from oms.terms import Terms
-from oms.trading.reports import with_fee
-from protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
-from protocols.fix_dictionary import VERSIONS
+from replicated_exchange import native
+from replicated_exchange.gateway.fix.application.dialects import DIALECTS
+from replicated_exchange.gateway.fix.application.open_requests import Notes
+from replicated_exchange.gateway.fix.application.report_templates import report_templates
+from replicated_exchange.gateway.fix.application.reports import application_message
+from replicated_exchange.gateway.fix.drop_copy import copied_message
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.oms.trading.reports import with_fee
+from replicated_exchange.protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 ORDER = ("CLIENT1", "a", 1, "ACC1", "AAPL", 1, 2, 0, 100, 100_0000, 33, 67, 3_300_0000, 1, 1)
 EXECUTED = (int(EventKind.ORDER_EXECUTED), *ORDER, 33, 100_0000, 7, 1)

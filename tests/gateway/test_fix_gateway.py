@@ -25,15 +25,15 @@ from fix_socket import (
 from support.fake_cluster import FakeCluster
 from support.seeds import seeds
 
-from cluster.client import ConnectionState
-from cluster.codec import FROM_OLDEST_EVENT
-from cluster.machine import system
-from cluster.settings import Address
-from gateway.fix.server import FixGateway
-from gateway.fix.session_layer.store import SessionStore, StoreError
-from protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.client import ConnectionState
+from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.gateway.fix.server import FixGateway
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore, StoreError
+from replicated_exchange.protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
 
 
 @pytest.mark.parametrize("seed", seeds(range(3)))
@@ -175,7 +175,7 @@ async def test_the_store_counts_the_answer_to_a_logout(end, tmp_path):
 async def test_a_client_that_does_not_answer_its_logout_cannot_keep_the_gateway_running(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("gateway.process._CLOSE_TIMEOUT_S", 0.1)
+    monkeypatch.setattr("replicated_exchange.gateway.process._CLOSE_TIMEOUT_S", 0.1)
     cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
     gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
     await gateway.start()
@@ -200,7 +200,9 @@ async def test_a_store_that_cannot_be_written_stops_the_gateway_before_anything_
     def disk_is_full(self):
         raise StoreError("no space left on device")
 
-    monkeypatch.setattr("gateway.fix.session_layer.store.SessionStore.flush", disk_is_full)
+    monkeypatch.setattr(
+        "replicated_exchange.gateway.fix.session_layer.store.SessionStore.flush", disk_is_full
+    )
     trader.enter("AAPL", 1, 5, "100.00")
     with pytest.raises(StoreError, match="no space"):
         await asyncio.wait_for(gateway.run(), DEADLINE_S)

@@ -8,8 +8,8 @@ import pytest
 from fix_socket import Trader, settings_for, until
 from support.fake_cluster import FakeCluster
 
-from cluster.machine import system
-from gateway.fix.server import FixGateway
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.fix.server import FixGateway
 
 pytestmark = pytest.mark.embedded
 

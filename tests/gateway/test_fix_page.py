@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 from support.stories import read_stories
 
-from exchange.config.members import DropCopySessionSection
-from exchange.config.sections import Addresses, Fix
-from exchange.config.trading_day import TradingDaySection
-from gateway.fix.session_layer.settings import FixSessionSettings
+from replicated_exchange.exchange.config.members import DropCopySessionSection
+from replicated_exchange.exchange.config.sections import Addresses, Fix
+from replicated_exchange.exchange.config.trading_day import TradingDaySection
+from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
 
 ROOT = Path(__file__).parents[2]
 STORIES = {story.name: story for story in read_stories("fix")}

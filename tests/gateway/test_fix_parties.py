@@ -10,15 +10,15 @@ from fix_twins import Twins
 from jsonschema import Draft202012Validator
 from support.fake_cluster import START_NS
 
-import native
-from gateway.ouch.translate import translate
-from oms.attribution import Attribution, attribution_of
-from oms.events import EventKind
-from oms.events.schema import as_json, json_schema
-from oms.events.table import decode
-from oms.state_machine import ExchangeStateMachine
-from protocols import ouch50
-from protocols.ouch50_messages import EnterOrder
+from replicated_exchange import native
+from replicated_exchange.gateway.ouch.translate import translate
+from replicated_exchange.oms.attribution import Attribution, attribution_of
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.schema import as_json, json_schema
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_messages import EnterOrder
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 

@@ -10,9 +10,9 @@ import pytest
 from fix_socket import answer_to_logon, settings_for, until
 from support.fake_cluster import FakeCluster
 
-from cluster.server.admission.passwords import PasswordHash, hash_password
-from gateway.fix.server import FixGateway
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.server.admission.passwords import PasswordHash, hash_password
+from replicated_exchange.gateway.fix.server import FixGateway
 
 pytestmark = pytest.mark.embedded
 
@@ -98,7 +98,7 @@ async def test_unknown_names_are_refused_as_late_as_wrong_passwords(tmp_path, mo
 
 
 async def test_a_password_in_clear_cannot_be_guessed_quickly_either(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr("cluster.server.admission.delays.FIRST_DELAY_S", 3_600)
+    monkeypatch.setattr("replicated_exchange.cluster.server.admission.delays.FIRST_DELAY_S", 3_600)
     settings = settings_for(tmp_path)
     sessions = {
         comp_id: dataclasses.replace(session, password="secret")

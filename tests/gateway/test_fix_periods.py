@@ -9,10 +9,10 @@ import pytest
 from fix_script import ScriptPlayer
 from support.fake_cluster import FakeClusterClient
 
-from cluster.codec import unpack
-from cluster.server.admission.passwords import hash_password
-from gateway.fix.session_layer.store import SessionStore
-from oms.commands import CommandKind
+from replicated_exchange.cluster.codec import unpack
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.oms.commands import CommandKind
 
 SCHEDULE = ("09:30:01", "09:30:01", "reset")
 LOGON = "-> 35=A|34=1|98=0|108=30"

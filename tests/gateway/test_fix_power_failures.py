@@ -8,8 +8,8 @@ import pytest
 from support.embedded import embedded_exchange
 from support.resetting_client import ResettingClient
 
-from gateway.fix.power_failures import FILE_NAME, open_folder
-from gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.gateway.fix.power_failures import FILE_NAME, open_folder
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore
 
 pytestmark = pytest.mark.embedded
 

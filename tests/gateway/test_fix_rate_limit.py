@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.fix.session_layer.session import RateLimit
-from protocols.fix import NS_PER_SECOND
+from replicated_exchange.gateway.fix.session_layer.session import RateLimit
+from replicated_exchange.protocols.fix import NS_PER_SECOND
 
 START_NS = 1_704_187_800 * NS_PER_SECOND
 

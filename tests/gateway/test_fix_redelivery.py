@@ -11,14 +11,14 @@ from support.embedded import embedded_exchange
 from support.fake_cluster import FakeCluster
 from support.resetting_client import ResettingClient
 
-from cluster.machine import system
-from gateway.fix import redelivery
-from gateway.fix.receipts import Receipt, ReceiptFile
-from gateway.fix.restores import mark_as_moved
-from gateway.fix.server import FixGateway
-from gateway.fix.session_layer.schedule import SessionSchedule
-from gateway.fix.session_layer.store import SessionStore
-from oms.events import EventKind, SessionRestored
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.fix import redelivery
+from replicated_exchange.gateway.fix.receipts import Receipt, ReceiptFile
+from replicated_exchange.gateway.fix.restores import mark_as_moved
+from replicated_exchange.gateway.fix.server import FixGateway
+from replicated_exchange.gateway.fix.session_layer.schedule import SessionSchedule
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.oms.events import EventKind, SessionRestored
 
 pytestmark = pytest.mark.embedded
 

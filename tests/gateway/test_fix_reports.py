@@ -8,14 +8,24 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.fix.application.dialects import DIALECTS
-from gateway.fix.application.open_requests import Notes
-from gateway.fix.application.reports import REPORTED_KINDS, application_message, average_price
-from gateway.fix.application.texts import CANCEL_TEXTS, Facts, reject_text
-from oms.events import CancelReason, EventKind, OrderRejected, OrdStatus, RejectReason
-from oms.state.trading_state import DayStatistics
-from protocols.fix import parse_offset, parse_quantity
-from protocols.fix_dictionary import VERSIONS
+from replicated_exchange.gateway.fix.application.dialects import DIALECTS
+from replicated_exchange.gateway.fix.application.open_requests import Notes
+from replicated_exchange.gateway.fix.application.reports import (
+    REPORTED_KINDS,
+    application_message,
+    average_price,
+)
+from replicated_exchange.gateway.fix.application.texts import CANCEL_TEXTS, Facts, reject_text
+from replicated_exchange.oms.events import (
+    CancelReason,
+    EventKind,
+    OrderRejected,
+    OrdStatus,
+    RejectReason,
+)
+from replicated_exchange.oms.state.trading_state import DayStatistics
+from replicated_exchange.protocols.fix import parse_offset, parse_quantity
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 FOUND = {
     RejectReason.TOO_LATE: 2,

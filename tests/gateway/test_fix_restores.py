@@ -2,9 +2,14 @@
 
 import pytest
 
-from gateway.fix.restores import is_acceptable, mark_as_copy, next_logon_after, restore_news
-from gateway.fix.session_layer.store import Numbering, SessionStore
-from oms.events import EventKind, SessionRestored
+from replicated_exchange.gateway.fix.restores import (
+    is_acceptable,
+    mark_as_copy,
+    next_logon_after,
+    restore_news,
+)
+from replicated_exchange.gateway.fix.session_layer.store import Numbering, SessionStore
+from replicated_exchange.oms.events import EventKind, SessionRestored
 
 KEPT, RESUMED = 100, 10**13 + 1
 

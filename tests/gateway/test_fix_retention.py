@@ -12,8 +12,13 @@ import pytest
 from fix_script import ScriptPlayer
 from support.seeds import seeds
 
-from gateway.fix.session_layer import store as store_module
-from gateway.fix.session_layer.store import Numbering, SessionStore, StoreError, check_store
+from replicated_exchange.gateway.fix.session_layer import store as store_module
+from replicated_exchange.gateway.fix.session_layer.store import (
+    Numbering,
+    SessionStore,
+    StoreError,
+    check_store,
+)
 
 pytestmark = pytest.mark.usefixtures("abandoned_stores")
 

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.fix.session_layer.schedule import SessionSchedule
-from protocols.fix import NS_PER_SECOND, format_utc_timestamp
+from replicated_exchange.gateway.fix.session_layer.schedule import SessionSchedule
+from replicated_exchange.protocols.fix import NS_PER_SECOND, format_utc_timestamp
 
 HOUR_NS = 3_600 * NS_PER_SECOND
 NEW_YORK = ZoneInfo("America/New_York")

@@ -7,7 +7,8 @@ import random
 import pytest
 from support.seeds import seeds
 
-from gateway.fix.session_layer.session import (
+from replicated_exchange.clients.fix_client import SentMessages
+from replicated_exchange.gateway.fix.session_layer.session import (
     Ended,
     FixSession,
     LoggedOn,
@@ -17,8 +18,7 @@ from gateway.fix.session_layer.session import (
     SessionState,
     Traffic,
 )
-from protocols.fix import NS_PER_SECOND, FixDecoder, format_utc_timestamp
-from replicated_exchange.clients.fix_client import SentMessages
+from replicated_exchange.protocols.fix import NS_PER_SECOND, FixDecoder, format_utc_timestamp
 
 START_NS = 1_704_187_800 * NS_PER_SECOND
 

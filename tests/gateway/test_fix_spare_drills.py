@@ -8,13 +8,13 @@ from support.embedded import own_loop
 from support.seeds import seeds
 from support.spare_lab import drill
 
-from cluster import client
-from gateway.fix.spare.follower import Follower
-from gateway.fix.spare.holding import HoldingConnection
-from gateway.fix.spare.recording import RecordingOrderEntry
-from harness.simulation.mutations import Mutation, always, edited, without
 from replicated_exchange.clients.fix_client import FixClientError
+from replicated_exchange.cluster import client
 from replicated_exchange.embedded.services import EmbeddedError
+from replicated_exchange.gateway.fix.spare.follower import Follower
+from replicated_exchange.gateway.fix.spare.holding import HoldingConnection
+from replicated_exchange.gateway.fix.spare.recording import RecordingOrderEntry
+from replicated_exchange.harness.simulation.mutations import Mutation, always, edited, without
 
 
 def play(folder, seed, takeovers=6):

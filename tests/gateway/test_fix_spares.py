@@ -9,20 +9,20 @@ from crc32c import crc32c
 from support.resetting_client import ResettingClient
 from support.spare_lab import COPIES, GATEWAYS, NODES, Member, spare_lab
 
-from cluster.machine import system
-from cluster.spares import IS_READY
-from exchange.config.file import load
-from exchange.config.process_table import DROP_COPY
-from exchange.http_client import get_text, readiness, reload_gateway
-from gateway.fix.application.reports import REPORTED_KINDS
-from gateway.fix.drop_copy import COPIED_KINDS
-from gateway.fix.restores import MUST_RESET
-from gateway.fix.session_layer.store import SessionStore
-from gateway.fix.spare import checkpoint, records
-from gateway.fix.spare.session_copy import SessionCopy
-from harness.local import WITH_FIX_SPARES
-from harness.old_events import delete_events
 from replicated_exchange.clients.fix_client import FixClientError, new_order_single
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.spares import IS_READY
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.process_table import DROP_COPY
+from replicated_exchange.exchange.http_client import get_text, readiness, reload_gateway
+from replicated_exchange.gateway.fix.application.reports import REPORTED_KINDS
+from replicated_exchange.gateway.fix.drop_copy import COPIED_KINDS
+from replicated_exchange.gateway.fix.restores import MUST_RESET
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.gateway.fix.spare import checkpoint, records
+from replicated_exchange.gateway.fix.spare.session_copy import SessionCopy
+from replicated_exchange.harness.local import WITH_FIX_SPARES
+from replicated_exchange.harness.old_events import delete_events
 
 pytestmark = pytest.mark.embedded
 FIRST, SPARE = GATEWAYS

@@ -10,8 +10,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.fix.session_layer import store as store_module
-from gateway.fix.session_layer.store import Numbering, ProgressFile, SessionStore, StoreError
+from replicated_exchange.gateway.fix.session_layer import store as store_module
+from replicated_exchange.gateway.fix.session_layer.store import (
+    Numbering,
+    ProgressFile,
+    SessionStore,
+    StoreError,
+)
 
 HEADER_SIZE = 28
 RECEIVED_RECORD_SIZE = 8 + 9

@@ -9,12 +9,18 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.fix.application.dialects import DIALECTS
-from gateway.fix.application.terms import TERM_TAGS, Reading, Refusal, read_terms, terms_text
-from matching.types import OrderType, PegType, SelfTradeAction
-from oms.terms import Instruction, Terms
-from protocols.fix import FixMessage
-from protocols.fix_dictionary import FIX50SP2, VERSIONS
+from replicated_exchange.gateway.fix.application.dialects import DIALECTS
+from replicated_exchange.gateway.fix.application.terms import (
+    TERM_TAGS,
+    Reading,
+    Refusal,
+    read_terms,
+    terms_text,
+)
+from replicated_exchange.matching.types import OrderType, PegType, SelfTradeAction
+from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.protocols.fix import FixMessage
+from replicated_exchange.protocols.fix_dictionary import FIX50SP2, VERSIONS
 
 SIXTY_YEARS_NS = 60 * 365 * 86_400 * 10**9
 PRICES = st.integers(1, 200_000).map(lambda cents: cents * 100)

@@ -15,14 +15,19 @@ from fix_socket import settings_for, until
 from support.client_certificates import NAME
 from support.fake_cluster import FakeCluster
 
-import native
-from cluster.machine import system
-from cluster.server.admission.tls import ListenerTls
-from cluster.server.tls import TlsError
-from gateway.fix.server import FixGateway
-from gateway.fix.session_layer.session import _MESSAGES_PER_PIECE
-from harness.deadlines import scaled, strict
-from protocols.fix import FixDecoder, FixEncoder, encode_body, format_utc_timestamp
+from replicated_exchange import native
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.tls import ListenerTls
+from replicated_exchange.cluster.server.tls import TlsError
+from replicated_exchange.gateway.fix.server import FixGateway
+from replicated_exchange.gateway.fix.session_layer.session import _MESSAGES_PER_PIECE
+from replicated_exchange.harness.deadlines import scaled, strict
+from replicated_exchange.protocols.fix import (
+    FixDecoder,
+    FixEncoder,
+    encode_body,
+    format_utc_timestamp,
+)
 
 ORDERS = 2_000
 SLOW_ORDERS = 20_000

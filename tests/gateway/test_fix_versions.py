@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from gateway.fix.application.dialects import DIALECTS
-from gateway.fix.session_layer.settings import FixVersion
-from protocols.fix_dictionary import VERSIONS
+from replicated_exchange.gateway.fix.application.dialects import DIALECTS
+from replicated_exchange.gateway.fix.session_layer.settings import FixVersion
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 
 def test_configuration_dictionaries_and_dialects_name_the_same_versions():

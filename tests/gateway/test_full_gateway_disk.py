@@ -10,11 +10,11 @@ from support.small_disks import needs_mounts, small_disk
 from support.spare_lab import Member
 from support.web_lab import web_lab
 
-from cluster.server.disk_reserve import MOST_BYTES, DiskReserve
-from exchange.http_client import get_text
-from harness.local import WITH_WEB, wait_for
-from protocols.ouch50_messages import CancelOrder, EnterOrder
 from replicated_exchange.clients.fix_client import order_cancel_request
+from replicated_exchange.cluster.server.disk_reserve import MOST_BYTES, DiskReserve
+from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.harness.local import WITH_WEB, wait_for
+from replicated_exchange.protocols.ouch50_messages import CancelOrder, EnterOrder
 
 ORDERS = 150
 

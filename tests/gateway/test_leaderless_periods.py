@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import make_dataclass
 
-from gateway.metrics import GatewayMetrics
+from replicated_exchange.gateway.metrics import GatewayMetrics
 
 
 def test_a_period_lasts_from_the_loss_of_a_leader_to_the_next_one():

@@ -11,12 +11,12 @@ from ouch_twins import answer_damaged_events, play, translate_spoiled_requests
 from support.fake_cluster import as_the_client_has_them
 from support.seeds import seeds
 
-import native
-from gateway.ouch.outbound import Outbound
-from gateway.ouch.stream import MessageStream
-from matching.types import SelfTradeAction
-from oms.events import CancelReason, EventKind, Liquidity
-from protocols.soupbintcp import encode_sequenced_data
+from replicated_exchange import native
+from replicated_exchange.gateway.ouch.outbound import Outbound
+from replicated_exchange.gateway.ouch.stream import MessageStream
+from replicated_exchange.matching.types import SelfTradeAction
+from replicated_exchange.oms.events import CancelReason, EventKind, Liquidity
+from replicated_exchange.protocols.soupbintcp import encode_sequenced_data
 
 pytestmark = [pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT), pytest.mark.slow]
 

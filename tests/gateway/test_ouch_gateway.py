@@ -25,14 +25,14 @@ from support.fake_cluster import FakeClusterClient
 from support.ouch_trader import OuchTrader
 from support.seeds import seeds
 
-from cluster.client import ConnectionState
-from cluster.codec import NOT_KEPT, Refusal
-from gateway.ouch.connection import CLOSE_TIMEOUT_NS, NS_PER_MS
-from gateway.ouch.stream import PIECE_BYTES
-from protocols import ouch50
-from protocols.ouch50_messages import AccountQuery
-from protocols.soupbintcp import LOGOUT_REQUEST_PACKET
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.client import ConnectionState
+from replicated_exchange.cluster.codec import NOT_KEPT, Refusal
+from replicated_exchange.gateway.ouch.connection import CLOSE_TIMEOUT_NS, NS_PER_MS
+from replicated_exchange.gateway.ouch.stream import PIECE_BYTES
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_messages import AccountQuery
+from replicated_exchange.protocols.soupbintcp import LOGOUT_REQUEST_PACKET
 
 
 class Client(OuchClient):

@@ -13,15 +13,15 @@ from ouch_socket import RawClient, logged_in, new_cluster, order, packed, runnin
 from ouch_text import packet_of
 from support.seeds import seeds
 
-from cluster.client import EventBatch
-from cluster.machine import system
-from gateway.ouch.connection import Connection, ConnectionState
-from gateway.ouch.outbound import Outbound
-from oms.events import EventKind
-from protocols import ouch50
-from protocols.ouch50_fields import Ouch50Error
-from protocols.ouch50_messages import AccountQuery
-from protocols.soupbintcp import encode_login_request, encode_unsequenced_data
+from replicated_exchange.cluster.client import EventBatch
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.ouch.connection import Connection, ConnectionState
+from replicated_exchange.gateway.ouch.outbound import Outbound
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_fields import Ouch50Error
+from replicated_exchange.protocols.ouch50_messages import AccountQuery
+from replicated_exchange.protocols.soupbintcp import encode_login_request, encode_unsequenced_data
 
 PACKETS = [
     "login from=1", "login from=0", "login from=99", "login password=wrong", "login user=OUCH9",

@@ -2,13 +2,13 @@
 
 import pytest
 
-import native
-from gateway.ouch.outbound import Outbound
-from gateway.ouch.stream import MessageStream
-from matching.types import SELL
-from native.events import NumberedEvents, PackedEvents
-from oms.events import CancelReason, EventKind, Liquidity
-from protocols import ouch50
+from replicated_exchange import native
+from replicated_exchange.gateway.ouch.outbound import Outbound
+from replicated_exchange.gateway.ouch.stream import MessageStream
+from replicated_exchange.matching.types import SELL
+from replicated_exchange.native.events import NumberedEvents, PackedEvents
+from replicated_exchange.oms.events import CancelReason, EventKind, Liquidity
+from replicated_exchange.protocols import ouch50
 
 NAME = "LIQ77"
 ORDER = ("OUCH1", NAME, 77, "ACC1", "AAPL", SELL, 2, 3, 34, 57_0000)

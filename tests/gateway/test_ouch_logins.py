@@ -13,19 +13,19 @@ from ouch_socket import new_cluster, order, packed, until
 from ouch_users import ouch_settings
 from support.client_certificates import NAME
 
-from cluster.server.admission.passwords import PasswordHash, hash_password
-from gateway.ouch.server import OuchGateway
-from harness.bench.flow import Flow
-from harness.bench.session import LoadSession
-from harness.deadlines import scaled
-from protocols.soupbintcp import (
+from replicated_exchange.clients.ouch_client import LoginRejected, OuchClient
+from replicated_exchange.cluster.server.admission.passwords import PasswordHash, hash_password
+from replicated_exchange.gateway.ouch.server import OuchGateway
+from replicated_exchange.harness.bench.flow import Flow
+from replicated_exchange.harness.bench.session import LoadSession
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.protocols.soupbintcp import (
     LOGIN_ACCEPTED,
     LOGIN_REJECTED,
     Direction,
     PacketReader,
     encode_login_request,
 )
-from replicated_exchange.clients.ouch_client import LoginRejected, OuchClient
 
 REFUSED = (LOGIN_REJECTED, b"A")
 
@@ -68,7 +68,7 @@ async def first_answer(address, login, *, source="127.0.0.1", tls=None):
 @pytest.mark.embedded
 async def test_of_300_guesses_only_the_first_ones_are_checked(tmp_path, monkeypatch):
     """The first delay is an hour here."""
-    monkeypatch.setattr("cluster.server.admission.delays.FIRST_DELAY_S", 3_600)
+    monkeypatch.setattr("replicated_exchange.cluster.server.admission.delays.FIRST_DELAY_S", 3_600)
     async with running(tmp_path) as gateway:
         checks, guesses = gateway._ouch._passwords, []
         for number in range(300):
@@ -92,7 +92,7 @@ async def test_of_300_guesses_only_the_first_ones_are_checked(tmp_path, monkeypa
 
 @pytest.mark.embedded
 async def test_a_member_who_was_there_before_comes_back_at_once(tmp_path, monkeypatch):
-    monkeypatch.setattr("cluster.server.admission.delays.FIRST_DELAY_S", 3_600)
+    monkeypatch.setattr("replicated_exchange.cluster.server.admission.delays.FIRST_DELAY_S", 3_600)
     async with running(tmp_path) as gateway:
         login = encode_login_request("OUCH1", "password")
         assert (await first_answer(gateway.address, login))[0] == LOGIN_ACCEPTED
@@ -168,7 +168,7 @@ async def test_a_login_and_orders_may_come_byte_by_byte_over_tls(tmp_path, lab):
 
 
 async def test_many_handshakes_of_one_host_end_none_of_another(tmp_path, lab, monkeypatch):
-    monkeypatch.setattr("cluster.server.admission.tls.HANDSHAKES_MAX", 8)
+    monkeypatch.setattr("replicated_exchange.cluster.server.admission.tls.HANDSHAKES_MAX", 8)
     async with running(tmp_path, tls=lab.tls) as gateway:
         reader, writer = await asyncio.open_connection(
             *gateway.address, local_addr=("127.0.0.2", 0)
@@ -233,7 +233,7 @@ async def test_a_load_travels_over_tls(tmp_path, lab):
 
 @pytest.mark.embedded
 async def test_refused_logins_do_not_fill_the_log(tmp_path, monkeypatch, caplog):
-    monkeypatch.setattr("cluster.server.admission.delays.FIRST_DELAY_S", 0)
+    monkeypatch.setattr("replicated_exchange.cluster.server.admission.delays.FIRST_DELAY_S", 0)
     monkeypatch.setattr(PasswordHash, "fits", lambda stored, password: False)
     async with running(tmp_path) as gateway:
         for number in range(300):

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 from ouch_script import OuchScriptPlayer
 
-from cluster.client import ClientRefused, QueueFull
-from cluster.server.limited_log import LimitedLog
-from gateway.ouch import client_session
-from gateway.ouch.connection import ConnectionState
-from oms.commands import CommandKind
-from protocols.soupbintcp import encode_login_request
+from replicated_exchange.cluster.client import ClientRefused, QueueFull
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.gateway.ouch import client_session
+from replicated_exchange.gateway.ouch.connection import ConnectionState
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.protocols.soupbintcp import encode_login_request
 
 OPEN, CLOSE = int(CommandKind.OPEN_SESSION), int(CommandKind.CLOSE_SESSION)
 

@@ -13,8 +13,8 @@ from ouch_script import OuchScriptPlayer
 from ouch_users import stream_of
 from support.fake_cluster import FakeCluster
 
-from cluster.client import EventBatch
-from gateway.ouch.order_entry import SAVED_EVERY_EVENTS
+from replicated_exchange.cluster.client import EventBatch
+from replicated_exchange.gateway.ouch.order_entry import SAVED_EVERY_EVENTS
 
 
 def killed(entry):

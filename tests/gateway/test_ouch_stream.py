@@ -15,14 +15,19 @@ from ouch_users import stream_of
 from support.fake_cluster import as_the_client_has_them
 from support.seeds import seeds
 
-import native
-from gateway.ouch.outbound import CANCEL_REASONS, REJECT_REASONS, Outbound, _numbers
-from gateway.ouch.stream import PIECE_BYTES, MessageStream
-from oms.events import CancelReason, RejectReason
-from protocols import ouch50, ouch50_codes
-from protocols.ouch50_codes import NS_PER_DAY
-from protocols.ouch50_messages import OutboundMessage
-from protocols.soupbintcp import Direction, PacketReader, encode_sequenced_data
+from replicated_exchange import native
+from replicated_exchange.gateway.ouch.outbound import (
+    CANCEL_REASONS,
+    REJECT_REASONS,
+    Outbound,
+    _numbers,
+)
+from replicated_exchange.gateway.ouch.stream import PIECE_BYTES, MessageStream
+from replicated_exchange.oms.events import CancelReason, RejectReason
+from replicated_exchange.protocols import ouch50, ouch50_codes
+from replicated_exchange.protocols.ouch50_codes import NS_PER_DAY
+from replicated_exchange.protocols.ouch50_messages import OutboundMessage
+from replicated_exchange.protocols.soupbintcp import Direction, PacketReader, encode_sequenced_data
 
 
 @pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)

@@ -7,9 +7,9 @@ from ouch_script import OuchScriptPlayer
 from ouch_users import stream_of
 from support.fake_cluster import FakeReader, at_once
 
-from gateway import days
-from gateway.ouch.trading_days import session_of_day
-from oms.events import EventKind, SystemEventCode
+from replicated_exchange.gateway import days
+from replicated_exchange.gateway.ouch.trading_days import session_of_day
+from replicated_exchange.oms.events import EventKind, SystemEventCode
 
 USERS = ("OUCH1", "OUCH2")
 ORDER = "-> EnterOrder user_ref_num=1 side=B quantity=1 symbol=AAPL price=99.00"

@@ -11,18 +11,18 @@ from hypothesis import strategies as st
 from ouch_random import HARMLESS, SPECIAL, RandomMessages
 from ouch_users import users_of
 
-import native
-from cluster.codec import pack
-from gateway.ouch.request_templates import _learn
-from gateway.ouch.translate import translate, translate_any
-from matching.types import OrderType, Side, TimeInForce
-from oms.commands import CommandKind
-from protocols import ouch50
-from protocols.ouch50_appendage import NO_APPENDAGE, Appendage
-from protocols.ouch50_codes import MARKET_PRICE
-from protocols.ouch50_fields import Ouch50Error
-from protocols.ouch50_messages import CancelOrder, EnterOrder, ReplaceOrder
-from protocols.soupbintcp import encode_unsequenced_data
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.gateway.ouch.request_templates import _learn
+from replicated_exchange.gateway.ouch.translate import translate, translate_any
+from replicated_exchange.matching.types import OrderType, Side, TimeInForce
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_appendage import NO_APPENDAGE, Appendage
+from replicated_exchange.protocols.ouch50_codes import MARKET_PRICE
+from replicated_exchange.protocols.ouch50_fields import Ouch50Error
+from replicated_exchange.protocols.ouch50_messages import CancelOrder, EnterOrder, ReplaceOrder
+from replicated_exchange.protocols.soupbintcp import encode_unsequenced_data
 
 ENTER = EnterOrder(7, "B", 100, "AAPL", 100_0000, "0", "Y", "A", "N", "N", "order 7")
 REPLACE = ReplaceOrder(7, 8, 50, 99_0000, "3", "Y", "N", "order 8")
@@ -77,7 +77,7 @@ def test_the_compiled_core_translates_cancels(appendage):
 
 
 def test_a_plain_message_does_not_take_the_general_way(monkeypatch):
-    monkeypatch.delattr("gateway.ouch.translate.translate_any")
+    monkeypatch.delattr("replicated_exchange.gateway.ouch.translate.translate_any")
     enter, replace, cancel = map(ouch50.encode, (ENTER, REPLACE, CANCEL))
     assert translate(enter, "OUCH1", "FIRM", 0) == (
         CommandKind.ENTER_NUMBERED_ORDER, "OUCH1", 0, 7, "AAPL", Side.BUY, OrderType.LIMIT,
@@ -97,7 +97,7 @@ def test_a_plain_message_does_not_take_the_general_way(monkeypatch):
 def test_a_message_of_a_channel_is_plain(message, index, monkeypatch):
     encoded = ouch50.encode(message._replace(appendage=Appendage(user_ref_idx=index)))
     expected = tuple(translate_any(encoded, "OUCH1", "FIRM", 0))
-    monkeypatch.delattr("gateway.ouch.translate.translate_any")
+    monkeypatch.delattr("replicated_exchange.gateway.ouch.translate.translate_any")
     assert translate(encoded, "OUCH1", "FIRM", 0) == expected
     assert expected[2] == index
 

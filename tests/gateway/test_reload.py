@@ -14,15 +14,15 @@ from ouch_socket import RawClient, logged_in, new_cluster, order, packed
 from ouch_users import ouch_settings, stream_of, users_of
 from support.fake_cluster import FakeCluster
 
-from cluster.machine import system
-from cluster.server.admission.passwords import hash_password
-from exchange.http_client import reload_gateway
-from gateway.control import Refused
-from gateway.fix.server import DropCopyGateway, FixGateway
-from gateway.fix.session_layer.settings import FixSessionSettings
-from gateway.ouch.server import OuchGateway
-from oms.commands import AddReferenceData, CommandKind, EndDay
 from replicated_exchange.clients.fix_client import FixClient, FixClientError
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.exchange.http_client import reload_gateway
+from replicated_exchange.gateway.control import Refused
+from replicated_exchange.gateway.fix.server import DropCopyGateway, FixGateway
+from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
+from replicated_exchange.gateway.ouch.server import OuchGateway
+from replicated_exchange.oms.commands import AddReferenceData, CommandKind, EndDay
 
 pytestmark = pytest.mark.embedded
 

@@ -8,10 +8,10 @@ from itertools import count
 import pytest
 from router_lab import Lab
 
-from gateway.router.children import PRICE_WITHIN_NS
-from oms.commands import CommandKind as Kind
-from oms.events import OrdStatus
-from oms.operators.routing import routing_metrics
+from replicated_exchange.gateway.router.children import PRICE_WITHIN_NS
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import OrdStatus
+from replicated_exchange.oms.operators.routing import routing_metrics
 
 
 @pytest.fixture

@@ -7,15 +7,20 @@ from random import Random
 import pytest
 from router_lab import Lab, fields_of
 
-from exchange.service.replicated import ExchangeService
-from gateway.router.prices import DEPTH_EVERY_NS, PAUSE_NS
-from gateway.router.subscriptions import REQUESTS_PER_S, RETRY_NS
-from gateway.router.venue_book import ENTRIES_KEPT, OFFER, NotUnderstood, VenueBook
-from matching.types import BUY
-from oms.commands import CommandKind as Kind
-from oms.price import format_price
-from oms.state.routing import NEXT_PRICE_NS
-from protocols.fix_dictionary import VERSIONS
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.gateway.router.prices import DEPTH_EVERY_NS, PAUSE_NS
+from replicated_exchange.gateway.router.subscriptions import REQUESTS_PER_S, RETRY_NS
+from replicated_exchange.gateway.router.venue_book import (
+    ENTRIES_KEPT,
+    OFFER,
+    NotUnderstood,
+    VenueBook,
+)
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.state.routing import NEXT_PRICE_NS
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 TOP = "269=1|270=100.00|271=100"
 THREE = f"{TOP}; 269=1|270=100.01|271=200; 269=1|270=100.03|271=300"

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from router_lab import Lab
 
-from gateway.fix.session_layer.settings import FixVersion
-from gateway.router.dialect import order_fields
-from gateway.router.settings import MappedSymbol, VenueSettings
-from matching.types import Side
+from replicated_exchange.gateway.fix.session_layer.settings import FixVersion
+from replicated_exchange.gateway.router.dialect import order_fields
+from replicated_exchange.gateway.router.settings import MappedSymbol, VenueSettings
+from replicated_exchange.matching.types import Side
 
 CHILD = "exchange-2"
 

@@ -4,10 +4,10 @@ import pytest
 from fix_script import ScriptPlayer
 from ouch_script import OuchScriptPlayer
 
-from gateway import read_ahead
-from matching.types import DAY, LIMIT, SELL
-from oms.commands import CommandKind
-from oms.version import RULES
+from replicated_exchange.gateway import read_ahead
+from replicated_exchange.matching.types import DAY, LIMIT, SELL
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.version import RULES
 
 ORDERS = 600
 FIX_BUY = "35=D|11={name}|55=AAPL|54=1|38={quantity}|40=2|44=100|60=20240102-09:30:00"

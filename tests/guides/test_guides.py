@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from support.guide_reader import GUIDES, ROOT, Reader, Terminal
 
-from harness.machines import NoMachines, machines
+from replicated_exchange.harness.machines import NoMachines, machines
 
 pytestmark = [pytest.mark.processes, pytest.mark.xdist_group("guides")]
 

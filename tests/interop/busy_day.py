@@ -19,28 +19,28 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, NamedTuple, TypeVar
 
-from cluster.interface import AppliedBatch, NodeRole
-from cluster.settings import Address
-from exchange.config.settings import line_settings
-from exchange.http_client import get_json
-from harness.capture import FeedCapture, capture_of
-from harness.deadlines import scaled
-from harness.local import WITH_ITCH, LocalExchange, new_local_exchange, wait_for
-from harness.report import settle
-from harness.trading.ledger import Report
-from harness.trading.ouch_ledger import OuchLedger
-from harness.trading.reconcile import check_sessions
-from harness.trading.traders import OuchTrader, Trader
-from marketdata.publisher import ItchPublisher, LineSender
-from marketdata.receiver import open_line
-from marketdata.settings import FeedSettings, LineSettings
-from marketdata.tools.tape import CaptureWriter
-from oms.events import EventKind, SystemEvent, SystemEventCode
-from oms.state.exchange_state import ExchangeState
-from protocols import moldudp64
-from protocols.moldudp64 import HEADER_LENGTH
-from protocols.ouch50_messages import CancelOrder
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.interface import AppliedBatch, NodeRole
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.settings import line_settings
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.harness.capture import FeedCapture, capture_of
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import WITH_ITCH, LocalExchange, new_local_exchange, wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Report
+from replicated_exchange.harness.trading.ouch_ledger import OuchLedger
+from replicated_exchange.harness.trading.reconcile import check_sessions
+from replicated_exchange.harness.trading.traders import OuchTrader, Trader
+from replicated_exchange.marketdata.publisher import ItchPublisher, LineSender
+from replicated_exchange.marketdata.receiver import open_line
+from replicated_exchange.marketdata.settings import FeedSettings, LineSettings
+from replicated_exchange.marketdata.tools.tape import CaptureWriter
+from replicated_exchange.oms.events import EventKind, SystemEvent, SystemEventCode
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.protocols import moldudp64
+from replicated_exchange.protocols.moldudp64 import HEADER_LENGTH
+from replicated_exchange.protocols.ouch50_messages import CancelOrder
 
 SEED = 19_710_208
 MESSAGES = 12_000
@@ -287,7 +287,7 @@ class BusyDay:
         )
 
     async def _market(self, verb: str, symbol: str) -> None:
-        line = [sys.executable, "-m", "exchange", "market", verb, symbol]
+        line = [sys.executable, "-m", "replicated_exchange", "market", verb, symbol]
         child = await asyncio.create_subprocess_exec(
             *line, "--config", str(self.config.source), stdout=asyncio.subprocess.DEVNULL
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import string
 
-from protocols import itch50
+from replicated_exchange.protocols import itch50
 
 
 def every_type(chance: random.Random) -> list[bytes]:

@@ -15,9 +15,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from cluster.settings import Address
-from harness.deadlines import scaled, strict
-from harness.local import wait_for
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.deadlines import scaled, strict
+from replicated_exchange.harness.local import wait_for
 
 PREFIX = Path(sys.prefix, "npm")
 PACKAGES = PREFIX / "node_modules"

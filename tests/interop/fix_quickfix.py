@@ -20,9 +20,9 @@ from fix_blotter import Blotter
 from fix_wire import WireMessage
 
 from bench.peers.jvm import java_line
-from cluster.settings import Address
-from harness.deadlines import scaled
-from harness.local import wait_for
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
 
 SPEC = Path(sys.prefix, "share", "quickfix")
 """Where the wheel puts the stock dictionaries."""

@@ -13,10 +13,10 @@ from typing import Any, TypeVar
 
 from fix_wire import Wire
 
-from exchange.config import file as configuration
-from exchange.new_folder import write_exchange_folder
-from harness.local import LocalExchange
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.harness.local import LocalExchange
 
 USERNAME, PASSWORD = "trader1", "open sesame"
 MESSAGES_PER_S = 5
@@ -100,7 +100,7 @@ class Venue:
 
     async def market(self, verb: str, symbol: str) -> None:
         """`exchange market halt AAPL`."""
-        line = [sys.executable, "-m", "exchange", "market", verb, symbol]
+        line = [sys.executable, "-m", "replicated_exchange", "market", verb, symbol]
         child = await asyncio.create_subprocess_exec(
             *line, "--config", str(self.exchange.config.source), stdout=asyncio.subprocess.DEVNULL
         )

@@ -14,9 +14,9 @@ from typing import Any, NamedTuple
 
 from simplefix import FixParser
 
-from cluster.settings import Address
-from harness.deadlines import strict
-from harness.local import wait_for
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.deadlines import strict
+from replicated_exchange.harness.local import wait_for
 
 TLS_NAME = "node-gateway"
 """Name in the certificate of a gateway that speaks TLS."""

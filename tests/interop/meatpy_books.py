@@ -7,7 +7,7 @@ from datetime import datetime
 from meatpy.itch50 import ITCH50MarketProcessor
 from meatpy.itch50.itch50_market_message import ITCH50MarketMessage
 
-from marketdata.depth import PriceLevel
+from replicated_exchange.marketdata.depth import PriceLevel
 
 
 class TheirBooks:

@@ -21,9 +21,9 @@ from nasdaq_protocols.common.message import (
     UnsignedShortBE,
 )
 
-from cluster.settings import Address
-from harness.local import wait_for
-from protocols.soupbintcp import SERVER_HEARTBEAT_PACKET
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.protocols.soupbintcp import SERVER_HEARTBEAT_PACKET
 
 NEVER_S = 1_000
 

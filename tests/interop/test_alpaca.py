@@ -13,8 +13,8 @@ from support.guide_pages import steps_of
 from support.guide_reader import GUIDES
 from support.web_lab import Key, WebLab, web_lab
 
-from harness.deadlines import scaled
-from oms.commands import CommandKind
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.oms.commands import CommandKind
 
 pytestmark = pytest.mark.interop
 pytest.importorskip("alpaca")

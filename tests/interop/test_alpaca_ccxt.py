@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from support.web_lab import Key, WebLab, web_lab
 
-from harness.deadlines import scaled
+from replicated_exchange.harness.deadlines import scaled
 
 pytestmark = pytest.mark.interop
 ccxt = pytest.importorskip("ccxt")

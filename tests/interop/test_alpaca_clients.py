@@ -19,7 +19,7 @@ import pytest
 from support.alpaca_lab import Desk
 from support.web_lab import web_lab
 
-from harness.deadlines import scaled
+from replicated_exchange.harness.deadlines import scaled
 
 pytestmark = pytest.mark.interop
 

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from support.web_lab import web_lab
 
-from harness.deadlines import scaled
-from harness.local import wait_for
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = [
     pytest.mark.interop,

@@ -10,7 +10,7 @@ from support.alpaca_fields import defined
 from support.alpaca_lab import Desk
 from support.web_lab import web_lab
 
-from harness.deadlines import scaled
+from replicated_exchange.harness.deadlines import scaled
 
 pytestmark = pytest.mark.interop
 mappings = pytest.importorskip("alpaca.data.mappings")

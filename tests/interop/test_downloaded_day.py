@@ -20,12 +20,12 @@ from meatpy.itch50 import ITCH50MessageReader
 from meatpy_books import TheirBooks
 from support.web_lab import Key, WebLab, web_lab
 
-from exchange.http_client import get_json
-from harness.local import WITH_POST_TRADE, wait_for
-from harness.report import settle
-from harness.trading.traders import Trader
-from oms.commands import CommandKind
-from oms.events import TradingState
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.traders import Trader
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import TradingState
 
 pytestmark = pytest.mark.interop
 

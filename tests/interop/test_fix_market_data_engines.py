@@ -13,14 +13,14 @@ from fix_quickfix import LONGEST_S, VERSIONS, QuickFix
 
 from bench.peers.jvm import java_line
 from bench.peers.replicator import NotInstalled
-from exchange.config.settings import line_settings
-from exchange.http_client import get_json
-from harness.deadlines import scaled
-from harness.fix_subscriber import Replicas
-from harness.local import WITH_FIX_MARKET_DATA, local_exchange, wait_for
-from harness.trading.traders import Trader
-from marketdata.glimpse_client import BooksFromSnapshot
-from oms.price import format_price
+from replicated_exchange.exchange.config.settings import line_settings
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.fix_subscriber import Replicas
+from replicated_exchange.harness.local import WITH_FIX_MARKET_DATA, local_exchange, wait_for
+from replicated_exchange.harness.trading.traders import Trader
+from replicated_exchange.marketdata.glimpse_client import BooksFromSnapshot
+from replicated_exchange.oms.price import format_price
 
 pytestmark = pytest.mark.interop
 

@@ -10,7 +10,7 @@ from fix_trial import Trial
 from fix_venue import COPY, FLEETING, LIMITED, LOCKED, MESSAGES_PER_S, PASSWORD, USERNAME
 from fix_wire import WireMessage
 
-from harness.local import wait_for
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.interop
 

@@ -22,7 +22,7 @@ from fix_requests import (
 from fix_trial import Trial
 from fix_wire import WireMessage, with_field
 
-from harness.local import wait_for
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.interop
 

@@ -11,7 +11,7 @@ from fix_requests import BUY, VERSIONS, cancel, new_order, replace
 from fix_trial import Trial
 from fix_venue import Venue
 
-from harness.local import wait_for
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.interop
 
@@ -49,7 +49,15 @@ def test_an_engine_recovers_from_each_fault(
         async def provoke(line: str) -> None:
             name, *options = line.split()
             child = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-m", "exchange", "provoke", name, engine.comp_id, *options),
+                *(
+                    sys.executable,
+                    "-m",
+                    "replicated_exchange",
+                    "provoke",
+                    name,
+                    engine.comp_id,
+                    *options,
+                ),
                 *("--config", str(trial.exchange.config.source)),
                 stdout=asyncio.subprocess.DEVNULL,
             )

@@ -6,7 +6,7 @@ import pytest
 from fix_requests import BUY, COMPONENTS, SELL, VERSIONS, new_order, utc_now
 from fix_trial import Trial
 
-from harness.local import wait_for
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.interop
 

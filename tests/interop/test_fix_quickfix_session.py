@@ -11,7 +11,7 @@ from fix_requests import BUY, COMPONENTS, SELL, VERSIONS, cancel, new_order
 from fix_trial import Trial
 from fix_venue import Venue
 
-from harness.local import wait_for
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.interop
 

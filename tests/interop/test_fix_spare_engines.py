@@ -19,14 +19,19 @@ from support.tcp_links import Link
 
 from bench.peers.jvm import java_line
 from bench.peers.replicator import NotInstalled
-from cluster.reader import EventReader
-from cluster.settings import Address
-from exchange.config.keys import toml_text
-from exchange.config.process_table import FIX
-from exchange.config.settings import node_addresses
-from gateway.fix.application.reports import ORDER_REPORTS
-from harness.local import WITH_FIX_SPARES, SeparateExchange, new_local_exchange, wait_for
 from replicated_exchange.clients.fix_client import new_order_single
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.exchange.config.process_table import FIX
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.gateway.fix.application.reports import ORDER_REPORTS
+from replicated_exchange.harness.local import (
+    WITH_FIX_SPARES,
+    SeparateExchange,
+    new_local_exchange,
+    wait_for,
+)
 
 pytestmark = pytest.mark.interop
 

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.deadlines import scaled
-from harness.local import local_exchange
-from harness.report import settle
-from harness.trading.ledger import Ledger
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import local_exchange
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger
 
 pytestmark = [
     pytest.mark.interop,
@@ -27,7 +27,15 @@ run = partial(subprocess.run, capture_output=True, text=True, timeout=scaled(300
 
 
 async def audit(local, *words):
-    line = [sys.executable, "-m", "exchange", "audit", *words, "--config", local.config.source]
+    line = [
+        sys.executable,
+        "-m",
+        "replicated_exchange",
+        "audit",
+        *words,
+        "--config",
+        local.config.source,
+    ]
     return (await asyncio.to_thread(run, line, check=True)).stdout
 
 

@@ -13,9 +13,9 @@ from busy_day import Day
 from every_type import every_type
 from itch.parser import MessageParser
 
-from protocols import itch50
-from protocols.binaryfile import frame
-from protocols.itch50_messages import Message
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols.binaryfile import frame
+from replicated_exchange.protocols.itch50_messages import Message
 
 pytestmark = pytest.mark.interop
 

@@ -13,10 +13,10 @@ from every_type import every_type
 from meatpy.itch50 import ITCH50MessageReader
 from meatpy_books import TheirBooks
 
-from marketdata.depth import InstrumentBook, MarketDepth
-from protocols import itch50
-from protocols.binaryfile import frame
-from protocols.itch50_messages import SideCode
+from replicated_exchange.marketdata.depth import InstrumentBook, MarketDepth
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols.binaryfile import frame
+from replicated_exchange.protocols.itch50_messages import SideCode
 
 pytestmark = pytest.mark.interop
 

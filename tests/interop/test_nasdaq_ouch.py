@@ -35,10 +35,10 @@ from nasdaq_clients import (
     values,
 )
 
-from harness.deadlines import scaled
-from protocols import ouch50
-from protocols.ouch50_appendage import NO_APPENDAGE
-from protocols.ouch50_codes import MARKET_PRICE
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_appendage import NO_APPENDAGE
+from replicated_exchange.protocols.ouch50_codes import MARKET_PRICE
 
 pytestmark = pytest.mark.interop
 

@@ -16,12 +16,12 @@ from nasdaq_clients import (
 )
 from nasdaq_protocols import soup
 
-from harness.capture import capture_of
-from harness.deadlines import scaled
-from harness.local import wait_for
-from marketdata.depth import InstrumentBook, MarketDepth
-from protocols import itch50
-from protocols.itch50_messages import SideCode
+from replicated_exchange.harness.capture import capture_of
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.marketdata.depth import InstrumentBook, MarketDepth
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols.itch50_messages import SideCode
 
 pytestmark = pytest.mark.interop
 

@@ -17,17 +17,22 @@ from contextlib import AsyncExitStack
 import pytest
 
 from bench.peers.jvm import java_line
-from cluster.errors import NoQuorum, Unreachable
-from cluster.machine.build import run_module
-from cluster.tools import admin
-from exchange.config.settings import client_tls, node_addresses
-from exchange.node_queries import read_events
-from harness.local import WITH_FIX_MARKET_DATA, WITH_ROUTER, local_exchange, wait_for
-from oms.events import EventKind
-from oms.events.routing import OF_THE_ROUTER
-from oms.events.table import decode
 from replicated_exchange.clients.fix_client import FixClient, new_order_single, order_cancel_request
+from replicated_exchange.cluster.errors import NoQuorum, Unreachable
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.tools import admin
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.node_queries import read_events
+from replicated_exchange.harness.local import (
+    WITH_FIX_MARKET_DATA,
+    WITH_ROUTER,
+    local_exchange,
+    wait_for,
+)
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.events.table import decode
 
 pytestmark = [pytest.mark.interop, pytest.mark.services]
 """It needs only Java and Maven, so `make test-services` can run it too."""
@@ -98,7 +103,7 @@ async def events_of(local, *kinds) -> list:
 
 
 async def verb(local, *words: str) -> str:
-    line = *run_module("exchange"), *words, "--config", str(local.config.source)
+    line = *run_module("replicated_exchange"), *words, "--config", str(local.config.source)
     child = await asyncio.create_subprocess_exec(*line, stdout=subprocess.PIPE)
     output, _ = await child.communicate()
     assert child.returncode == 0, words

@@ -10,10 +10,10 @@ import pytest
 from itch.parser import MessageParser
 from meatpy.itch50 import ITCH50MarketProcessor, ITCH50MessageReader
 
-from cluster.interface import AppliedBatch
-from marketdata.feed import ItchFeed
-from oms.state_machine import ExchangeStateMachine
-from protocols.binaryfile import frame
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.protocols.binaryfile import frame
 
 pytestmark = pytest.mark.interop
 

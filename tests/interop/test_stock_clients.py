@@ -13,11 +13,11 @@ import pytest
 from fix_quickfix import FixVersion, QuickFixJ
 from support.web_lab import WebLab
 
-from cluster.machine.build import run_module
-from exchange.config.file import load
-from harness.local import LocalExchange, wait_for
 from replicated_exchange.clients.fix_client import new_order_single
+from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.harness.local import LocalExchange, wait_for
 
 pytestmark = pytest.mark.interop
 alpaca = pytest.importorskip("alpaca.trading")
@@ -30,7 +30,7 @@ KILL_AT = 20
 @pytest.fixture
 def config(tmp_path):
     init = "init", tmp_path / "exchange", "--base-port", str(free_base_port())
-    subprocess.run([*run_module("exchange"), *init], check=True)
+    subprocess.run([*run_module("replicated_exchange"), *init], check=True)
     return load(tmp_path / "exchange" / "exchange.toml")
 
 

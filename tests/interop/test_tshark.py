@@ -15,8 +15,8 @@ import pytest
 from busy_day import Datagram, Day
 from pcap import write_pcap
 
-from harness.deadlines import scaled
-from protocols import moldudp64
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.protocols import moldudp64
 
 pytestmark = [
     pytest.mark.interop,

@@ -23,14 +23,20 @@ from typing import Any
 import pytest
 from support.stories import Story, read_stories
 
-from cluster.interface import AppliedBatch
-from marketdata.depth import MarketDepth
-from marketdata.feed import ItchFeed
-from marketdata.tools.tape import Tape, format_line
-from matching.types import OrderType, Side, TimeInForce
-from oms import events as e
-from oms.events import EventKind, Liquidity, OrdStatus, SystemEventCode, TradingState
-from oms.price import format_price, parse_price
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.tools.tape import Tape, format_line
+from replicated_exchange.matching.types import OrderType, Side, TimeInForce
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.events import (
+    EventKind,
+    Liquidity,
+    OrdStatus,
+    SystemEventCode,
+    TradingState,
+)
+from replicated_exchange.oms.price import format_price, parse_price
 
 MIDNIGHT_NS = 1_767_225_600 * 1_000_000_000  # 2026-01-01 UTC
 

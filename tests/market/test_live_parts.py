@@ -8,22 +8,14 @@ from dataclasses import replace
 
 import pytest
 
-from exchange.config import simulated_traders
-from exchange.config.differences import differences
-from exchange.config.file import Config, load, reference_data
-from exchange.config.members import AccountSection
-from exchange.config.settings import ouch_gateway_settings
-from exchange.config.simulated_traders import PASSWORD_FILE, SESSIONS
-from exchange.new_folder import write_exchange_folder
-from exchange.traders_status import guard_of
-from marketdata.candles.store import CandleStore, file_name
-from marketdata.trades import Trade, packed
-from matching.types import BUY
-from oms.events import TradingState
-from oms.state.price_protection_rules import NO_PROTECTION, InstrumentProtection
-from oms.state.reference_data import Account, Instrument, SessionDefinition
-from oms.state.replicated_configuration import ReplicatedConfiguration
-from protocols import ouch50_messages as ouch
+from replicated_exchange.exchange.config import simulated_traders
+from replicated_exchange.exchange.config.differences import differences
+from replicated_exchange.exchange.config.file import Config, load, reference_data
+from replicated_exchange.exchange.config.members import AccountSection
+from replicated_exchange.exchange.config.settings import ouch_gateway_settings
+from replicated_exchange.exchange.config.simulated_traders import PASSWORD_FILE, SESSIONS
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.traders_status import guard_of
 from replicated_exchange.market.floor import Agent, Floor
 from replicated_exchange.market.live.blotter import WINDOW, Blotter, CannotTrade
 from replicated_exchange.market.live.desk import Character, Desk, Listing, Tick
@@ -31,6 +23,14 @@ from replicated_exchange.market.live.past import write_past
 from replicated_exchange.market.live.set_up import name_problem
 from replicated_exchange.market.messages import SECOND_NS, Enter
 from replicated_exchange.market.scenario import Episode, Kind
+from replicated_exchange.marketdata.candles.store import CandleStore, file_name
+from replicated_exchange.marketdata.trades import Trade, packed
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION, InstrumentProtection
+from replicated_exchange.oms.state.reference_data import Account, Instrument, SessionDefinition
+from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
+from replicated_exchange.protocols import ouch50_messages as ouch
 
 AAPL = Instrument("AAPL", 1, 100, 1, 1_000_000, 1_000, 999_999)
 

@@ -2,13 +2,13 @@
 
 import pytest
 
-from matching.types import BUY, SELL
-from oms.events import TradingState
-from oms.state.reference_data import Instrument
-from oms.state.trading_state import price_band
 from replicated_exchange.market.floor import PATIENCE_NS, Agent, Floor
 from replicated_exchange.market.messages import SECOND_NS, Cancel, Report, ReportKind, Trade
 from replicated_exchange.market.population import populate
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.state.reference_data import Instrument
+from replicated_exchange.oms.state.trading_state import price_band
 
 ABC = Instrument("ABC", 1, 100, 1, 1_000_000, 1_000, 999_999)
 

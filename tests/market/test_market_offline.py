@@ -6,18 +6,18 @@ import sys
 
 import pytest
 
-import native
-from harness.deadlines import scaled
-from matching.types import BUY, SELL, TimeInForce
-from oms.accounts.fee_rates import STANDARD
-from oms.accounts.limits import AccountType
-from oms.commands import CommandKind, EndDay, ResumeTrading
-from oms.events import CancelReason, Liquidity, RejectReason, TradingState
-from oms.state.reference_data import Instrument
-from oms.terms import Terms
+from replicated_exchange import native
+from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.market.floor import Agent
 from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS, ReportKind, SetState
 from replicated_exchange.market.offline import START_NS, Funds, OfflineMarket, SetupError
+from replicated_exchange.matching.types import BUY, SELL, TimeInForce
+from replicated_exchange.oms.accounts.fee_rates import STANDARD
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import CommandKind, EndDay, ResumeTrading
+from replicated_exchange.oms.events import CancelReason, Liquidity, RejectReason, TradingState
+from replicated_exchange.oms.state.reference_data import Instrument
+from replicated_exchange.oms.terms import Terms
 
 ABC = Instrument("ABC", 1, 100, 1, 1_000_000, 1_000, 999_999)
 PRICE = 1_000_000
@@ -154,7 +154,7 @@ def test_a_wrong_setup_is_refused_with_its_cause():
 def test_a_seed_gives_the_same_bytes_in_every_interpreter():
     def checksums(**variables):
         program = (
-            "from harness.bench.offline_market import measure_market as run\n"
+            "from replicated_exchange.harness.bench.offline_market import measure_market as run\n"
             "for seed in (7, 8): print(run(0.02, 2, 1.0, seed)['events_sha256'])"
         )
         line = [sys.executable, "-c", program]

@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 from support.recorded_flow import AAPL_HOUR, public_file
 
-from harness.commands.bench import bench
+from replicated_exchange.harness.commands.bench import bench
 from replicated_exchange.market.realism import measure, simulated_rows
 from replicated_exchange.play.files import FlowFile
 

@@ -7,12 +7,6 @@ from statistics import correlation, median
 
 import pytest
 
-from matching.types import BUY, SELL, TimeInForce
-from oms.accounts.limits import Scope, Status
-from oms.commands import CommandKind, EndDay, SetProtection, SetStatus, SetTradingState, SplitShares
-from oms.events import EventKind, TradingState
-from oms.state.price_protection_rules import ProtectionRules
-from oms.state.reference_data import Instrument
 from replicated_exchange.market.floor import Agent
 from replicated_exchange.market.history import history
 from replicated_exchange.market.messages import SECOND_NS
@@ -21,6 +15,19 @@ from replicated_exchange.market.population import ACCOUNTS, populate
 from replicated_exchange.market.scenario import load_scenario, parse_scenario
 from replicated_exchange.market.takers import Slicer
 from replicated_exchange.market.value import HiddenValue
+from replicated_exchange.matching.types import BUY, SELL, TimeInForce
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import (
+    CommandKind,
+    EndDay,
+    SetProtection,
+    SetStatus,
+    SetTradingState,
+    SplitShares,
+)
+from replicated_exchange.oms.events import EventKind, TradingState
+from replicated_exchange.oms.state.price_protection_rules import ProtectionRules
+from replicated_exchange.oms.state.reference_data import Instrument
 
 ABC = Instrument("ABC", 1, 100, 1, 2_000_000, 1_000, 999_999)
 XYZ = ABC._replace(symbol="XYZ", stock_locate=2)

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from cluster.errors import NoQuorum, Unreachable
+from replicated_exchange.cluster.errors import NoQuorum, Unreachable
 from replicated_exchange.market.live import set_up
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from oms.version import CURRENT_RULES
 from replicated_exchange.market.sniping import RULES, run
+from replicated_exchange.oms.version import CURRENT_RULES
 
 pytestmark = pytest.mark.slow
 

@@ -6,9 +6,9 @@ from contextlib import closing
 from datetime import datetime
 from zoneinfo import ZoneInfo
 
-from marketdata.candles.bars import read_bars
-from marketdata.candles.store import CandleStore
-from marketdata.trades import Trade, packed
+from replicated_exchange.marketdata.candles.bars import read_bars
+from replicated_exchange.marketdata.candles.store import CandleStore
+from replicated_exchange.marketdata.trades import Trade, packed
 
 NS = 1_000_000_000
 NEW_YORK = ZoneInfo("America/New_York")

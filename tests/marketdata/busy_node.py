@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from random_commands import RandomCommands
 
-from cluster.interface import AppliedBatch
-from marketdata.depth import MarketDepth
-from marketdata.feed import ItchFeed
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 
 class BusyNode:

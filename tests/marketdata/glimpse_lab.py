@@ -11,10 +11,10 @@ from typing import Any
 
 from multicast_lab import Lab, a_lab, a_server, until
 
-from marketdata.server import MarketDataServer
-from protocols import itch50, soupbintcp
-from protocols import itch50_messages as m
-from protocols.soupbintcp import Direction, Packet, PacketReader
+from replicated_exchange.marketdata.server import MarketDataServer
+from replicated_exchange.protocols import itch50, soupbintcp
+from replicated_exchange.protocols import itch50_messages as m
+from replicated_exchange.protocols.soupbintcp import Direction, Packet, PacketReader
 
 LOGIN = soupbintcp.encode_login_request("GLIMPS", "password", "", 1)
 

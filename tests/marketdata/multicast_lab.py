@@ -15,17 +15,17 @@ from order_flow import OrderFlow
 from support.embedded import own_loop
 from support.fake_cluster import FakeCluster
 
-from cluster.interface import NodeRole
-from cluster.settings import Address
-from harness.deadlines import scaled
-from marketdata.publisher import ItchPublisher, LineSender
-from marketdata.server import MarketDataServer
-from marketdata.settings import (
+from replicated_exchange.cluster.interface import NodeRole
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.marketdata.publisher import ItchPublisher, LineSender
+from replicated_exchange.marketdata.server import MarketDataServer
+from replicated_exchange.marketdata.settings import (
     FeedSettings,
     LineSettings,
     MarketDataSettings,
 )
-from replicated_exchange.embedded.ports import free_port
 
 LOOPBACK = "127.0.0.1"
 DEADLINE_S = scaled(15.0)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import random
 
-from cluster.interface import AppliedBatch
-from marketdata.depth import MarketDepth
-from matching.types import OrderType, Side, TimeInForce
-from oms.commands import (
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.matching.types import OrderType, Side, TimeInForce
+from replicated_exchange.oms.commands import (
     CancelOrder,
     Command,
     CommandKind,
@@ -17,10 +17,10 @@ from oms.commands import (
     ReplaceOrder,
     SetTradingState,
 )
-from oms.events import Event, TradingState
-from oms.state.reference_data import Account, Instrument, SessionDefinition
-from oms.state_machine import ExchangeStateMachine
-from protocols.itch50_messages import SideCode
+from replicated_exchange.oms.events import Event, TradingState
+from replicated_exchange.oms.state.reference_data import Account, Instrument, SessionDefinition
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.protocols.itch50_messages import SideCode
 
 SYMBOLS = ("AAPL", "MSFT", "ZVZZT")
 SESSIONS = ("CLIENT1", "CLIENT2", "CLIENT3")

@@ -8,8 +8,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from marketdata.receiver import NS_PER_MS, Arbitrator, GapTiming, MissingMessages
-from protocols import moldudp64
+from replicated_exchange.marketdata.receiver import (
+    NS_PER_MS,
+    Arbitrator,
+    GapTiming,
+    MissingMessages,
+)
+from replicated_exchange.protocols import moldudp64
 
 NAME = "EXCH000001"
 SESSION = moldudp64.session_field(NAME)

@@ -13,9 +13,9 @@ import pytest
 from bars_lab import FOR_EVER, NEW_YORK, NS, all_pages, second, store_of
 from support.seeds import seeds
 
-from marketdata.candles import bars
-from marketdata.candles.bars import BarRequest, BarSize, read_bars
-from oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
+from replicated_exchange.marketdata.candles import bars
+from replicated_exchange.marketdata.candles.bars import BarRequest, BarSize, read_bars
+from replicated_exchange.oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
 
 SIZES = ("1m", "7m", "30m", "59m", "1h", "4h", "23h", "1d", "1w", "1mo", "2mo", "4mo", "12mo")
 

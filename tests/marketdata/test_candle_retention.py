@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import pytest
 from bars_lab import FOR_EVER, NEW_YORK, NS, all_pages, second, store_of
 
-from marketdata.candles.bars import BarRequest, BarSize
-from marketdata.candles.retention import expire_once
-from oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
+from replicated_exchange.marketdata.candles.bars import BarRequest, BarSize
+from replicated_exchange.marketdata.candles.retention import expire_once
+from replicated_exchange.oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
 
 TRADES = [
     (symbol, second(f"2026-03-{day:02d}T{hour}:00:00-05:00"), 100_0000 + day + hour, 10)

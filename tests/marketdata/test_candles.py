@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from marketdata.candles.aggregation import (
+from replicated_exchange.marketdata.candles.aggregation import (
     DAY_S,
     INTERVALS,
     Candle,
@@ -19,9 +19,9 @@ from marketdata.candles.aggregation import (
     candle_of,
     join_all,
 )
-from marketdata.candles.store import CandleStore
-from marketdata.trades import Break, Trade, packed
-from oms.calendar import Calendar
+from replicated_exchange.marketdata.candles.store import CandleStore
+from replicated_exchange.marketdata.trades import Break, Trade, packed
+from replicated_exchange.oms.calendar import Calendar
 
 NS_PER_S = 1_000_000_000
 NOON = int(datetime(2026, 1, 5, 12, tzinfo=UTC).timestamp())

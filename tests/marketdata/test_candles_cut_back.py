@@ -10,9 +10,9 @@ from zoneinfo import ZoneInfo
 import pytest
 from support.seeds import seeds
 
-from marketdata.candles.aggregation import DAY_S
-from marketdata.candles.store import CandleStore, check_candles
-from marketdata.trades import Break, Trade, TradeTape, packed
+from replicated_exchange.marketdata.candles.aggregation import DAY_S
+from replicated_exchange.marketdata.candles.store import CandleStore, check_candles
+from replicated_exchange.marketdata.trades import Break, Trade, TradeTape, packed
 
 ZONE = ZoneInfo("America/New_York")
 SYMBOLS = ("AAPL", "MSFT", "NVDA")

@@ -11,18 +11,18 @@ from order_flow import OrderFlow
 from support.seeds import seeds
 from test_publisher import a_publisher
 
-import native
-from cluster.interface import NodeRole
-from marketdata.arrivals import Arrivals
-from marketdata.depth import MarketDepth
-from marketdata.feed import ItchFeed
-from marketdata.message_store import MessageStore, scan
-from marketdata.receiver import Arbitrator
-from marketdata.trades import TradeTape
-from native.events import PackedEvents
-from oms.events import Liquidity, OrderExecuted
-from protocols import itch50, moldudp64
-from protocols.binaryfile import BinaryFileError, frame, unframe
+from replicated_exchange import native
+from replicated_exchange.cluster.interface import NodeRole
+from replicated_exchange.marketdata.arrivals import Arrivals
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.message_store import MessageStore, scan
+from replicated_exchange.marketdata.receiver import Arbitrator
+from replicated_exchange.marketdata.trades import TradeTape
+from replicated_exchange.native.events import PackedEvents
+from replicated_exchange.oms.events import Liquidity, OrderExecuted
+from replicated_exchange.protocols import itch50, moldudp64
+from replicated_exchange.protocols.binaryfile import BinaryFileError, frame, unframe
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 

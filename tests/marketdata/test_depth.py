@@ -7,12 +7,12 @@ import random
 
 import pytest
 
-import native
-from marketdata.depth import FeedError, MarketDepth, PriceLevel
-from matching.level_keys import NEAR_MAX
-from protocols import itch50
-from protocols import itch50_messages as m
-from protocols.itch50_messages import Message, SideCode, TradingStateCode
+from replicated_exchange import native
+from replicated_exchange.marketdata.depth import FeedError, MarketDepth, PriceLevel
+from replicated_exchange.matching.level_keys import NEAR_MAX
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols import itch50_messages as m
+from replicated_exchange.protocols.itch50_messages import Message, SideCode, TradingStateCode
 
 
 def directory(locate: int = 1, stock: str = "AAPL") -> m.StockDirectory:

@@ -7,11 +7,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from order_flow import OrderFlow, assert_same_books
 
-from cluster.interface import AppliedBatch
-from marketdata.depth import MarketDepth
-from marketdata.feed import _SIDES, TRADING_STATES, ItchFeed
-from matching.types import Side
-from oms.events import (
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.feed import _SIDES, TRADING_STATES, ItchFeed
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.events import (
     AuctionCollarSet,
     AuctionIndicated,
     EventKind,
@@ -20,8 +20,8 @@ from oms.events import (
     SystemEventCode,
     TradingState,
 )
-from protocols import itch50, itch50_messages
-from protocols.itch50_messages import LuldAuctionCollar, NetOrderImbalance
+from replicated_exchange.protocols import itch50, itch50_messages
+from replicated_exchange.protocols.itch50_messages import LuldAuctionCollar, NetOrderImbalance
 
 
 def batch_of(*events: tuple[object, ...]) -> AppliedBatch:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from order_flow import START_NS, OrderFlow
 
-from cluster.interface import AppliedBatch
-from marketdata.feed import DATES_KEPT, DatedMessage, FeedDates, ItchFeed
-from oms import events as e
-from oms.events import EventKind, SystemEventCode
-from protocols.itch50 import NS_PER_DAY
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.marketdata.feed import DATES_KEPT, DatedMessage, FeedDates, ItchFeed
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.events import EventKind, SystemEventCode
+from replicated_exchange.protocols.itch50 import NS_PER_DAY
 
 DAY = START_NS // NS_PER_DAY
 

@@ -9,16 +9,20 @@ from order_flow import START_NS, assert_same_books
 from random_commands import commands, stored_commands
 from support.seeds import seeds
 
-from cluster.interface import AppliedBatch
-from marketdata.depth import MarketDepth
-from marketdata.feed import ItchFeed
-from marketdata.glimpse import snapshot_messages
-from marketdata.tools.validator import StreamValidator
-from oms.events import TradingState
-from oms.state_machine import ExchangeStateMachine
-from oms.version import RULES, RULES_VERSION
-from protocols import itch50
-from protocols.itch50_messages import NetOrderImbalance, StockTradingAction, SystemEvent
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.glimpse import snapshot_messages
+from replicated_exchange.marketdata.tools.validator import StreamValidator
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES, RULES_VERSION
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols.itch50_messages import (
+    NetOrderImbalance,
+    StockTradingAction,
+    SystemEvent,
+)
 
 SECOND_NS = 1_000_000_000
 DAY_NS = 86_400 * SECOND_NS

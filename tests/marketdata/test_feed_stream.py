@@ -18,17 +18,17 @@ from order_flow import assert_same_books
 from prometheus_client import generate_latest
 from support.client_certificates import NAME, ClientCertificates
 
-from cluster.gaps import Gap
-from cluster.server.admission.passwords import hash_password
-from exchange.commands.market.tape import _over_tcp
-from exchange.config.file import parse
-from marketdata.depth import MarketDepth
-from marketdata.glimpse_client import fetch_snapshot
-from marketdata.http.web import Pages
-from marketdata.server import MarketDataServer
-from marketdata.stream_client import StreamError, read_stream
-from protocols import soupbintcp
-from protocols.soupbintcp import Direction, Packet, PacketReader
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.exchange.commands.market.tape import _over_tcp
+from replicated_exchange.exchange.config.file import parse
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.glimpse_client import fetch_snapshot
+from replicated_exchange.marketdata.http.web import Pages
+from replicated_exchange.marketdata.server import MarketDataServer
+from replicated_exchange.marketdata.stream_client import StreamError, read_stream
+from replicated_exchange.protocols import soupbintcp
+from replicated_exchange.protocols.soupbintcp import Direction, Packet, PacketReader
 
 
 class Client(asyncio.Protocol):
@@ -165,7 +165,7 @@ def test_messages_from_before_the_start_come_from_a_node_that_answers(tmp_path: 
 
 
 def test_each_refusal_gives_its_reason(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("marketdata.stream.LOGIN_WAIT_S", 0)
+    monkeypatch.setattr("replicated_exchange.marketdata.stream.LOGIN_WAIT_S", 0)
 
     async def test() -> None:
         async with a_lab(tmp_path) as lab:
@@ -273,8 +273,8 @@ def test_a_replay_that_waits_for_a_node_holds_up_no_other_reader(tmp_path: Path)
 
 
 def test_heartbeats_go_both_ways(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("marketdata.stream.TICK_S", 0.01)
-    monkeypatch.setattr("marketdata.stream.HEARTBEAT_S", 0.1)
+    monkeypatch.setattr("replicated_exchange.marketdata.stream.TICK_S", 0.01)
+    monkeypatch.setattr("replicated_exchange.marketdata.stream.HEARTBEAT_S", 0.1)
 
     async def test() -> None:
         async with (

@@ -10,21 +10,24 @@ from types import SimpleNamespace
 import pytest
 from multicast_lab import a_lab, losing, nothing, until
 
-from cluster.client import ConnectionState
-from cluster.gaps import Gap
-from cluster.machine import system
-from cluster.server.admission.passwords import hash_password
-from cluster.settings import Address
-from gateway.fix.market_data.acceptor import Acceptor
-from gateway.fix.market_data.session import UnstoredConnection
-from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from harness.fix_subscriber import FixSubscriber, subscription
-from marketdata.depth import MarketDepth
-from marketdata.fix import follower
-from marketdata.fix.follower import FeedFollower
-from marketdata.message_store import MessageStore
-from oms.price import format_price
-from protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
+from replicated_exchange.cluster.client import ConnectionState
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.fix.market_data.acceptor import Acceptor
+from replicated_exchange.gateway.fix.market_data.session import UnstoredConnection
+from replicated_exchange.gateway.fix.session_layer.settings import (
+    FixGatewaySettings,
+    FixSessionSettings,
+)
+from replicated_exchange.harness.fix_subscriber import FixSubscriber, subscription
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.fix import follower
+from replicated_exchange.marketdata.fix.follower import FeedFollower
+from replicated_exchange.marketdata.message_store import MessageStore
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
 
 SESSIONS = (
     FixSessionSettings(comp_id="MD1"),

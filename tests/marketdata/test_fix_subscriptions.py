@@ -7,26 +7,26 @@ import random
 import pytest
 from random_commands import LOAD, OPEN_MARKET, RandomCommands
 
-from cluster.interface import AppliedBatch
-from harness.fix_subscriber import Replicas, subscription
-from marketdata import instrument_details
-from marketdata.depth import MarketDepth
-from marketdata.feed import ItchFeed
-from marketdata.fix import market, refreshes, subscriptions
-from marketdata.fix.market import Market
-from marketdata.fix.subscriptions import Subscriptions
-from marketdata.instrument_details import details_page
-from marketdata.instrument_facts import statistics_of_today
-from matching.types import Side
-from oms import commands as c
-from oms.commands import CommandKind as Kind
-from oms.events import TradingState
-from oms.events.codes import DELISTING_REASON
-from oms.price import format_price
-from oms.queries.indices import index_levels
-from oms.state_machine import ExchangeStateMachine
-from protocols.fix import FixEncoder, parse_message
-from protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.harness.fix_subscriber import Replicas, subscription
+from replicated_exchange.marketdata import instrument_details
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.fix import market, refreshes, subscriptions
+from replicated_exchange.marketdata.fix.market import Market
+from replicated_exchange.marketdata.fix.subscriptions import Subscriptions
+from replicated_exchange.marketdata.instrument_details import details_page
+from replicated_exchange.marketdata.instrument_facts import statistics_of_today
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms import commands as c
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.events.codes import DELISTING_REASON
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.queries.indices import index_levels
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.protocols.fix import FixEncoder, parse_message
+from replicated_exchange.protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
 
 NOW_NS = 1_704_187_800_000_000_000
 NOW = "20240102-09:30:00.000"

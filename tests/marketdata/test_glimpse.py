@@ -15,13 +15,13 @@ from hypothesis import strategies as st
 from multicast_lab import a_lab, a_server, run, until
 from order_flow import assert_same_books
 
-from marketdata.depth import MarketDepth
-from marketdata.tools.validator import StreamValidator
-from protocols import itch50, soupbintcp
-from protocols import itch50_messages as m
-from protocols.itch50 import ItchError
-from protocols.itch50_messages import SideCode
-from protocols.soupbintcp import Direction, Packet, PacketReader
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.tools.validator import StreamValidator
+from replicated_exchange.protocols import itch50, soupbintcp
+from replicated_exchange.protocols import itch50_messages as m
+from replicated_exchange.protocols.itch50 import ItchError
+from replicated_exchange.protocols.itch50_messages import SideCode
+from replicated_exchange.protocols.soupbintcp import Direction, Packet, PacketReader
 
 
 @pytest.mark.parametrize("loop", [asyncio.new_event_loop, uvloop.new_event_loop])
@@ -284,7 +284,7 @@ def test_a_client_that_does_not_read_is_given_up_and_holds_nobody_up(tmp_path: P
 def test_a_client_that_was_just_served_does_not_give_way(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("marketdata.soup_port.STALLED_S", 3_600)
+    monkeypatch.setattr("replicated_exchange.marketdata.soup_port.STALLED_S", 3_600)
 
     async def test() -> None:
         async with trading(tmp_path, max_connections=1) as (lab, server):
@@ -323,7 +323,7 @@ def test_a_client_that_reads_slowly_gets_all_of_it(tmp_path: Path) -> None:
 def test_while_the_books_are_not_complete_a_login_waits_and_is_refused_in_the_end(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("marketdata.glimpse.COMPLETE_WITHIN_S", 0.1)
+    monkeypatch.setattr("replicated_exchange.marketdata.glimpse.COMPLETE_WITHIN_S", 0.1)
 
     async def test() -> None:
         async with a_lab(tmp_path, heartbeat_ms=60_000) as lab, a_server(lab) as server:

@@ -13,12 +13,17 @@ from multicast_lab import Lab, a_lab, a_server, losing, run, until
 from order_flow import assert_same_books
 from support.seeds import seeds
 
-from cluster.settings import Address
-from marketdata.depth import FeedError
-from marketdata.glimpse_client import BooksFromSnapshot, GlimpseError, Snapshot, fetch_snapshot
-from marketdata.server import MarketDataServer
-from protocols import itch50, moldudp64, soupbintcp
-from protocols.itch50_messages import OrderDelete
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.marketdata.depth import FeedError
+from replicated_exchange.marketdata.glimpse_client import (
+    BooksFromSnapshot,
+    GlimpseError,
+    Snapshot,
+    fetch_snapshot,
+)
+from replicated_exchange.marketdata.server import MarketDataServer
+from replicated_exchange.protocols import itch50, moldudp64, soupbintcp
+from replicated_exchange.protocols.itch50_messages import OrderDelete
 
 USER = ("GLIMPS", "password")
 

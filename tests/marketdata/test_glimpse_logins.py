@@ -14,11 +14,11 @@ from glimpse_lab import LOGIN, ask, many_orders, messages_of, slow_socket, tradi
 from multicast_lab import run, until
 from support.client_certificates import NAME, ClientCertificates
 
-from cluster.server.admission.passwords import hash_password
-from marketdata.glimpse_client import GlimpseError, fetch_snapshot
-from marketdata.server import MarketDataServer
-from protocols import soupbintcp
-from protocols.soupbintcp import Direction, Packet, PacketReader
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.marketdata.glimpse_client import GlimpseError, fetch_snapshot
+from replicated_exchange.marketdata.server import MarketDataServer
+from replicated_exchange.protocols import soupbintcp
+from replicated_exchange.protocols.soupbintcp import Direction, Packet, PacketReader
 
 REFUSED = [(b"J", b"A")]
 
@@ -54,11 +54,11 @@ def test_16_clients_that_do_not_read_block_nobody(
                     ),
                     "all are sent a snapshot and do not read it",
                 )
-                monkeypatch.setattr("marketdata.soup_port.STALLED_S", 3_600)
+                monkeypatch.setattr("replicated_exchange.marketdata.soup_port.STALLED_S", 3_600)
                 # Another address has its share whatever they do.
                 assert len(messages_of(await ask_from(server, "127.0.0.2", LOGIN))) > 50_000
                 # Their own has one again when they have been silent for long enough.
-                monkeypatch.setattr("marketdata.soup_port.STALLED_S", 0)
+                monkeypatch.setattr("replicated_exchange.marketdata.soup_port.STALLED_S", 0)
                 assert len(messages_of(await ask(server, LOGIN))) > 50_000
             finally:
                 for one in slow:
@@ -70,7 +70,7 @@ def test_16_clients_that_do_not_read_block_nobody(
 def test_guesses_are_delayed_and_delay_nobody_elsewhere(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("cluster.server.admission.delays.FIRST_DELAY_S", 3_600)
+    monkeypatch.setattr("replicated_exchange.cluster.server.admission.delays.FIRST_DELAY_S", 3_600)
 
     async def test() -> None:
         async with trading(tmp_path) as (_, server):
@@ -89,7 +89,7 @@ def test_guesses_are_delayed_and_delay_nobody_elsewhere(
 def test_a_delayed_login_is_answered_at_last(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("cluster.server.admission.delays.FIRST_DELAY_S", 0.01)
+    monkeypatch.setattr("replicated_exchange.cluster.server.admission.delays.FIRST_DELAY_S", 0.01)
 
     async def test() -> None:
         async with trading(tmp_path) as (_, server):

@@ -13,20 +13,20 @@ import pytest
 from random_commands import commands
 from support.history_lab import BUY, GTC, LOAD, SECOND_NS, SELL, ZONE, History, Market, at
 
-from cluster.gaps import Gap
-from cluster.reader import Position
-from marketdata.candles.aggregation import INTERVALS
-from marketdata.candles.store import CandleStore
-from marketdata.depth import MarketDepth
-from marketdata.http.quotes import candle_as_json
-from marketdata.trades import TIME, TradeTape
-from oms.commands import CommandKind
-from oms.events import TradingState
-from posttrade.consumer import Unavailable
-from posttrade.history.database import LAST_NS, reading
-from posttrade.history.pages import Selection, page
-from posttrade.history.rows import Series
-from protocols import itch50
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.reader import Position
+from replicated_exchange.marketdata.candles.aggregation import INTERVALS
+from replicated_exchange.marketdata.candles.store import CandleStore
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.http.quotes import candle_as_json
+from replicated_exchange.marketdata.trades import TIME, TradeTape
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.history.database import LAST_NS, reading
+from replicated_exchange.posttrade.history.pages import Selection, page
+from replicated_exchange.posttrade.history.rows import Series
+from replicated_exchange.protocols import itch50
 
 MONDAY, TUESDAY, WEDNESDAY = "2026-01-05", "2026-01-06", "2026-01-07"
 

@@ -7,11 +7,11 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from marketdata.candles.aggregation import DAY_S
-from marketdata.candles.index_candles import Sample
-from marketdata.candles.store import CandleStore
-from marketdata.indices import LiveIndices
-from oms.queries.indices import IndexFacts, Levels
+from replicated_exchange.marketdata.candles.aggregation import DAY_S
+from replicated_exchange.marketdata.candles.index_candles import Sample
+from replicated_exchange.marketdata.candles.store import CandleStore
+from replicated_exchange.marketdata.indices import LiveIndices
+from replicated_exchange.oms.queries.indices import IndexFacts, Levels
 
 MIDNIGHT_S = 19_724 * DAY_S
 NOON_S = MIDNIGHT_S + 17 * 3_600  # in New York

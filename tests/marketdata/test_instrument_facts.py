@@ -12,22 +12,22 @@ from multicast_lab import a_lab, a_server, run, until
 from random_accounts import AccountCommands
 from support.seeds import seeds
 
-from cluster.interface import AppliedBatch
-from harness.local import wait_for
-from marketdata import instrument_facts
-from marketdata.depth import MarketDepth
-from marketdata.feed import ItchFeed
-from marketdata.glimpse import snapshot_messages
-from marketdata.instrument_facts import awaiting_page, facts_page, take_page
-from oms import commands as c
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, ExecutionBusted, OperatorActed, TradingState
-from oms.events.codes import EMERGENCY_REASON
-from oms.events.table import decode
-from oms.price import format_price
-from oms.state_machine import ExchangeStateMachine
-from oms.version import RULES
-from protocols import itch50
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.marketdata import instrument_facts
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.glimpse import snapshot_messages
+from replicated_exchange.marketdata.instrument_facts import awaiting_page, facts_page, take_page
+from replicated_exchange.oms import commands as c
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, ExecutionBusted, OperatorActed, TradingState
+from replicated_exchange.oms.events.codes import EMERGENCY_REASON
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES
+from replicated_exchange.protocols import itch50
 
 END_DAY = c.EndDay(Kind.END_DAY)
 SPLIT = c.SplitShares(Kind.SPLIT_SHARES, "AAPL", 4, 1)
@@ -105,7 +105,7 @@ async def answers(http, server):
 @pytest.mark.parametrize("name", COMMANDS)
 def test_an_old_process_answers_as_a_new_one(name, tmp_path, monkeypatch):
     monkeypatch.setattr(instrument_facts, "PAGE_INSTRUMENTS", 2)
-    monkeypatch.setattr("marketdata.live_books.REVISION_INTERVAL_S", 0.01)
+    monkeypatch.setattr("replicated_exchange.marketdata.live_books.REVISION_INTERVAL_S", 0.01)
 
     async def test():
         async with (
@@ -157,7 +157,9 @@ def test_an_old_process_answers_as_a_new_one(name, tmp_path, monkeypatch):
 @pytest.mark.parametrize("is_stored", [False, True])
 @pytest.mark.parametrize("name", ["bust in an auction", "bust after a split"])
 def test_recent_trades_follow_busts_and_outlast_the_process(name, is_stored, tmp_path, monkeypatch):
-    monkeypatch.setattr("marketdata.candles.history.INTERVAL_S", 0.01 if is_stored else 60)
+    monkeypatch.setattr(
+        "replicated_exchange.marketdata.candles.history.INTERVAL_S", 0.01 if is_stored else 60
+    )
 
     async def trades(http, server, limit=1_000):
         async with http.get(f"http://{server.http.address}/trades/AAPL?limit={limit}") as response:
@@ -188,7 +190,7 @@ def test_recent_trades_follow_busts_and_outlast_the_process(name, is_stored, tmp
                 wanted.insert(0, (at, price, shares - busted.last_qty, match_number))
             assert await trades(http, old) == wanted
             assert await trades(http, old, 2) == wanted[:2]
-            monkeypatch.setattr("marketdata.candles.history.INTERVAL_S", 0.01)
+            monkeypatch.setattr("replicated_exchange.marketdata.candles.history.INTERVAL_S", 0.01)
             lab.folder = tmp_path / "new"
             async with a_server(lab) as new:
                 await until(lambda: new.books.history.is_whole, "it has read the old messages")

@@ -16,10 +16,10 @@ import pytest
 from multicast_lab import Lab, a_lab, a_server, losing, run, until
 from order_flow import assert_same_books
 
-from cluster.interface import AppliedBatch
-from harness.capture import FeedCapture
-from marketdata.feed import ItchFeed
-from marketdata.server import MarketDataServer
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.harness.capture import FeedCapture
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.server import MarketDataServer
 
 LOSS = 0.05
 CUT_S = 1.0

@@ -16,18 +16,18 @@ import uvloop
 from multicast_lab import Lab, LossySender, a_lab, a_server, losing, nothing, run, until
 from order_flow import SYMBOLS, assert_same_books
 
-from cluster.interface import NodeRole
-from cluster.settings import Address
-from gateway.http.amounts import parse_time
-from marketdata import snapshot_pieces
-from marketdata.candles.history import TradeHistory
-from marketdata.depth import FeedError
-from marketdata.instrument_facts import FactsPage, facts_page
-from marketdata.rerequest import ReRequestClient
-from marketdata.server import MarketDataServer
-from protocols import itch50, moldudp64
-from protocols.itch50 import NS_PER_DAY
-from protocols.itch50_messages import AddOrder, OrderDelete
+from replicated_exchange.cluster.interface import NodeRole
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.http.amounts import parse_time
+from replicated_exchange.marketdata import snapshot_pieces
+from replicated_exchange.marketdata.candles.history import TradeHistory
+from replicated_exchange.marketdata.depth import FeedError
+from replicated_exchange.marketdata.instrument_facts import FactsPage, facts_page
+from replicated_exchange.marketdata.rerequest import ReRequestClient
+from replicated_exchange.marketdata.server import MarketDataServer
+from replicated_exchange.protocols import itch50, moldudp64
+from replicated_exchange.protocols.itch50 import NS_PER_DAY
+from replicated_exchange.protocols.itch50_messages import AddOrder, OrderDelete
 
 
 async def caught_up(lab: Lab, server: MarketDataServer) -> None:

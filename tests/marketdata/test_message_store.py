@@ -11,10 +11,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster.storage.day_files import BLOCK_BYTES, DayFileError
-from cluster.storage.segment import JournalError
-from marketdata.message_store import MESSAGE_FILES, MessageStore, scan, stored_session
-from protocols.binaryfile import unframe
+from replicated_exchange.cluster.storage.day_files import BLOCK_BYTES, DayFileError
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.marketdata.message_store import (
+    MESSAGE_FILES,
+    MessageStore,
+    scan,
+    stored_session,
+)
+from replicated_exchange.protocols.binaryfile import unframe
 
 pytestmark = pytest.mark.usefixtures("abandoned_stores")
 
@@ -73,7 +78,7 @@ def test_a_long_batch_takes_no_more_memory_and_is_no_dearer_to_read_than_short_o
         split.append(len(data))
         return unframe(data, offset)
 
-    monkeypatch.setattr("marketdata.message_store.unframe", counted)
+    monkeypatch.setattr("replicated_exchange.marketdata.message_store.unframe", counted)
     for number in (30_000, 29_000, 28_000):
         assert store.read(number, 1, EVERYTHING) == [messages[number - 1]]
     assert max(split) < BLOCK_BYTES / 4

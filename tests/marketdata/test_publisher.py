@@ -15,22 +15,22 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from order_flow import OrderFlow
 
-from cluster.codec import pack, unpack
-from cluster.interface import AppliedBatch, EventSink, NodeRole
-from cluster.settings import Address
-from harness.deadlines import scaled
-from marketdata.feed import ItchFeed
-from marketdata.message_store import scan
-from marketdata.publisher import (
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.cluster.interface import AppliedBatch, EventSink, NodeRole
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.message_store import scan
+from replicated_exchange.marketdata.publisher import (
     MAX_QUERY_BYTES,
     MAX_QUERY_MESSAGES,
     ItchPublisher,
     LineSender,
 )
-from marketdata.settings import DEFAULT_SESSION, LINE_A, LINE_B, FeedSettings
-from oms.state.exchange_state import ExchangeState
-from protocols import moldudp64
-from protocols.moldudp64 import DataPacket, EndOfSession, Heartbeat
+from replicated_exchange.marketdata.settings import DEFAULT_SESSION, LINE_A, LINE_B, FeedSettings
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.protocols import moldudp64
+from replicated_exchange.protocols.moldudp64 import DataPacket, EndOfSession, Heartbeat
 
 NO_STATE = ExchangeState()
 

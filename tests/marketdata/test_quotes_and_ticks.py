@@ -15,15 +15,15 @@ import uvloop
 from multicast_lab import Lab, a_lab, a_server, run, until
 from order_flow import START_NS, SYMBOLS
 
-from cluster.server.websockets import INTERVAL_MS, TOO_SLOW
-from harness.deadlines import scaled
-from marketdata.candles import history
-from marketdata.http import ticks
-from marketdata.server import MarketDataServer
-from oms.events import EventKind, Liquidity, OrderExecuted
-from oms.local_time import time_text
-from oms.price import format_price
-from protocols.itch50 import NS_PER_DAY, dated
+from replicated_exchange.cluster.server.websockets import INTERVAL_MS, TOO_SLOW
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.marketdata.candles import history
+from replicated_exchange.marketdata.http import ticks
+from replicated_exchange.marketdata.server import MarketDataServer
+from replicated_exchange.oms.events import EventKind, Liquidity, OrderExecuted
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.protocols.itch50 import NS_PER_DAY, dated
 
 
 async def get(server: MarketDataServer, path: str) -> tuple[int, Any]:

@@ -10,16 +10,22 @@ from contextlib import closing
 import pytest
 from support.history_lab import BUY, LOAD, SECOND_NS, SELL, History, Market
 
-from cluster.machine import system
-from cluster.settings import Address
-from harness.local import wait_for
-from marketdata.depth import MarketDepth
-from marketdata.receiver import FeedReceiver
-from marketdata.settings import LINE_A, LINE_B, REREQUEST, LineSettings, ServerSettings
-from marketdata.tools.replay import Replay, conflict, excerpt, read_day
-from oms.events import TradingState
-from protocols import itch50
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.receiver import FeedReceiver
+from replicated_exchange.marketdata.settings import (
+    LINE_A,
+    LINE_B,
+    REREQUEST,
+    LineSettings,
+    ServerSettings,
+)
+from replicated_exchange.marketdata.tools.replay import Replay, conflict, excerpt, read_day
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.protocols import itch50
 
 NOON_NS = 12 * 3_600 * SECOND_NS
 LINES = LineSettings("REPLAY1", Address("239.10.11.1", 5011), Address("239.10.11.2", 5012))

@@ -13,10 +13,11 @@ from typing import Any
 import pytest
 from multicast_lab import LOOPBACK, a_lab, a_server, free_lines, losing, run, until
 
-from cluster.settings import Address
-from marketdata.message_store import MessageStore
-from marketdata.receiver import GATHER_S, FeedReceiver
-from marketdata.rerequest import (
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.marketdata.message_store import MessageStore
+from replicated_exchange.marketdata.receiver import GATHER_S, FeedReceiver
+from replicated_exchange.marketdata.rerequest import (
     BURST_S,
     BUSY_SHARE,
     BYTES_BURST_S,
@@ -24,11 +25,10 @@ from marketdata.rerequest import (
     ReRequestClient,
     ReRequestServer,
 )
-from marketdata.settings import ServerSettings
-from marketdata.tools.tape import live
-from protocols import moldudp64
-from protocols.moldudp64 import DataPacket
-from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.marketdata.settings import ServerSettings
+from replicated_exchange.marketdata.tools.tape import live
+from replicated_exchange.protocols import moldudp64
+from replicated_exchange.protocols.moldudp64 import DataPacket
 
 SESSION = moldudp64.session_field("DAY1")
 
@@ -108,7 +108,9 @@ def test_answers_from_files_get_a_part_of_the_time(
     old = {"is"}
     monkeypatch.setattr(MessageStore, "is_in_memory", lambda store, number: not old)
     clock = itertools.count(step=0.001)  # each answer takes a millisecond
-    monkeypatch.setattr("marketdata.rerequest.system.monotonic", lambda: next(clock))
+    monkeypatch.setattr(
+        "replicated_exchange.marketdata.rerequest.system.monotonic", lambda: next(clock)
+    )
     server = a_rerequest_server(tmp_path)
     request = moldudp64.encode_request(SESSION, 1, 1)
     answered = [

@@ -12,18 +12,18 @@ from pathlib import Path
 import pytest
 from multicast_lab import LOOPBACK, Lab, a_lab, a_server, until
 
-from cluster.settings import Address
-from exchange.config.file import resolved
-from exchange.config.keys import ConfigError
-from exchange.config.settings import marketdata_settings
-from exchange.http_client import one_ready
-from gateway.http.errors import ApiError
-from gateway.web.market_data import MarketData
-from marketdata.glimpse_client import GlimpseError, fetch_snapshot
-from marketdata.http.quotes import top_of_book
-from marketdata.server import MarketDataServer
-from marketdata.stream_client import read_stream
-from marketdata.tools.tape import live
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.file import resolved
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import marketdata_settings
+from replicated_exchange.exchange.http_client import one_ready
+from replicated_exchange.gateway.http.errors import ApiError
+from replicated_exchange.gateway.web.market_data import MarketData
+from replicated_exchange.marketdata.glimpse_client import GlimpseError, fetch_snapshot
+from replicated_exchange.marketdata.http.quotes import top_of_book
+from replicated_exchange.marketdata.server import MarketDataServer
+from replicated_exchange.marketdata.stream_client import read_stream
+from replicated_exchange.marketdata.tools.tape import live
 
 pytestmark = pytest.mark.embedded
 

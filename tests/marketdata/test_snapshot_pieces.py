@@ -9,12 +9,17 @@ from busy_node import BusyNode
 from random_commands import LOAD, OPEN_MARKET
 from support.seeds import seeds
 
-from marketdata import snapshot_pieces
-from marketdata.depth import MarketDepth
-from marketdata.snapshot_pieces import IDLE_S, READERS, BooksFromPieces, SnapshotPieces
-from oms.commands import CommandKind
-from oms.state.exchange_state import ExchangeState
-from protocols.itch50_messages import SideCode
+from replicated_exchange.marketdata import snapshot_pieces
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.snapshot_pieces import (
+    IDLE_S,
+    READERS,
+    BooksFromPieces,
+    SnapshotPieces,
+)
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.protocols.itch50_messages import SideCode
 
 
 def facts(depth: MarketDepth) -> dict:

@@ -10,13 +10,19 @@ from hypothesis import given
 from hypothesis import strategies as st
 from order_flow import OrderFlow
 
-from marketdata.feed import ItchFeed
-from marketdata.message_store import MessageStore
-from marketdata.tools.tape import CaptureWriter, Tape, format_line, format_time, read_capture
-from protocols import itch50
-from protocols import itch50_messages as m
-from protocols.binaryfile import BinaryFileError, frame
-from protocols.itch50 import ItchError
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.message_store import MessageStore
+from replicated_exchange.marketdata.tools.tape import (
+    CaptureWriter,
+    Tape,
+    format_line,
+    format_time,
+    read_capture,
+)
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols import itch50_messages as m
+from replicated_exchange.protocols.binaryfile import BinaryFileError, frame
+from replicated_exchange.protocols.itch50 import ItchError
 
 ADD = itch50.encode(m.AddOrder(3, 0, 34_200_000_000_001, 17, "B", 100, "AAPL", 1_872_500))
 

@@ -11,13 +11,13 @@ from click.testing import CliRunner
 from multicast_lab import a_lab, a_server, run
 from order_flow import OrderFlow
 
-from exchange.cli import cli
-from exchange.commands.market.tape import _over_lines, _show_live, _Validation
-from exchange.config.file import load
-from marketdata.feed import ItchFeed
-from marketdata.tools.tape import CaptureWriter, read_capture
-from protocols import itch50
-from protocols.itch50_messages import SystemEvent
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands.market.tape import _over_lines, _show_live, _Validation
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.tools.tape import CaptureWriter, read_capture
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols.itch50_messages import SystemEvent
 
 
 def tape(*arguments: str) -> tuple[int, str, str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from marketdata.trades import BookTrades, Trade, TradeTape, unpacked
+from replicated_exchange.marketdata.trades import BookTrades, Trade, TradeTape, unpacked
 
 
 def test_a_book_keeps_its_last_trades_and_the_tape_gets_all():

@@ -18,23 +18,27 @@ from click.testing import CliRunner
 from multicast_lab import LOOPBACK, run, until
 from support.embedded import embedded_exchange
 
-from cluster.settings import Address
-from exchange.cli import cli
-from exchange.config.file import resolved
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import FIX_MARKET_DATA
-from exchange.config.settings import feed_settings, lines_of, marketdata_settings
-from exchange.http_client import get_text, is_ready
-from harness.capture import capture_of
-from harness.deadlines import scaled
-from harness.local import wait_for
-from harness.machines import machines, missing
-from harness.report import settle
-from harness.trading.traders import Trader
-from marketdata import unicast
-from marketdata.receiver import open_line
-from marketdata.unicast import NO_ADDRESS, UnicastSender
+from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.file import resolved
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import FIX_MARKET_DATA
+from replicated_exchange.exchange.config.settings import (
+    feed_settings,
+    lines_of,
+    marketdata_settings,
+)
+from replicated_exchange.exchange.http_client import get_text, is_ready
+from replicated_exchange.harness.capture import capture_of
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.machines import machines, missing
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.traders import Trader
+from replicated_exchange.marketdata import unicast
+from replicated_exchange.marketdata.receiver import open_line
+from replicated_exchange.marketdata.unicast import NO_ADDRESS, UnicastSender
 
 
 def listening(host: str = LOOPBACK, port: int = 0) -> socket.socket:

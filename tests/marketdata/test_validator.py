@@ -12,12 +12,12 @@ from support.seeds import seeds
 from support.stories import Story, read_stories
 from validation import findings_of
 
-from marketdata.depth import MarketDepth
-from marketdata.feed import ItchFeed
-from marketdata.tools.validator import Check, Finding, StreamValidator
-from protocols import itch50
-from protocols import itch50_messages as m
-from protocols.itch50_messages import Message
+from replicated_exchange.marketdata.depth import MarketDepth
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.tools.validator import Check, Finding, StreamValidator
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols import itch50_messages as m
+from replicated_exchange.protocols.itch50_messages import Message
 
 AAPL, MSFT = (1, 0), (2, 0)
 GOLDEN = Path(__file__).parent.parent / "itch"

@@ -11,11 +11,11 @@ from hypothesis import strategies as st
 from order_flow import OrderFlow
 from validation import findings_of
 
-from marketdata.depth import FeedError, MarketDepth
-from marketdata.feed import ItchFeed
-from marketdata.tools.validator import Check, StreamValidator
-from protocols import itch50
-from protocols import itch50_messages as m
+from replicated_exchange.marketdata.depth import FeedError, MarketDepth
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.tools.validator import Check, StreamValidator
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols import itch50_messages as m
 
 pytestmark = pytest.mark.slow
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from marketdata.tools.validator import Finding, StreamValidator
-from protocols import itch50
-from protocols.itch50_messages import Message
+from replicated_exchange.marketdata.tools.validator import Finding, StreamValidator
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols.itch50_messages import Message
 
 
 def findings_of(messages: Iterable[Message | bytes], *, numbered: bool = True) -> list[Finding]:

@@ -18,8 +18,8 @@ from __future__ import annotations
 from types import ModuleType
 from typing import Any
 
-from matching import order_book
-from matching.types import BookOrder, OrderType, Side, TimeInForce
+from replicated_exchange.matching import order_book
+from replicated_exchange.matching.types import BookOrder, OrderType, Side, TimeInForce
 
 
 def parse_price(text: str) -> int:

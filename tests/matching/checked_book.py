@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 
 from naive_book import NaiveBook
 
-from matching.order_book import MatchNumbers, OrderBook
-from matching.types import BookOrder, Executed, OrderType, Side, TimeInForce
+from replicated_exchange.matching.order_book import MatchNumbers, OrderBook
+from replicated_exchange.matching.types import BookOrder, Executed, OrderType, Side, TimeInForce
 
 BUY_OR_SELL = {side: "BUY" if side == Side.BUY else "SELL" for side in Side}
 

@@ -22,7 +22,7 @@ HERE = Path(__file__).resolve().parents[2]
 MEASURE = """
 import gc, json, sys, time
 sys.path.insert(0, sys.argv[1])
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 LOAD = (
     30,

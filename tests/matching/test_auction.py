@@ -9,7 +9,11 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from matching.auction import AuctionResult, find_auction_price, search_auction_price
+from replicated_exchange.matching.auction import (
+    AuctionResult,
+    find_auction_price,
+    search_auction_price,
+)
 
 TICK = 5
 PRICES = st.integers(1, 12).map(lambda ticks: ticks * TICK)

@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 from support.stories import read_stories
 
-from matching.order_book import MatchNumbers, OrderBook
-from matching.types import BookOrder, OrderType, Side, TimeInForce
+from replicated_exchange.matching.order_book import MatchNumbers, OrderBook
+from replicated_exchange.matching.types import BookOrder, OrderType, Side, TimeInForce
 
 CHECKED = SimpleNamespace(OrderBook=CheckedBook, MatchNumbers=MatchNumbers)
 

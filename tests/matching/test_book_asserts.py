@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from matching.order_book import MatchNumbers, OrderBook
-from matching.types import BookOrder, OrderType, Side, TimeInForce
+from replicated_exchange.matching.order_book import MatchNumbers, OrderBook
+from replicated_exchange.matching.types import BookOrder, OrderType, Side, TimeInForce
 
 
 @pytest.fixture

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 from checked_book import SeededTrader
 
-from harness.deadlines import scaled
-from matching.order_book import MatchNumbers, OrderBook
-from matching.types import BookOrder, Side
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.matching.order_book import MatchNumbers, OrderBook
+from replicated_exchange.matching.types import BookOrder, Side
 
 ROOT = Path(__file__).resolve().parents[2]
 

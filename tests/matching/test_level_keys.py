@@ -8,7 +8,7 @@ from bisect import insort
 import pytest
 from support.seeds import seeds
 
-from matching.level_keys import NEAR_MAX, LevelKeys
+from replicated_exchange.matching.level_keys import NEAR_MAX, LevelKeys
 
 
 @pytest.mark.parametrize("seed", seeds(range(5)))

@@ -9,8 +9,8 @@ from fractions import Fraction
 import pytest
 from support.seeds import seeds
 
-from matching.stop_orders import StopOrders
-from matching.types import Side
+from replicated_exchange.matching.stop_orders import StopOrders
+from replicated_exchange.matching.types import Side
 
 
 class Stop:

@@ -14,8 +14,8 @@ from random import Random
 from money_ring import Ring
 from money_schemes import ALL, NIGHT, Schemes
 
-from oms.commands import CommandKind
-from posttrade.clearing import views
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.posttrade.clearing import views
 
 
 def search(seed: int) -> Counter:

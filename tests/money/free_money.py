@@ -19,16 +19,16 @@ from unittest.mock import patch
 from money_members import FIRM_LIMITS, MEMBERS
 from money_players import Players
 
-import native
-from cluster.codec import pack
-from harness.whole.broker import Broker
-from native.events import PackedEvents
-from oms.commands import CommandKind
-from oms.events import EventKind
-from oms.events.table import decode
-from oms.handlers.fair_access import next_release_ns
-from oms.state import work
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.harness.whole.broker import Broker
+from replicated_exchange.native.events import PackedEvents
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.handlers.fair_access import next_release_ns
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 COMMANDS = 5_000
 """Of one seed: about twenty trading days."""

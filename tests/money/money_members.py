@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from random import Random
 
-from harness.whole.broker import ANY_VALUE, CASH, HOUSE, MARGIN, UNIT, Member
-from oms.accounts.limits import Limits, Scope, Setter
-from oms.accounts.margin import ONE_RATE, US_RULES
-from oms.commands import CommandKind
+from replicated_exchange.harness.whole.broker import ANY_VALUE, CASH, HOUSE, MARGIN, UNIT, Member
+from replicated_exchange.oms.accounts.limits import Limits, Scope, Setter
+from replicated_exchange.oms.accounts.margin import ONE_RATE, US_RULES
+from replicated_exchange.oms.commands import CommandKind
 
 MEMBERS = {
     "MAKER1": Member("BANK1", HOUSE, 10**7 * UNIT),

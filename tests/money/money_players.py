@@ -24,15 +24,15 @@ from money_members import (
     numbered_session,
 )
 
-from harness.whole.broker import Broker
-from harness.whole.holdings import MONEY
-from matching.types import BUY, SELL, OrderType, PegType, Side, TimeInForce
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.commands import CommandKind as Kind
-from oms.events import Liquidity, TradingState
-from oms.events.routing import OF_THE_ROUTER
-from oms.linked_orders import OrderClass
-from oms.terms import Instruction, Terms
+from replicated_exchange.harness.whole.broker import Broker
+from replicated_exchange.harness.whole.holdings import MONEY
+from replicated_exchange.matching.types import BUY, SELL, OrderType, PegType, Side, TimeInForce
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import Liquidity, TradingState
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.linked_orders import OrderClass
+from replicated_exchange.oms.terms import Instruction, Terms
 
 Commands = Iterator[tuple]
 DAY, GTC, IOC = TimeInForce.DAY, TimeInForce.GTC, TimeInForce.IOC

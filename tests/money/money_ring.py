@@ -14,15 +14,15 @@ from random import Random
 
 from money_venue import BAND_BPS, TICK, Venue
 
-from harness.whole.broker import UNIT, Objection
-from matching.types import BUY, SELL
-from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
-from oms.accounts.limits import AccountType
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, TradingState
-from oms.settlement_dates import plus_days
-from posttrade.clearing import views
-from posttrade.clearing.ledger import Kind as BookKind
+from replicated_exchange.harness.whole.broker import UNIT, Objection
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, TradingState
+from replicated_exchange.oms.settlement_dates import plus_days
+from replicated_exchange.posttrade.clearing import views
+from replicated_exchange.posttrade.clearing.ledger import Kind as BookKind
 
 CASH, MARGIN, HOUSE = AccountType
 RING = {

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from money_ring import MOVES_A_MARK, TRADERS, Ring
 
-from harness.whole.broker import UNIT
-from matching.types import BUY, SELL
-from oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.harness.whole.broker import UNIT
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
 
 NIGHT = "night"
 STAKE = 10_000 * UNIT

@@ -7,23 +7,23 @@ from datetime import datetime
 from itertools import count
 from zoneinfo import ZoneInfo
 
-from cluster.codec import pack
-from exchange.service.dates import date_in
-from exchange.service.replicated import ExchangeService
-from harness.whole.broker import Objection
-from matching.types import BUY, SELL, OrderType, Side, TimeInForce
-from native.events import PackedEvents
-from oms.accounts.limits import AccountType
-from oms.accounts.margin import US_RULES
-from oms.commands import CommandKind as Kind
-from oms.commands import SetClearingRules
-from oms.events import BookingReason, EventKind, TradingState
-from oms.events.clearing import CONFIRMED_KINDS
-from oms.events.table import decode
-from oms.state_machine import ExchangeStateMachine
-from posttrade.clearing import views
-from posttrade.clearing.house import KINDS, ClearingHouse
-from posttrade.ledger.fail_statements import commands_for
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.exchange.service.dates import date_in
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.whole.broker import Objection
+from replicated_exchange.matching.types import BUY, SELL, OrderType, Side, TimeInForce
+from replicated_exchange.native.events import PackedEvents
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.accounts.margin import US_RULES
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import SetClearingRules
+from replicated_exchange.oms.events import BookingReason, EventKind, TradingState
+from replicated_exchange.oms.events.clearing import CONFIRMED_KINDS
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.posttrade.clearing import views
+from replicated_exchange.posttrade.clearing.house import KINDS, ClearingHouse
+from replicated_exchange.posttrade.ledger.fail_statements import commands_for
 
 SECOND_NS = 10**9
 ZONE = ZoneInfo("America/New_York")

@@ -10,10 +10,10 @@ from false_prices import search
 from money_schemes import ALL, Schemes
 from support.seeds import seeds
 
-from harness.whole.broker import Objection
-from oms.trading import settlement_receivables
-from oms.version import CURRENT_RULES
-from posttrade.clearing import deliveries
+from replicated_exchange.harness.whole.broker import Objection
+from replicated_exchange.oms.trading import settlement_receivables
+from replicated_exchange.oms.version import CURRENT_RULES
+from replicated_exchange.posttrade.clearing import deliveries
 
 ROUNDS = 12
 MUST_HAPPEN = (

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from free_money import TINY_BUDGET, search, search_both
 
-from harness.whole.broker import Objection
-from matching.types import OrderType
-from oms.state import work
-from oms.version import CURRENT_RULES
+from replicated_exchange.harness.whole.broker import Objection
+from replicated_exchange.matching.types import OrderType
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.version import CURRENT_RULES
 
 MUST_HAPPEN = (
     *(f"executions of type {int(kind)}" for kind in OrderType),

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from support.driver import SECOND_NS, Check, Driver
 
-from oms.accounts.limits import AccountType, Limits, Scope, Setter
-from oms.commands import CommandKind
-from oms.events import AccountReported, EventKind
+from replicated_exchange.oms.accounts.limits import AccountType, Limits, Scope, Setter
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import AccountReported, EventKind
 
 AAPL = 100_0000
 """The reference price of AAPL."""

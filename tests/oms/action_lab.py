@@ -10,9 +10,9 @@ from firm_lab import BUY, Firms
 from support.account_script import amount_of
 from support.driver import of_kind
 
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.commands import CommandKind, ExecutedSide
-from oms.events import EventKind
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.commands import CommandKind, ExecutedSide
+from replicated_exchange.oms.events import EventKind
 
 SPLIT, DIVIDEND, SPIN_OFF, MERGER, EXPIRY, RIGHTS = map(int, ActionKind)
 

@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from naive_exchange import NaiveExchange
 from support.account_script import OF_STATEMENTS
 
-from oms.events import EventKind, OrderRejected, RejectReason
-from oms.state_machine import ExchangeStateMachine
-from oms.trading.account_checks import available_cash
+from replicated_exchange.oms.events import EventKind, OrderRejected, RejectReason
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.trading.account_checks import available_cash
 
 FIRST_TEXT = {
     EventKind.ORDER_REJECTED: 16,

@@ -6,15 +6,15 @@ from random import Random
 
 from support.driver import CONTINUE, SECOND_NS, Driver
 
-from oms.accounts.limits import AccountType
-from oms.commands import CommandKind as Kind
-from oms.events import TradingState
-from oms.state.cancels import Cancels
-from oms.state.operator_tasks import Tasks
-from oms.state.waiting_commands import Waiting
-from oms.state.work import Work
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Instruction
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.state.cancels import Cancels
+from replicated_exchange.oms.state.operator_tasks import Tasks
+from replicated_exchange.oms.state.waiting_commands import Waiting
+from replicated_exchange.oms.state.work import Work
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Instruction
 
 BUY, SELL = 1, 2
 MARKET, LIMIT, STOP, STOP_LIMIT, PEGGED = 1, 2, 3, 4, 80

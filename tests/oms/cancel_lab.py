@@ -2,11 +2,11 @@
 
 from support.driver import CONTINUE, Driver, of_kind
 
-from matching.types import BUY
-from oms.commands import ALL_GROUPS
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind
-from oms.state import work
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.commands import ALL_GROUPS
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.state import work
 
 DAY, GTC, GTD = 0, 1, 6
 SYMBOLS = ("AAPL", "MSFT")

@@ -26,20 +26,19 @@ from random_routing import VENUES, of_a_router, with_routing
 from sample_commands import SAMPLES
 from support.twins import python_only
 
-import native
-import oms
-from cluster.codec import OPERATE, ClientFrame, CodecError, encode_batch, pack
-from cluster.replica import Replica
-from cluster.snapshots.maker import snapshot_bytes
-from cluster.snapshots.store import decode_snapshot, restore
-from cluster.submissions import reader_of
-from exchange.service.replicated import ExchangeService
-from marketdata.feed import ItchFeed
-from oms.commands import CommandKind as Kind
-from oms.price import HIGHEST_PRICE
-from oms.state.snapshots.invariants import check_invariants
-from oms.terms import Instruction, Terms
-from oms.version import RULES
+from replicated_exchange import native, oms
+from replicated_exchange.cluster.codec import OPERATE, ClientFrame, CodecError, encode_batch, pack
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.snapshots.maker import snapshot_bytes
+from replicated_exchange.cluster.snapshots.store import decode_snapshot, restore
+from replicated_exchange.cluster.submissions import reader_of
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.snapshots.invariants import check_invariants
+from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.oms.version import RULES
 
 MOST = 2**32 - 1
 RULES_OF_DAYS = ((7, 7), (5, 5), (7, 7), (6, 7), (5, 6), (4, 5), (3, 4))

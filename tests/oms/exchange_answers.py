@@ -5,8 +5,8 @@ from __future__ import annotations
 from support.account_script import ACCOUNT_DESCRIPTIONS
 from support.routing_script import ROUTING_DESCRIPTIONS
 
-from matching.types import PegType, SelfTradeAction
-from oms.events import (
+from replicated_exchange.matching.types import PegType, SelfTradeAction
+from replicated_exchange.oms.events import (
     BEFORE_TERMS,
     AdjustmentCause,
     BustRefusal,
@@ -19,10 +19,10 @@ from oms.events import (
     SystemEventCode,
     TradingState,
 )
-from oms.events.table import EVENT_TYPES, decode
-from oms.linked_orders import Link, LinkRole, OrderClass
-from oms.price import format_amount, format_price
-from oms.terms import Instruction, Terms
+from replicated_exchange.oms.events.table import EVENT_TYPES, decode
+from replicated_exchange.oms.linked_orders import Link, LinkRole, OrderClass
+from replicated_exchange.oms.price import format_amount, format_price
+from replicated_exchange.oms.terms import Instruction, Terms
 
 SECOND_NS = 1_000_000_000
 SIDES = {"buy": 1, "sell": 2, "short": 5, "exempt": 6}

@@ -77,10 +77,10 @@ from index_script import INDEX_COMMANDS, IndexLines
 from support.account_script import ACCOUNT_COMMANDS, COUNTED, OF_STATEMENTS, AccountLines, start_of
 from support.routing_script import ROUTING_COMMANDS, RoutingLines
 
-from gateway.outage import expire_stale
-from gateway.records.trade_history import TradeHistory
-from matching.types import PegType, SelfTradeAction
-from oms.commands import (
+from replicated_exchange.gateway.outage import expire_stale
+from replicated_exchange.gateway.records.trade_history import TradeHistory
+from replicated_exchange.matching.types import PegType, SelfTradeAction
+from replicated_exchange.oms.commands import (
     CHANNEL_BITS,
     AddReferenceData,
     AddUser,
@@ -121,14 +121,14 @@ from oms.commands import (
     SetProtection,
     SetTradingState,
 )
-from oms.events import RejectReason, TradingState
-from oms.linked_orders import OrderClass
-from oms.price import parse_price
-from oms.sources import AUTO_ROUTED_MARK
-from oms.state import cancels
-from oms.state.price_protection_rules import ProtectionRules
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Instruction, Terms
+from replicated_exchange.oms.events import RejectReason, TradingState
+from replicated_exchange.oms.linked_orders import OrderClass
+from replicated_exchange.oms.price import parse_price
+from replicated_exchange.oms.sources import AUTO_ROUTED_MARK
+from replicated_exchange.oms.state import cancels
+from replicated_exchange.oms.state.price_protection_rules import ProtectionRules
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Instruction, Terms
 
 LATE = "yesterday's "
 AWAY = "away: "

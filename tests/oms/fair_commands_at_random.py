@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from random import Random
 
-from oms.commands import CommandKind
+from replicated_exchange.oms.commands import CommandKind
 
 BUSTS = (CommandKind.BUST_TRADE, CommandKind.BUST_TRADES)
 """A script has made them of the trades that it would have without delays."""

@@ -6,8 +6,8 @@ from __future__ import annotations
 from support.account_script import amount_of, operator_command
 from support.driver import SECOND_NS, Check, Driver, of_kind
 
-from oms.commands import CommandKind
-from oms.events import EventKind
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
 
 BUY, SELL = 1, 2
 LIMIT = 2

@@ -5,9 +5,9 @@ from __future__ import annotations
 from support.account_script import amount_of
 from support.driver import SECOND_NS, Check, Driver, of_kind
 
-from oms.accounts.limits import AccountType, Limits, Scope, Setter
-from oms.commands import CommandKind as Kind
-from oms.events import CancelReason, EventKind, RejectReason
+from replicated_exchange.oms.accounts.limits import AccountType, Limits, Scope, Setter
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import CancelReason, EventKind, RejectReason
 
 BUY, SELL, SHORT = 1, 2, 5
 MARKET, LIMIT, STOP, STOP_LIMIT, PEGGED = 1, 2, 3, 4, 80

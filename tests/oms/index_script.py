@@ -15,9 +15,9 @@ import re
 
 from support.account_script import amount_of
 
-from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
-from oms.commands import CommandKind
-from oms.events.indices import Weighting
+from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events.indices import Weighting
 
 INDEX_COMMANDS = {
     "new_instruments": re.compile(r"new instruments: (?P<rows>.*)"),

@@ -21,9 +21,9 @@ from naive_exchange import NaiveExchange
 from random_accounts import account_commands
 from random_commands import RandomCommands, timed_commands
 
-from oms.handlers import market as market_commands
-from oms.state import cancels, price_protection, sessions, trades, work
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.handlers import market as market_commands
+from replicated_exchange.oms.state import cancels, price_protection, sessions, trades, work
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 CLOSED_KEPT = 20
 INTERVAL = 20

@@ -6,10 +6,10 @@ from firm_lab import BUY, SELL, Firms
 from support.account_script import amount_of
 from support.driver import SECOND_NS, of_kind
 
-from oms.accounts.limits import Status
-from oms.accounts.margin import US_RULES
-from oms.commands import CommandKind, SetMarginRules
-from oms.events import RejectReason
+from replicated_exchange.oms.accounts.limits import Status
+from replicated_exchange.oms.accounts.margin import US_RULES
+from replicated_exchange.oms.commands import CommandKind, SetMarginRules
+from replicated_exchange.oms.events import RejectReason
 
 SHORT, IOC = 5, 3
 

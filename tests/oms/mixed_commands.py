@@ -11,9 +11,9 @@ from collections.abc import Iterator
 
 from plain_commands import MIDDLES, STEP_NS, TICKS, PlainCommands
 
-from oms.commands import CommandKind as Kind
-from oms.state.price_protection_rules import ProtectionRules
-from oms.terms import KEPT, Terms
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.state.price_protection_rules import ProtectionRules
+from replicated_exchange.oms.terms import KEPT, Terms
 
 TERMS_FIELDS = len(Terms._fields)
 

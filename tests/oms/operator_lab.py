@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
-from cluster.codec import GRANT, OPERATE, ClientFrame, encode_batch, pack_commands, unpack_commands
-from cluster.replica import Replica
-from exchange.service.replicated import ExchangeService
-from gateway.operations.described import described
-from oms.commands import CommandKind
-from oms.events import EventKind
-from oms.operators.outcomes import result_of
-from oms.queries.approvals import one_proposal, proposal_facts
-from oms.version import RULES_VERSION
+from replicated_exchange.cluster.codec import (
+    GRANT,
+    OPERATE,
+    ClientFrame,
+    encode_batch,
+    pack_commands,
+    unpack_commands,
+)
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.gateway.operations.described import described
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.operators.outcomes import result_of
+from replicated_exchange.oms.queries.approvals import one_proposal, proposal_facts
+from replicated_exchange.oms.version import RULES_VERSION
 
 INSTRUMENTS = (
     ("AAPL", 1, 100, 1, 100_0000, 1_000, 10_000),

@@ -11,11 +11,11 @@ from random import Random
 
 from random_fees import random_fees
 
-from oms.accounts.limits import Limits
-from oms.commands import CHANNEL_BITS, SAME_TIME_IN_FORCE
-from oms.commands import CommandKind as Kind
-from oms.state.price_protection_rules import ProtectionRules
-from oms.terms import Terms
+from replicated_exchange.oms.accounts.limits import Limits
+from replicated_exchange.oms.commands import CHANNEL_BITS, SAME_TIME_IN_FORCE
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.state.price_protection_rules import ProtectionRules
+from replicated_exchange.oms.terms import Terms
 
 STEP_NS = 3_000_000
 MIDDLES = {"AAPL": 100_0000, "PENNY": 300, "DEAR": 199_990_0000}

@@ -6,9 +6,9 @@ import ast
 from pathlib import Path
 from random import Random
 
-from gateway.records.trade_history import TradeHistory
-from oms.commands import CHANNEL_BITS, CommandKind
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.gateway.records.trade_history import TradeHistory
+from replicated_exchange.oms.commands import CHANNEL_BITS, CommandKind
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 INSTRUMENTS = (
     ("AAPL", 1, 100, 1, 100_0000, 1_000, 10_000),

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from random import Random
 
-from oms.accounts.fee_rates import LIQUIDITIES
-from oms.commands import CommandKind
+from replicated_exchange.oms.accounts.fee_rates import LIQUIDITIES
+from replicated_exchange.oms.commands import CommandKind
 
 TIERS = ("standard", "gold")
 

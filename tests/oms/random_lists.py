@@ -9,9 +9,9 @@ from random_commands import RandomCommands, timed_commands
 from small_runs import account_steps, small_bounds, small_oracle  # noqa: F401  fixtures
 from support.twins import python_only
 
-from oms.events import CancelReason, EventKind
-from oms.events.table import decode
-from oms.linked_orders import Link, LinkRole
+from replicated_exchange.oms.events import CancelReason, EventKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.linked_orders import Link, LinkRole
 
 TICKS = {"AAPL": 100, "INTC": 500}
 FILLS = (EventKind.ORDER_EXECUTED, EventKind.ORDER_EXECUTED_AWAY)

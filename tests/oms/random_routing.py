@@ -6,13 +6,13 @@ from random import Random
 
 from support.twins import Twins
 
-import native
-from oms.commands import CommandKind as Kind
-from oms.events import TradingState
-from oms.events.routing import OF_THE_ROUTER
-from oms.sources import AUTO_ROUTED_MARK
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Terms
+from replicated_exchange import native
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.sources import AUTO_ROUTED_MARK
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Terms
 
 Machine = Twins if native.IS_COMPILED else ExchangeStateMachine
 VENUES = (("B", 0, 0), ("C", 10_000, 0), ("D", -10_000, 0))

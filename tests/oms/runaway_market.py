@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from random import Random
 
-from oms.accounts.limits import Limits
-from oms.commands import CommandKind as Kind
-from oms.events import TradingState
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Instruction, Terms
+from replicated_exchange.oms.accounts.limits import Limits
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Instruction, Terms
 
 STEP_NS = 10**9 // 20
 UNIT = 1_0000

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from random_commands import HOSTILE_BYTES, HOSTILE_INTEGERS, HOSTILE_STRINGS, LOAD, OPEN_MARKET
 
-from oms.state.price_protection_rules import NO_PROTECTION
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 EXITS = (
     ("L2", "", "AAPL", 2, 2, 0, 10, 110_0000, (), b""),

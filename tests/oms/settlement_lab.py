@@ -8,12 +8,12 @@ from decimal import Decimal
 
 from support.driver import Driver, of_kind
 
-from matching.types import BUY, SELL, TimeInForce
-from oms.accounts.limits import AccountType
-from oms.commands import AllocateShares, SetClearingRules
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, RejectReason
-from oms.events.clearing import OF_THE_LEDGER
+from replicated_exchange.matching.types import BUY, SELL, TimeInForce
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import AllocateShares, SetClearingRules
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, RejectReason
+from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
 
 CASH, MARGIN, HOUSE = map(int, AccountType)
 MON, TUE, WED, THU, FRI = range(2027_01_04, 2027_01_09)

@@ -6,10 +6,10 @@ import pytest
 from naive_exchange import NaiveExchange
 from random_accounts import AccountCommands
 
-from oms.handlers import market as market_commands
-from oms.handlers import queries as query_commands
-from oms.state import cancels, price_protection, sessions, trades
-from oms.trading import terms_checks
+from replicated_exchange.oms.handlers import market as market_commands
+from replicated_exchange.oms.handlers import queries as query_commands
+from replicated_exchange.oms.state import cancels, price_protection, sessions, trades
+from replicated_exchange.oms.trading import terms_checks
 
 CLOSED_KEPT = 20
 PAGE, ROWS, LEVELS = 3, 2, 4

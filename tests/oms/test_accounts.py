@@ -7,14 +7,14 @@ from __future__ import annotations
 from account_lab import AAPL, BUY, CASH, SELL, SHORT, Accounts, reasons
 from support.driver import SECOND_NS
 
-from cluster.codec import pack
-from oms.accounts.limit_sums import GROSS_VALUE, Meter
-from oms.accounts.limits import AccountType, BreachAction, Scope, Status
-from oms.commands import CommandKind
-from oms.events import AccountReported, EventKind, RejectReason, TradingState
-from oms.events.table import decode
-from oms.state import cancels, sessions
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.oms.accounts.limit_sums import GROSS_VALUE, Meter
+from replicated_exchange.oms.accounts.limits import AccountType, BreachAction, Scope, Status
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import AccountReported, EventKind, RejectReason, TradingState
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state import cancels, sessions
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 
 def test_other_terms_of_an_instrument_give_no_margin_to_accounts_that_need_none():

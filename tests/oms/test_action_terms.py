@@ -9,10 +9,13 @@ from action_lab import DIVIDEND, EXPIRY, MERGER, RIGHTS, SPIN_OFF, SPLIT, Action
 from firm_lab import BUY, SELL, refusal
 from support.driver import of_kind
 
-from oms.commands import WHOLE_POSITION, ClosePosition, CommandKind
-from oms.events import BookingReason, EventKind, RejectReason
-from oms.state_machine import ExchangeStateMachine
-from oms.trading.corporate_action_checks import MOST_RECENT_ACTIONS, action_effect
+from replicated_exchange.oms.commands import WHOLE_POSITION, ClosePosition, CommandKind
+from replicated_exchange.oms.events import BookingReason, EventKind, RejectReason
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.trading.corporate_action_checks import (
+    MOST_RECENT_ACTIONS,
+    action_effect,
+)
 
 
 @pytest.fixture

@@ -6,16 +6,16 @@ from __future__ import annotations
 import pytest
 from operator_lab import DAY_NS, MILLION, Operators
 
-from cluster.codec import GRANT
-from gateway.records.trade_history import TradeHistory
-from oms.accounts.limits import Limits, Scope, Setter, Status
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, RejectReason, TradingState
-from oms.events.users import UserRole
-from oms.operators.limits import limits_change
-from oms.operators.market import state_change
-from oms.queries.approvals import proposal_facts
-from oms.state.price_protection_rules import NO_PROTECTION
+from replicated_exchange.cluster.codec import GRANT
+from replicated_exchange.gateway.records.trade_history import TradeHistory
+from replicated_exchange.oms.accounts.limits import Limits, Scope, Setter, Status
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, RejectReason, TradingState
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.operators.limits import limits_change
+from replicated_exchange.oms.operators.market import state_change
+from replicated_exchange.oms.queries.approvals import proposal_facts
+from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION
 
 OPEN = state_change("", TradingState.TRADING)
 SPLIT = (Kind.SPLIT_SHARES, "AAPL", 1, 25)

@@ -7,16 +7,16 @@ from auction_lab import BUY, CLOCK_TICK, END_DAY, GTC, GTD, PRICE, SELL, Auction
 from support.driver import CONTINUE, SECOND_NS, of_kind
 from support.seeds import seeds
 
-from cluster.interface import AppliedBatch
-from marketdata.feed import ItchFeed
-from marketdata.tools.validator import StreamValidator
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, SystemEventCode
-from oms.events import TradingState as State
-from oms.state import cancels, work
-from oms.state.price_protection_rules import ProtectionRules
-from oms.terms import Instruction
-from oms.trading import auction_orders, auctions, market_change_stages
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.tools.validator import StreamValidator
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, SystemEventCode
+from replicated_exchange.oms.events import TradingState as State
+from replicated_exchange.oms.state import cancels, work
+from replicated_exchange.oms.state.price_protection_rules import ProtectionRules
+from replicated_exchange.oms.terms import Instruction
+from replicated_exchange.oms.trading import auction_orders, auctions, market_change_stages
 
 OF_PIECES = (
     EventKind.TASK_PROGRESSED,

@@ -3,15 +3,15 @@
 import pytest
 from operator_lab import MILLION, Operators
 
-from cluster.replica import Action
-from gateway.operations.audiences import audiences_of, may_read, proposals_for
-from oms.audience import Audience, row_for
-from oms.commands import CommandKind as Kind
-from oms.events.kyc import KycState
-from oms.events.users import UserRole
-from oms.operators.table import audience_of
-from oms.queries.accounts import CONFIDENTIAL_FIELDS, account_facts
-from oms.queries.approvals import proposal_facts
+from replicated_exchange.cluster.replica import Action
+from replicated_exchange.gateway.operations.audiences import audiences_of, may_read, proposals_for
+from replicated_exchange.oms.audience import Audience, row_for
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.kyc import KycState
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.operators.table import audience_of
+from replicated_exchange.oms.queries.accounts import CONFIDENTIAL_FIELDS, account_facts
+from replicated_exchange.oms.queries.approvals import proposal_facts
 
 REVIEW = Kind.SET_KYC_STATES, (("LONG", int(KycState.AML_REVIEW)),)
 BLOCK = Kind.BLOCK_PAYOUTS, "LONG", True, "case 114"

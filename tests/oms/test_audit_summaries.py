@@ -7,15 +7,15 @@ import pytest
 from operator_lab import Operators
 from test_command_texts import TEXTS
 
-from cluster.replica import Action
-from exchange.command_index import with_new_name
-from exchange.command_list import COMMANDS
-from gateway.operations.described import described
-from oms.commands import CommandKind as Kind
-from oms.commands import ExecutedSide
-from oms.operators.records import begin_record
-from oms.state.price_protection_rules import NO_PROTECTION
-from oms.submissions import OPERATOR_COMMANDS
+from replicated_exchange.cluster.replica import Action
+from replicated_exchange.exchange.command_index import with_new_name
+from replicated_exchange.exchange.command_list import COMMANDS
+from replicated_exchange.gateway.operations.described import described
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import ExecutedSide
+from replicated_exchange.oms.operators.records import begin_record
+from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION
+from replicated_exchange.oms.submissions import OPERATOR_COMMANDS
 
 TWO, ACCOUNTS = ("AAPL", "INTC"), ("LONG", "SHORT")
 KEYS = ("hash",), ("K1",), (bytes(32),)

@@ -7,15 +7,15 @@ import pytest
 from cancel_lab import GTC, GTD, SYMBOLS, MassCancels
 from support.driver import CONTINUE, of_kind
 
-from matching.types import BUY, SELL
-from oms.accounts.limits import Scope, Status
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, RejectReason
-from oms.events.table import decode
-from oms.state import cancels, open_orders
-from oms.state.sessions import Session
-from oms.state.work import JobKind
-from oms.trading.work import STEPS
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, RejectReason
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state import cancels, open_orders
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading.work import STEPS
 
 
 def joined(entries) -> list:

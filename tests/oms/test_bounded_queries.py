@@ -4,21 +4,21 @@ import pytest
 from cancel_lab import MassCancels
 from support.driver import CONTINUE, of_kind
 
-from gateway.fix.application.accounts import positions
-from gateway.http.user_directory import has_last_users
-from matching.types import BUY, SELL
-from oms.accounts.limits import Scope, Status
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind
-from oms.events.table import decode
-from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
-from oms.handlers import accounts as account_commands
-from oms.handlers import queries as query_commands
-from oms.handlers import users as user_commands
-from oms.queries.accounts import status_rows
-from oms.queries.market_status import market_status
-from oms.state import work
-from oms.state.replicated_configuration import replicated_configuration
+from replicated_exchange.gateway.fix.application.accounts import positions
+from replicated_exchange.gateway.http.user_directory import has_last_users
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
+from replicated_exchange.oms.handlers import accounts as account_commands
+from replicated_exchange.oms.handlers import queries as query_commands
+from replicated_exchange.oms.handlers import users as user_commands
+from replicated_exchange.oms.queries.accounts import status_rows
+from replicated_exchange.oms.queries.market_status import market_status
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.replicated_configuration import replicated_configuration
 
 
 @pytest.mark.parametrize(("symbol", "side"), [("", 0), ("MSFT", 0), ("", SELL), ("AAPL", BUY)])

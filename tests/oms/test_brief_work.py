@@ -3,12 +3,12 @@
 import pytest
 from support.driver import SECOND_NS, Check, Driver, of_kind
 
-from exchange.service.dates import date_in, next_date
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind
-from oms.state.price_protection_rules import NO_PROTECTION
-from oms.trading.market_change_stages import SMALL_MARKET
-from oms.trading.work import room_left
+from replicated_exchange.exchange.service.dates import date_in, next_date
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION
+from replicated_exchange.oms.trading.market_change_stages import SMALL_MARKET
+from replicated_exchange.oms.trading.work import room_left
 
 pytestmark = pytest.mark.slow
 

@@ -6,13 +6,13 @@ import pytest
 from support.driver import CONTINUE, of_kind
 from waiting_lab import BUY, MANY, PRICE, SELL, TICK, BusyBooks, bought
 
-from matching.types import TimeInForce
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.accounts.limits import Scope, Status
-from oms.commands import CommandKind as Kind
-from oms.commands import Withdrawn
-from oms.events import EventKind, TradingState
-from oms.state import waiting_commands
+from replicated_exchange.matching.types import TimeInForce
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import Withdrawn
+from replicated_exchange.oms.events import EventKind, TradingState
+from replicated_exchange.oms.state import waiting_commands
 
 OFFERS = 2 * MANY
 CANCEL_ALL = Kind.CANCEL_ORDERS, "A", 0, "ALL", "", 0

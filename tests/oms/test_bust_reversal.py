@@ -11,10 +11,10 @@ from firm_lab import BUY, SELL
 from support.driver import of_kind
 from support.seeds import seeds
 
-from oms.accounts import cost
-from oms.commands import CommandKind
-from oms.events import BookingReason, BustRefusal, TradingState
-from oms.version import RULES, Rules
+from replicated_exchange.oms.accounts import cost
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import BookingReason, BustRefusal, TradingState
+from replicated_exchange.oms.version import RULES, Rules
 
 
 @pytest.fixture

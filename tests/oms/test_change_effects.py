@@ -6,11 +6,11 @@ import pytest
 from margin_lab import Broker
 from operator_lab import MILLION, Operators
 
-from oms.accounts.limits import AccountType
-from oms.commands import CommandKind as Kind
-from oms.commands import SetAccountMargin, SetMarginRules
-from oms.events import TradingState
-from oms.operators.market import state_change
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import SetAccountMargin, SetMarginRules
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.operators.market import state_change
 
 MARGIN, HOUSE = int(AccountType.MARGIN), int(AccountType.HOUSE)
 

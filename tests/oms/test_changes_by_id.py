@@ -10,9 +10,9 @@ from mixed_commands import MixedCommands
 from support.seeds import seeds
 from support.twins import Twins, in_a_log, python_only
 
-import native
-from matching.types import WAITING
-from oms.commands import (
+from replicated_exchange import native
+from replicated_exchange.matching.types import WAITING
+from replicated_exchange.oms.commands import (
     WHOLE_POSITION,
     AddUser,
     AdjustPositions,
@@ -27,11 +27,11 @@ from oms.commands import (
     SetTradingState,
     StartLedger,
 )
-from oms.events import EventKind, TradingState
-from oms.events.table import decode
-from oms.state.order_state import limit_of
-from oms.state_machine import ExchangeStateMachine
-from oms.version import RULES
+from replicated_exchange.oms.events import EventKind, TradingState
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state.order_state import limit_of
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES
 
 
 def new_machine():

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from holds_lab import BUY, GTC, SELL, SHORT, STOP, Holds, money
 
-from oms.accounts.limits import AccountType, Scope
-from oms.commands import WHOLE_POSITION
-from oms.commands import CommandKind as Kind
-from oms.events import TradingState
+from replicated_exchange.oms.accounts.limits import AccountType, Scope
+from replicated_exchange.oms.commands import WHOLE_POSITION
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import TradingState
 
 LIMITS = {
     "GROSS_VALUE_LIMIT": {"max_gross_value": money(10_000)},

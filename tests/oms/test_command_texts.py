@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from oms.accounts.limits import BreachAction, Limits, Scope, Status
-from oms.commands import CommandKind
-from oms.operators.table import DECLARED, command_text
-from oms.submissions import OPERATOR_COMMANDS
+from replicated_exchange.oms.accounts.limits import BreachAction, Limits, Scope, Status
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.operators.table import DECLARED, command_text
+from replicated_exchange.oms.submissions import OPERATOR_COMMANDS
 
 LIMITS = Limits(max_long=150, max_gross_value=5_000_0000, breach_action=int(BreachAction.BLOCK))
 TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {

@@ -7,16 +7,21 @@ import pytest
 from firm_lab import BUY, SELL, Firms, refusal
 from support.driver import SECOND_NS, of_kind
 
-from oms.accounts.limits import Scope, Status
-from oms.accounts.statement import Statement
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind
-from oms.events.table import decode
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.operators.competition import due_end
-from oms.queries.competition import competition_facts, ranked, round_facts, round_for_teams
-from oms.state import competition, work
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.accounts.statement import Statement
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.operators.competition import due_end
+from replicated_exchange.oms.queries.competition import (
+    competition_facts,
+    ranked,
+    round_facts,
+    round_for_teams,
+)
+from replicated_exchange.oms.state import competition, work
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 UNIT, CASH, MARGIN = 10_000, 1, 2
 START = 50_000 * UNIT, (("AAPL", 100),)

@@ -15,22 +15,27 @@ from support.seeds import seeds
 from support.twins import Twins, in_a_log
 from twin_runs import play
 
-import native
-from cluster.codec import pack
-from matching.order_book import OrderBook
-from matching.order_pool import OrderPool
-from matching.types import BUY, SELL
-from native.events import PackedEvents
-from oms.state import sessions, trades
-from oms.state.compact import CompactNames
-from oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
-from oms.state.exchange_state import PARTITION_NUMBERS
-from oms.state.names import Names
-from oms.state.order_set import OrderSet
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Instruction, Terms
-from oms.trading.restore_renumbering import count_from
-from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION, SHARED_RULES_VERSION
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.matching.order_book import OrderBook
+from replicated_exchange.matching.order_pool import OrderPool
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.native.events import PackedEvents
+from replicated_exchange.oms.state import sessions, trades
+from replicated_exchange.oms.state.compact import CompactNames
+from replicated_exchange.oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
+from replicated_exchange.oms.state.exchange_state import PARTITION_NUMBERS
+from replicated_exchange.oms.state.names import Names
+from replicated_exchange.oms.state.order_set import OrderSet
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.oms.trading.restore_renumbering import count_from
+from replicated_exchange.oms.version import (
+    OLDEST_RULES_VERSION,
+    RULES,
+    RULES_VERSION,
+    SHARED_RULES_VERSION,
+)
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 

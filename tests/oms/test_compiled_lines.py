@@ -9,13 +9,13 @@ from plain_commands import STEP_NS, TICKS
 from support.seeds import seeds
 from support.twins import Twins, in_a_log
 
-import native
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind
-from oms.state import waiting_commands, work
-from oms.terms import Terms
-from oms.trading import market_change_stages
-from oms.version import RULES
+from replicated_exchange import native
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.state import waiting_commands, work
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.oms.trading import market_change_stages
+from replicated_exchange.oms.version import RULES
 
 pytestmark = [pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT), pytest.mark.slow]
 CONTINUE = (int(Kind.CONTINUE_WORK),)

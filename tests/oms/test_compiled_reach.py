@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 from support.driver import Check, Driver
 
-import native
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind
-from oms.state.price_protection_rules import SECOND_NS, ProtectionRules
-from oms.terms import Instruction, Terms
+from replicated_exchange import native
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.state.price_protection_rules import SECOND_NS, ProtectionRules
+from replicated_exchange.oms.terms import Instruction, Terms
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 

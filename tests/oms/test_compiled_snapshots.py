@@ -15,17 +15,17 @@ from support.seeds import seeds
 from support.twins import Twins, in_a_log, python_only
 from twin_runs import script_of
 
-import native
-from cluster.codec import pack, unpack
-from exchange.service.replicated import ExchangeService
-from native.events import PackedEvents
-from oms.commands import CommandKind
-from oms.state.name_parts import pack_names, unpack_names
-from oms.state.snapshots import snapshot
-from oms.state.snapshots.order_parts import OrderLoader, Row
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Instruction, Terms
-from oms.version import CURRENT_RULES, RULES_VERSION
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.native.events import PackedEvents
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.state.name_parts import pack_names, unpack_names
+from replicated_exchange.oms.state.snapshots import snapshot
+from replicated_exchange.oms.state.snapshots.order_parts import OrderLoader, Row
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.oms.version import CURRENT_RULES, RULES_VERSION
 
 with_core = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 

@@ -5,8 +5,14 @@ from __future__ import annotations
 import pytest
 from support.driver import Check, Driver
 
-from oms.commands import AdjustPositions, ChangeInstruments, CommandKind, ConvertShares, SplitShares
-from oms.events import (
+from replicated_exchange.oms.commands import (
+    AdjustPositions,
+    ChangeInstruments,
+    CommandKind,
+    ConvertShares,
+    SplitShares,
+)
+from replicated_exchange.oms.events import (
     AccountReported,
     CancelReason,
     EventKind,
@@ -14,10 +20,10 @@ from oms.events import (
     SharesConverted,
     TradingState,
 )
-from oms.handlers.corporate_actions import terms_in
-from oms.queries.public_facts import adjustments_of
-from oms.state.corporate_action_adjustments import AdjustmentKind
-from oms.version import RULES
+from replicated_exchange.oms.handlers.corporate_actions import terms_in
+from replicated_exchange.oms.queries.public_facts import adjustments_of
+from replicated_exchange.oms.state.corporate_action_adjustments import AdjustmentKind
+from replicated_exchange.oms.version import RULES
 
 INSTRUMENTS = (
     ("AAPL", 1, 100, 1, 100_0000, 1_000, 10_000),

@@ -7,11 +7,11 @@ from action_lab import DIVIDEND, EXPIRY, MERGER, SPLIT, Actions, money
 from margin_lab import Broker
 from support.driver import of_kind
 
-from gateway.records.trade_history import TradeHistory
-from oms.commands import CommandKind
-from oms.events import TradingState
-from oms.state import work
-from oms.trading.credit import withdrawable
+from replicated_exchange.gateway.records.trade_history import TradeHistory
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.trading.credit import withdrawable
 
 
 class Desk(Actions):

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from holds_lab import BUY, SELL, SHORT, Holds, money
 
-from oms.accounts.limits import AccountType
-from oms.commands import CommandKind as Kind
-from oms.commands import SetMarginRules
-from oms.events import EventKind
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import SetMarginRules
+from replicated_exchange.oms.events import EventKind
 
 DAY_NS = 86_400 * 10**9
 

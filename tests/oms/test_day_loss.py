@@ -6,12 +6,12 @@ import pytest
 from firm_lab import BUY, Firms, refusal
 from support.driver import of_kind
 
-import native
-from oms.accounts.limits import Limits, Scope, Setter, Status
-from oms.commands import CommandKind
-from oms.events import Liquidity
-from oms.queries.accounts import near_limits, risk_facts
-from oms.state import work
+from replicated_exchange import native
+from replicated_exchange.oms.accounts.limits import Limits, Scope, Setter, Status
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import Liquidity
+from replicated_exchange.oms.queries.accounts import near_limits, risk_facts
+from replicated_exchange.oms.state import work
 
 
 def warnings(events):

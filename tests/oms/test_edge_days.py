@@ -11,15 +11,15 @@ from random_commands import LOAD, OPEN_MARKET
 from support.seeds import seeds
 from support.twins import python_only
 
-from cluster.snapshots.store import decode_snapshot, restore_exactly
-from exchange.service.replicated import ExchangeService
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind
-from oms.events.routing import OF_THE_ROUTER
-from oms.events.table import decode
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Instruction, Terms
-from oms.version import RULES
+from replicated_exchange.cluster.snapshots.store import decode_snapshot, restore_exactly
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.oms.version import RULES
 
 BY_PERCENT = int(Instruction.TRAIL_PERCENT)
 

@@ -7,11 +7,11 @@ from action_lab import EXPIRY, MERGER, Actions, money
 from firm_lab import refusal
 from support.driver import of_kind
 
-from oms.accounts.limits import AccountType, Scope, Status
-from oms.commands import CommandKind
-from oms.events import TradingState
-from oms.events.codes import DELISTING_REASON
-from oms.trading.credit import withdrawable
+from replicated_exchange.oms.accounts.limits import AccountType, Scope, Status
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.events.codes import DELISTING_REASON
+from replicated_exchange.oms.trading.credit import withdrawable
 
 
 @pytest.fixture

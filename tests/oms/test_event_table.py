@@ -9,10 +9,17 @@ from jsonschema import Draft202012Validator
 from random_accounts import account_commands
 from random_commands import RandomCommands, timed_commands
 
-from oms.events import EventKind, OrderAccepted
-from oms.events.schema import as_json, json_schema
-from oms.events.table import EVENT_TYPES, RECORDED, Category, decode, kinds_of, recorded_types
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.events import EventKind, OrderAccepted
+from replicated_exchange.oms.events.schema import as_json, json_schema
+from replicated_exchange.oms.events.table import (
+    EVENT_TYPES,
+    RECORDED,
+    Category,
+    decode,
+    kinds_of,
+    recorded_types,
+)
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 ACCEPTED = (1, "S", "name", 7, "ACC1", "AAPL", 1, 2, 0, 100, 99_0000, 0, 100, 0, 0, 7)
 USERS = (int(EventKind.USERS_REPORTED), "web=users", "", 0, (("ann", "ACC1", 2, 1, "hash", ()),))

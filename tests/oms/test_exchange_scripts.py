@@ -9,8 +9,8 @@ from exchange_script import ScriptPlayer
 from support.stories import read_stories
 from support.twins import Twins
 
-import native
-from oms.events import EventKind, RejectReason
+from replicated_exchange import native
+from replicated_exchange.oms.events import EventKind, RejectReason
 
 STORIES = read_stories("oms")
 

@@ -9,13 +9,13 @@ import pytest
 from holds_lab import BUY, FOK, GTC, LIMIT, SELL, SHORT, STOP, Holds, money
 from support.driver import SECOND_NS, Check, of_kind
 
-from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
-from oms.accounts.limits import AccountType
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, TradingState
-from oms.linked_orders import OrderClass
-from oms.terms import Terms
-from oms.version import CURRENT_RULES, RULES
+from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, TradingState
+from replicated_exchange.oms.linked_orders import OrderClass
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.oms.version import CURRENT_RULES, RULES
 
 MS = 1_000_000
 

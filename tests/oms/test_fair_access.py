@@ -17,13 +17,13 @@ from support.seeds import seeds
 from support.twins import Twins, in_a_log
 from twin_runs import script_of
 
-import native
-from cluster.codec import pack
-from oms.commands import CommandKind as Kind
-from oms.events import CancelReason, EventKind
-from oms.handlers import fair_access as fair_commands
-from oms.state import fair_access, sessions, waiting_commands, work
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import CancelReason, EventKind
+from replicated_exchange.oms.handlers import fair_access as fair_commands
+from replicated_exchange.oms.state import fair_access, sessions, waiting_commands, work
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 MS = 1_000_000
 PRICE = 100_0000

@@ -11,17 +11,30 @@ from random_fees import random_fees
 from support.driver import Check, Driver, of_kind
 from support.seeds import seeds
 
-import native
-from gateway.records.trade_history import TradeHistory
-from oms.accounts.fee_rates import LIQUIDITIES, SIDES_OF_A_TRADE, Rate, Schedule, parse_rate
-from oms.accounts.limits import AccountType, BreachAction, Limits, Scope, Setter, Status
-from oms.commands import CommandKind as Kind
-from oms.events import CancelReason, EventKind, RejectReason, TradingState
-from oms.events.table import decode
-from oms.price import format_price, parse_price
-from oms.queries.fees import fee_accounts_page, fee_facts
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Instruction, Terms
+from replicated_exchange import native
+from replicated_exchange.gateway.records.trade_history import TradeHistory
+from replicated_exchange.oms.accounts.fee_rates import (
+    LIQUIDITIES,
+    SIDES_OF_A_TRADE,
+    Rate,
+    Schedule,
+    parse_rate,
+)
+from replicated_exchange.oms.accounts.limits import (
+    AccountType,
+    BreachAction,
+    Limits,
+    Scope,
+    Setter,
+    Status,
+)
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import CancelReason, EventKind, RejectReason, TradingState
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.price import format_price, parse_price
+from replicated_exchange.oms.queries.fees import fee_accounts_page, fee_facts
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Instruction, Terms
 
 BUY, SELL = 1, 2
 LIMIT, PEGGED = 2, 80

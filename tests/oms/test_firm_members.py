@@ -8,12 +8,12 @@ import pytest
 from firm_lab import BUY, FIRMS, SELL, SESSIONS, Firms, refusal
 from support.driver import of_kind
 
-from oms.accounts.limits import Scope, Status
-from oms.commands import CommandKind
-from oms.events import EventKind
-from oms.queries.accounts import risk_facts
-from oms.state import cancels
-from oms.state.replicated_configuration import replicated_configuration
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.queries.accounts import risk_facts
+from replicated_exchange.oms.state import cancels
+from replicated_exchange.oms.state.replicated_configuration import replicated_configuration
 
 GTC, CANCEL_NEWEST = 1, 1
 GROUP = {"self_trade_group": 7, "self_trade_action": CANCEL_NEWEST}

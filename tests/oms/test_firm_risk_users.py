@@ -6,19 +6,19 @@ import pytest
 from firm_lab import BUY, SELL, Firms, refusal
 from support.driver import of_kind
 
-from exchange.service.replicated import ExchangeService
-from oms.accounts.limits import BreachAction, Limits, Scope, Setter, Status
-from oms.commands import CommandKind
-from oms.events.firms import FirmRefusal
-from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
-from oms.operators.limits import limits_change
-from oms.operators.outcomes import result_of
-from oms.operators.table import command_text
-from oms.queries import firms as facts_module
-from oms.queries.approvals import one_proposal
-from oms.queries.firms import firm_facts
-from oms.state import firm_actions
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms.accounts.limits import BreachAction, Limits, Scope, Setter, Status
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events.firms import FirmRefusal
+from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
+from replicated_exchange.oms.operators.limits import limits_change
+from replicated_exchange.oms.operators.outcomes import result_of
+from replicated_exchange.oms.operators.table import command_text
+from replicated_exchange.oms.queries import firms as facts_module
+from replicated_exchange.oms.queries.approvals import one_proposal
+from replicated_exchange.oms.queries.firms import firm_facts
+from replicated_exchange.oms.state import firm_actions
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 FIRM, ACCOUNT, SESSION = Scope.FIRM, Scope.ACCOUNT, Scope.SESSION
 NO_KEY = ("", "", b"")
@@ -401,7 +401,7 @@ def test_the_approver_of_a_move_sees_its_statuses_and_revocations():
 
 
 def test_a_first_limit_on_the_concentration_is_refused_with_many_orders(monkeypatch):
-    monkeypatch.setattr("oms.handlers.accounts.ORDERS_VISITED", 1)
+    monkeypatch.setattr("replicated_exchange.oms.handlers.accounts.ORDERS_VISITED", 1)
     desk = Desk()
     desk.order("A1", BUY, 10, "90.00")
     desk.order("B1", BUY, 10, "90.00")

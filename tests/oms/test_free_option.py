@@ -8,17 +8,17 @@ import pytest
 from holds_lab import BUY, FOK, IOC, PEGGED, SELL, SHORT, STOP, STOP_LIMIT, Holds, money
 from support.driver import SECOND_NS, of_kind
 
-from matching.types import PegType, SelfTradeAction, TimeInForce
-from oms.accounts.limits import AccountType, BreachAction, Limits, Scope, Status
-from oms.accounts.margin import US_RULES
-from oms.accounts.quote_guard import QuoteRules
-from oms.commands import CommandKind as Kind
-from oms.commands import SetMarginRules
-from oms.events import CancelReason, EventKind
-from oms.events.users import TO_WEB_GATEWAYS, UserRole
-from oms.state import fair_access
-from oms.terms import Instruction
-from oms.trading import terms_checks
+from replicated_exchange.matching.types import PegType, SelfTradeAction, TimeInForce
+from replicated_exchange.oms.accounts.limits import AccountType, BreachAction, Limits, Scope, Status
+from replicated_exchange.oms.accounts.margin import US_RULES
+from replicated_exchange.oms.accounts.quote_guard import QuoteRules
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import SetMarginRules
+from replicated_exchange.oms.events import CancelReason, EventKind
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS, UserRole
+from replicated_exchange.oms.state import fair_access
+from replicated_exchange.oms.terms import Instruction
+from replicated_exchange.oms.trading import terms_checks
 
 MS = 1_000_000
 HIDDEN = {"instructions": int(Instruction.HIDDEN)}

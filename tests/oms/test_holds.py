@@ -27,14 +27,14 @@ from runaway_market import ORDER_VALUE, RunawayMarket
 from support.seeds import seeds
 from support.twins import Twins
 
-import native
-from oms.accounts.limits import AccountType, Scope
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, TradingState
-from oms.events.table import decode
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Instruction, Terms
-from oms.trading import auctions
+from replicated_exchange import native
+from replicated_exchange.oms.accounts.limits import AccountType, Scope
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, TradingState
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.oms.trading import auctions
 
 CASH, MARGIN = AccountType.CASH, AccountType.MARGIN
 HIDDEN, ALL_OR_NONE = int(Instruction.HIDDEN), int(Instruction.ALL_OR_NONE)

@@ -4,13 +4,13 @@ import pytest
 from operator_lab import Operators
 from sample_commands import SAMPLES, open_exchange, spoiled
 
-from oms.commands import CommandKind
-from oms.events import EventKind
-from oms.identifiers import isin_problem, lei_problem, value_problem
-from oms.operators.identifiers import DATES_MAX
-from oms.queries import instrument_names
-from oms.queries.table import QUERIES
-from oms.state.identifiers import Identifiers
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.identifiers import isin_problem, lei_problem, value_problem
+from replicated_exchange.oms.operators.identifiers import DATES_MAX
+from replicated_exchange.oms.queries import instrument_names
+from replicated_exchange.oms.queries.table import QUERIES
+from replicated_exchange.oms.state.identifiers import Identifiers
 
 SET = CommandKind.SET_IDENTIFIERS
 ISIN = "instrument", "AAPL", "isin"

@@ -9,29 +9,39 @@ import pytest
 from support.driver import SECOND_NS, Check, Driver, of_kind
 from support.seeds import seeds
 
-from cluster.codec import pack, unpack
-from exchange.service.replicated import ExchangeService
-from harness.bench.many_customers import RULES, account_of, copy_first_customer, sign_up
-from oms.accounts.corporate_action_entitlements import ActionKind as Action
-from oms.accounts.limits import Limits, Scope, Setter, Status
-from oms.commands import CommandKind as Kind
-from oms.commands import SetClearingRules
-from oms.credentials import is_stand_in
-from oms.events import EventKind, TradingState
-from oms.events.users import TO_WEB_GATEWAYS, UserRole
-from oms.handlers import signup
-from oms.queries.accounts import account_facts, accounts_page, found_accounts, risk_facts
-from oms.queries.competition import round_facts
-from oms.queries.fees import fee_accounts_page
-from oms.queries.firms import firm_facts
-from oms.queries.orders import selected_sessions, session_facts
-from oms.state import big_dict, work
-from oms.state.big_dict import BigDict
-from oms.state.signups import SignupRules
-from oms.state.snapshots import snapshot
-from oms.state_machine import ExchangeStateMachine
-from oms.trading import market_change_stages
-from oms.trading.restore_renumbering import renumber
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.bench.many_customers import (
+    RULES,
+    account_of,
+    copy_first_customer,
+    sign_up,
+)
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind as Action
+from replicated_exchange.oms.accounts.limits import Limits, Scope, Setter, Status
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import SetClearingRules
+from replicated_exchange.oms.credentials import is_stand_in
+from replicated_exchange.oms.events import EventKind, TradingState
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS, UserRole
+from replicated_exchange.oms.handlers import signup
+from replicated_exchange.oms.queries.accounts import (
+    account_facts,
+    accounts_page,
+    found_accounts,
+    risk_facts,
+)
+from replicated_exchange.oms.queries.competition import round_facts
+from replicated_exchange.oms.queries.fees import fee_accounts_page
+from replicated_exchange.oms.queries.firms import firm_facts
+from replicated_exchange.oms.queries.orders import selected_sessions, session_facts
+from replicated_exchange.oms.state import big_dict, work
+from replicated_exchange.oms.state.big_dict import BigDict
+from replicated_exchange.oms.state.signups import SignupRules
+from replicated_exchange.oms.state.snapshots import snapshot
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.trading import market_change_stages
+from replicated_exchange.oms.trading.restore_renumbering import renumber
 
 BUY, SELL, SELL_SHORT = 1, 2, 5
 PRICE = 100_0000

@@ -12,12 +12,12 @@ from firm_lab import Firms
 from naive_indices import NaiveIndices
 from support.driver import of_kind
 
-from gateway.records.trade_history import TradeHistory
-from oms.commands import CommandKind as Kind
-from oms.events.indices import IndexCause, Weighting
-from oms.queries.indices import index_composition, index_levels
-from oms.state.indices import HIGHEST_SHARES, MEMBERS_MAX
-from oms.state.price_protection_rules import ProtectionRules
+from replicated_exchange.gateway.records.trade_history import TradeHistory
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.indices import IndexCause, Weighting
+from replicated_exchange.oms.queries.indices import index_composition, index_levels
+from replicated_exchange.oms.state.indices import HIGHEST_SHARES, MEMBERS_MAX
+from replicated_exchange.oms.state.price_protection_rules import ProtectionRules
 
 SYMBOLS = ("AAPL", "MSFT", "C", "D", "E", "F")
 UNIT = 12 * 12 * 100

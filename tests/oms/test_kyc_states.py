@@ -6,20 +6,20 @@ import pytest
 from operator_lab import ACCOUNTS, INSTRUMENTS, MILLION, SESSIONS, Operators
 from support.twins import Twins
 
-import native
-from cluster.replica import Action
-from exchange.service.user_access import UserAccess
-from gateway.operations.described import described
-from oms.accounts.limits import Scope, Status
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, OrderRejected, RejectReason, TradingState
-from oms.events.kyc import ADVERSE_STATES, DataChange, KycRefusal, KycState
-from oms.events.users import TO_WEB_GATEWAYS, UserRole
-from oms.handlers.kyc import DELIVERIES_AT_ONE_TIME_MAX
-from oms.operators.kyc import kyc_facts
-from oms.queries.firms import firm_facts
-from oms.trading.entry_status import entry_status
-from posttrade.archive.actions import Actions
+from replicated_exchange import native
+from replicated_exchange.cluster.replica import Action
+from replicated_exchange.exchange.service.user_access import UserAccess
+from replicated_exchange.gateway.operations.described import described
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, OrderRejected, RejectReason, TradingState
+from replicated_exchange.oms.events.kyc import ADVERSE_STATES, DataChange, KycRefusal, KycState
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS, UserRole
+from replicated_exchange.oms.handlers.kyc import DELIVERIES_AT_ONE_TIME_MAX
+from replicated_exchange.oms.operators.kyc import kyc_facts
+from replicated_exchange.oms.queries.firms import firm_facts
+from replicated_exchange.oms.trading.entry_status import entry_status
+from replicated_exchange.posttrade.archive.actions import Actions
 
 BUY, SELL = 1, 2
 OPEN = Kind.SET_TRADING_STATE, "", int(TradingState.TRADING), ""

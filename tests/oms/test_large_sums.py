@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 from support.driver import Check, Driver
 
-from cluster.codec import pack
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.accounts.limits import HIGHEST_VALUE, Limits, Scope, Setter
-from oms.commands import CommandKind, ExecutedSide
-from oms.events import (
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, Limits, Scope, Setter
+from replicated_exchange.oms.commands import CommandKind, ExecutedSide
+from replicated_exchange.oms.events import (
     AccountReported,
     BustRefusal,
     EventKind,
@@ -19,11 +19,11 @@ from oms.events import (
     RejectReason,
     TradingState,
 )
-from oms.price import HIGHEST_PRICE
-from oms.queries import accounts as account_facts
-from oms.state.reference_data import HIGHEST_QUANTITY
-from oms.terms import Terms
-from oms.version import RULES
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.queries import accounts as account_facts
+from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.oms.version import RULES
 
 MOST = 2**63 - 1
 NAMES = "ABCDEFG"

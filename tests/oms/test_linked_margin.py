@@ -8,13 +8,13 @@ from margin_lab import SHORT, Broker
 from support.account_script import amount_of
 from support.driver import of_kind
 
-from matching.types import LIMIT, OrderType, TimeInForce
-from oms.commands import CommandKind
-from oms.events import CancelReason, EventKind, TradingState
-from oms.linked_orders import OrderClass
-from oms.operators.outcomes import result_of
-from oms.state import cancels, work
-from oms.terms import Terms
+from replicated_exchange.matching.types import LIMIT, OrderType, TimeInForce
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import CancelReason, EventKind, TradingState
+from replicated_exchange.oms.linked_orders import OrderClass
+from replicated_exchange.oms.operators.outcomes import result_of
+from replicated_exchange.oms.state import cancels, work
+from replicated_exchange.oms.terms import Terms
 
 CALL = "MARGIN_CALL"
 

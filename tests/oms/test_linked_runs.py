@@ -10,12 +10,12 @@ from small_runs import account_steps, small_bounds, small_oracle  # noqa: F401  
 from support.seeds import seeds
 from support.twins import Twins, in_a_log
 
-import native
-from oms.commands import CommandKind
-from oms.linked_orders import LinkRole
-from oms.state import work
-from oms.state.order_state import LinkedOrder
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange import native
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.linked_orders import LinkRole
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.order_state import LinkedOrder
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 pytestmark = pytest.mark.slow
 

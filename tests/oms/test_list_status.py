@@ -13,13 +13,13 @@ from support.driver import Driver
 from support.seeds import seeds
 from support.twins import in_a_log
 
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, OrdStatus
-from oms.events.linked_orders import ListMember, ListOccasion
-from oms.events.table import decode
-from oms.linked_orders import Link
-from oms.state import linked_orders as order_lists
-from oms.state import work
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, OrdStatus
+from replicated_exchange.oms.events.linked_orders import ListMember, ListOccasion
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.linked_orders import Link
+from replicated_exchange.oms.state import linked_orders as order_lists
+from replicated_exchange.oms.state import work
 
 START = (
     (Kind.LOAD_REFERENCE_DATA, INSTRUMENTS[:1], (("A", "F", 999, 10**15),), ((WEB, "A"),)),

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 from user_lab import add, machine, refusal
 
-from oms.commands import CommandKind as Kind
-from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
-from oms.state.snapshots.snapshot import snapshot_parts
-from oms.state.users import User
-from oms.state_machine import ExchangeStateMachine
-from oms.trading.restore_renumbering import renumber
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
+from replicated_exchange.oms.state.snapshots.snapshot import snapshot_parts
+from replicated_exchange.oms.state.users import User
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.trading.restore_renumbering import renumber
 
 FIRST, SECOND = b"1" * 32, b"2" * 32
 ISSUER = "https://id.example.com"

@@ -7,14 +7,14 @@ import pytest
 from support.driver import CONTINUE, Check, Driver
 from support.seeds import seeds
 
-from harness.bench.revaluation import measure_revaluation
-from oms.accounts.margin import US_RULES
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind
-from oms.events.table import decode
-from oms.state import work
-from oms.state.work import JobKind
-from oms.trading.work import STEPS
+from replicated_exchange.harness.bench.revaluation import measure_revaluation
+from replicated_exchange.oms.accounts.margin import US_RULES
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading.work import STEPS
 
 pytestmark = pytest.mark.slow
 

@@ -5,12 +5,12 @@ from firm_lab import BUY, SELL, refusal
 from margin_lab import SHORT, Broker
 from support.driver import of_kind
 
-from oms.accounts.margin import US_RULES, Rates
-from oms.commands import CommandKind
-from oms.events import RejectReason, TradingState
-from oms.state_machine import ExchangeStateMachine
-from oms.trading.credit import refusal_of_removal
-from oms.version import RULES
+from replicated_exchange.oms.accounts.margin import US_RULES, Rates
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import RejectReason, TradingState
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.trading.credit import refusal_of_removal
+from replicated_exchange.oms.version import RULES
 
 US = Rates.of(US_RULES, 2_500, 0, 0)
 

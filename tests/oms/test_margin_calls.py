@@ -5,13 +5,13 @@ from firm_lab import BUY, SELL
 from margin_lab import Broker
 from support.driver import of_kind
 
-from oms.accounts.limits import Status
-from oms.accounts.margin_calls import CallReason
-from oms.commands import CommandKind
-from oms.events import CancelReason, RejectReason, TradingState
-from oms.handlers.market import clock_is_due
-from oms.queries.margin import calls_page
-from oms.state import work
+from replicated_exchange.oms.accounts.limits import Status
+from replicated_exchange.oms.accounts.margin_calls import CallReason
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import CancelReason, RejectReason, TradingState
+from replicated_exchange.oms.handlers.market import clock_is_due
+from replicated_exchange.oms.queries.margin import calls_page
+from replicated_exchange.oms.state import work
 
 
 def calls(events: list) -> list:

@@ -8,11 +8,11 @@ from random_accounts import SYMBOLS, account_commands
 from random_commands import timed_commands
 from support.twins import Twins, in_a_log, python_only
 
-import native
-from oms.accounts.margin import US_RULES
-from oms.commands import CommandKind
-from oms.events import EventKind
-from oms.state import work
+from replicated_exchange import native
+from replicated_exchange.oms.accounts.margin import US_RULES
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.state import work
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 

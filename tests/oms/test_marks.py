@@ -6,14 +6,14 @@ import pytest
 from holds_lab import BUY, SELL, SHORT, Holds, money
 from support.driver import of_kind
 
-from oms.accounts.limits import AccountType
-from oms.commands import CommandKind as Kind
-from oms.commands import SetMarginRules
-from oms.events import EventKind, TradingState
-from oms.handlers.market import clock_is_due
-from oms.queries.indices import index_levels
-from oms.terms import Instruction
-from oms.trading.marks import far_marks, mark_facts
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import SetMarginRules
+from replicated_exchange.oms.events import EventKind, TradingState
+from replicated_exchange.oms.handlers.market import clock_is_due
+from replicated_exchange.oms.queries.indices import index_levels
+from replicated_exchange.oms.terms import Instruction
+from replicated_exchange.oms.trading.marks import far_marks, mark_facts
 
 
 def mark(lab) -> float:

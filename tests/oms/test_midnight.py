@@ -9,18 +9,24 @@ import pytest
 from settlement_lab import FRI, MON, THU, TUE, WED, Settlement, money, refusal
 from support.driver import Check, of_kind
 
-from exchange.commands.clearing.settlement import doubt_about_run
-from exchange.service.replicated import ExchangeService
-from matching.types import BUY, SELL
-from oms.calendar import Calendar
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, Occasion, RejectReason, SystemEventCode, TradingState
-from oms.queries.clearing import clearing_facts
-from oms.settlement_dates import as_number, plus_days
-from oms.state import work
-from oms.state.price_protection_rules import NO_PROTECTION
-from oms.state_machine import ExchangeStateMachine
-from oms.trading import market_change_stages
+from replicated_exchange.exchange.commands.clearing.settlement import doubt_about_run
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import (
+    EventKind,
+    Occasion,
+    RejectReason,
+    SystemEventCode,
+    TradingState,
+)
+from replicated_exchange.oms.queries.clearing import clearing_facts
+from replicated_exchange.oms.settlement_dates import as_number, plus_days
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.trading import market_change_stages
 
 NEW_YORK, AUCKLAND = "America/New_York", "Pacific/Auckland"
 SAT, NEXT_MON = plus_days(FRI, 1), plus_days(FRI, 3)

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from oms.accounts.name_queue import NameQueue
+from replicated_exchange.oms.accounts.name_queue import NameQueue
 
 
 @pytest.mark.parametrize("seed", range(2))

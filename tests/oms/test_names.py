@@ -2,8 +2,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from oms.state.exchange_state import ExchangeState
-from oms.state.names import NAMES_NO_ORDER, SHARDS, Names, number_name, number_of
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.names import (
+    NAMES_NO_ORDER,
+    SHARDS,
+    Names,
+    number_name,
+    number_of,
+)
 
 FILLED = 2
 

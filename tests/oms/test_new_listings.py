@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from oms.events import CancelReason, EventKind, RejectReason, TradingState
-from oms.state_machine import ExchangeStateMachine
-from oms.version import RULES
+from replicated_exchange.oms.events import CancelReason, EventKind, RejectReason, TradingState
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES
 
 LOAD = (
     30,

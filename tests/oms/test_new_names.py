@@ -6,9 +6,9 @@ import pytest
 from firm_lab import Firms, refusal
 from support.driver import of_kind
 
-from oms.commands import CommandKind
-from oms.events.users import UserRole
-from oms.version import CURRENT_RULES, RULES
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.version import CURRENT_RULES, RULES
 
 ADD = CommandKind.ADD_REFERENCE_DATA
 BLANK, CASE = "has a blank at an end or an invisible character", "only by case or blanks"

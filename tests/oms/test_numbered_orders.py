@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 from random_commands import LOAD, OPEN_MARKET
 
-from matching.types import Side
-from oms import events as e
-from oms.events import CancelReason, EventKind, RejectReason
-from oms.handlers.numbered_orders import HIGHEST_GROUP_ID
-from oms.state.names import number_name
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.events import CancelReason, EventKind, RejectReason
+from replicated_exchange.oms.handlers.numbered_orders import HIGHEST_GROUP_ID
+from replicated_exchange.oms.state.names import number_name
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 
 def open_exchange() -> ExchangeStateMachine:

@@ -2,11 +2,11 @@
 
 import pytest
 
-from exchange.service.replicated import ExchangeService
-from matching.types import BUY, OrderType, Side, TimeInForce
-from oms.accounts.limits import AccountType
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, TradingState
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.matching.types import BUY, OrderType, Side, TimeInForce
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, TradingState
 
 
 def accepts(service, name, side, quantity, lasts=TimeInForce.IOC) -> bool:

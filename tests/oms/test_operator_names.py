@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from operator_lab import MILLION, Operators
 
-from cluster.codec import GRANT
-from oms.commands import CommandKind as Kind
-from oms.events.users import UserRole
-from oms.operators.outcomes import answer_to, result_of
+from replicated_exchange.cluster.codec import GRANT
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.operators.outcomes import answer_to, result_of
 
 DEPOSIT = (Kind.ADJUST_CASH, "LONG", 1_000_000_0000)
 PAGE = {"certificate": "operations"}

@@ -11,23 +11,23 @@ import pytest
 from operator_lab import Operators
 from support.driver import Driver, of_kind
 
-from cluster import replica
-from gateway.operations.described import described
-from oms.accounts.corporate_action_entitlements import ActionKind as Action
-from oms.accounts.limits import Scope, Setter, Status
-from oms.accounts.margin import US_RULES
-from oms.commands import CommandKind as Kind
-from oms.commands import ExecutedSide
-from oms.events import BookingReason, ChangeEnding, EventKind
-from oms.events.codes import DELISTING_REASON
-from oms.events.table import decode
-from oms.operators import turns
-from oms.operators.limits import limits_change
-from oms.operators.outcomes import TaskWatch, answer_to, result_of
-from oms.state import work
-from oms.submissions import SUBMITTED_COMMANDS
-from oms.trading.corporate_action_checks import action_effect
-from oms.version import Rules
+from replicated_exchange.cluster import replica
+from replicated_exchange.gateway.operations.described import described
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind as Action
+from replicated_exchange.oms.accounts.limits import Scope, Setter, Status
+from replicated_exchange.oms.accounts.margin import US_RULES
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import ExecutedSide
+from replicated_exchange.oms.events import BookingReason, ChangeEnding, EventKind
+from replicated_exchange.oms.events.codes import DELISTING_REASON
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.operators import turns
+from replicated_exchange.oms.operators.limits import limits_change
+from replicated_exchange.oms.operators.outcomes import TaskWatch, answer_to, result_of
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.submissions import SUBMITTED_COMMANDS
+from replicated_exchange.oms.trading.corporate_action_checks import action_effect
+from replicated_exchange.oms.version import Rules
 
 NAMES = [f"A{number}" for number in range(24)]
 SYMBOLS = ("AAPL", "MSFT", "INTC")
@@ -302,12 +302,12 @@ def test_a_firms_limit_on_the_loss_acts_when_all_its_accounts_count(is_lifted, m
 )
 def test_only_a_move_is_refused_for_an_account_with_many_orders(command, is_refused, monkeypatch):
     holders = Holders()
-    monkeypatch.setattr("oms.handlers.accounts.ORDERS_VISITED", 1)
+    monkeypatch.setattr("replicated_exchange.oms.handlers.accounts.ORDERS_VISITED", 1)
     for _ in range(2):
         holders.apply(holders.order("X", 1, 1, symbol="INTC"))
     answer = holders.apply(command)[0]
     assert ("X has 2 open orders" in getattr(answer, "problem", "")) is is_refused
-    monkeypatch.setattr("oms.handlers.accounts.ORDERS_VISITED", 2)
+    monkeypatch.setattr("replicated_exchange.oms.handlers.accounts.ORDERS_VISITED", 2)
     assert holders.apply(command)[0].kind != EventKind.COMMAND_REFUSED
 
 
@@ -329,7 +329,7 @@ def test_the_bust_of_release_d73f73d_names_no_fees(has_fees):
 def test_the_queue_of_commands_has_a_bound(tiny, monkeypatch):
     holders = Holders()
     tiny()
-    monkeypatch.setattr("oms.operators.turns.TASKS_MAX", 2)
+    monkeypatch.setattr("replicated_exchange.oms.operators.turns.TASKS_MAX", 2)
     holders.apply(ACTIONS["dividend"])
     assert holders.apply(LATER["withdrawal"])[0].kind == EventKind.TASK_PROGRESSED
     assert "2 commands of operators wait" in holders.apply(LATER["withdrawal"])[0].problem
@@ -394,7 +394,7 @@ def test_the_refusal_of_another_command_is_not_the_senders(monkeypatch):
 @pytest.mark.parametrize("name", ["action", "margin"])
 def test_a_large_change_takes_one_proposal_and_one_approval(monkeypatch, name):
     exchange = Watched(monkeypatch, approvals=2)
-    monkeypatch.setattr("oms.operators.margin_effects.UNITS_OF_A_LOOK", 1)
+    monkeypatch.setattr("replicated_exchange.oms.operators.margin_effects.UNITS_OF_A_LOOK", 1)
     margin = Kind.SET_SECURITIES, (("AAPL", None, 400_000, None, None),)
     proposed = exchange.follow("ann", *(ACTIONS["split"] if name == "action" else margin))
     assert (proposed.outcome, exchange.audit()[-1]["change"]) == ("proposed", proposed.change)

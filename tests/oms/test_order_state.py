@@ -6,9 +6,9 @@ from itertools import product
 
 import pytest
 
-from matching.types import TimeInForce
-from oms.events import CancelReason, OrdStatus
-from oms.state.order_state import NEXT_STATUS, ExecType, Order, next_status
+from replicated_exchange.matching.types import TimeInForce
+from replicated_exchange.oms.events import CancelReason, OrdStatus
+from replicated_exchange.oms.state.order_state import NEXT_STATUS, ExecType, Order, next_status
 
 NEW, PARTIALLY_FILLED = OrdStatus.NEW, OrdStatus.PARTIALLY_FILLED
 FILLED, CANCELED, REJECTED = OrdStatus.FILLED, OrdStatus.CANCELED, OrdStatus.REJECTED

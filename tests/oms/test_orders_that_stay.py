@@ -7,17 +7,17 @@ import pytest
 from exchange_script import ScriptPlayer
 from support.twins import Twins, in_a_log
 
-import native
-from gateway.fix.application.dialects import DIALECTS
-from gateway.fix.application.reports import ORDER_REPORTS
-from gateway.web.refusals import rejected
-from oms.commands import CommandKind
-from oms.events import EventKind
-from oms.events.table import decode
-from oms.handlers.market import clock_is_due
-from oms.state import work
-from oms.state_machine import ExchangeStateMachine
-from oms.version import CURRENT_RULES
+from replicated_exchange import native
+from replicated_exchange.gateway.fix.application.dialects import DIALECTS
+from replicated_exchange.gateway.fix.application.reports import ORDER_REPORTS
+from replicated_exchange.gateway.web.refusals import rejected
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.handlers.market import clock_is_due
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import CURRENT_RULES
 
 OCO = "CLIENT1 oco L{0}: sell 10 AAPL at 110.00 as P{0} gtc; sell 10 AAPL stop {1} as S{0} gtc"
 TRADE_AT_95 = "CLIENT2 buy 1 AAPL at 95.00 as T1", "CLIENT2 sell 1 AAPL at 95.00 as T2"
@@ -76,7 +76,7 @@ def test_small_pieces_with_restores_adjust_and_trade_like_one_step(script, monke
     whole = Player().events(SCRIPTS[script], *kinds)
     monkeypatch.setattr(work, "FEW_ORDERS", 1)
     monkeypatch.setattr(work, "UNITS_TOGETHER", 60)
-    monkeypatch.setattr("oms.trading.market_change_stages.SMALL_BOOKS", 0)
+    monkeypatch.setattr("replicated_exchange.oms.trading.market_change_stages.SMALL_BOOKS", 0)
     player = Player(restores=True)
     assert player.events(SCRIPTS[script], *kinds) == whole
     assert player.pieces > 20
@@ -85,7 +85,7 @@ def test_small_pieces_with_restores_adjust_and_trade_like_one_step(script, monke
 
 def test_an_opening_waits_for_the_orders_that_follow_a_dividend(monkeypatch):
     monkeypatch.setattr(work, "UNITS_TOGETHER", 60)
-    monkeypatch.setattr("oms.trading.market_change_stages.SMALL_BOOKS", 0)
+    monkeypatch.setattr("replicated_exchange.oms.trading.market_change_stages.SMALL_BOOKS", 0)
     before = Player()
     before.play([*HOLDER, *LISTS, *BIDS, "trading AAPL CLOSED"])
     player = ScriptPlayer()

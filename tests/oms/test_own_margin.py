@@ -15,14 +15,14 @@ from support.driver import of_kind
 from support.seeds import seeds
 from support.twins import Twins, in_a_log, python_only
 
-import native
-from oms.accounts.limits import Scope
-from oms.accounts.margin import PORTFOLIO_MARGIN, US_RULES, OwnMargin, Rates
-from oms.commands import CommandKind as Kind
-from oms.commands import SetAccountMargin
-from oms.events.codes import DELISTING_REASON
-from oms.state import sessions, work
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange import native
+from replicated_exchange.oms.accounts.limits import Scope
+from replicated_exchange.oms.accounts.margin import PORTFOLIO_MARGIN, US_RULES, OwnMargin, Rates
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import SetAccountMargin
+from replicated_exchange.oms.events.codes import DELISTING_REASON
+from replicated_exchange.oms.state import sessions, work
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 
 def own(account="A", **values):

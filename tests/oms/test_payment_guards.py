@@ -6,11 +6,11 @@ import pytest
 from operator_lab import DAY_NS, MILLION, Operators
 from support.driver import of_kind
 
-from oms.accounts.limits import HIGHEST_VALUE
-from oms.commands import CommandKind as Kind
-from oms.state import payments
-from oms.trading.payments import NOTHING_NEW, payment_facts
-from posttrade.reconciliation.notes import break_text
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.state import payments
+from replicated_exchange.oms.trading.payments import NOTHING_NEW, payment_facts
+from replicated_exchange.posttrade.reconciliation.notes import break_text
 
 
 def cash(amount, *guards, account="LONG"):

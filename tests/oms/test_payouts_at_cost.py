@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from settlement_lab import MON, Settlement, money, refusal
 
-from matching.types import Side
-from oms.commands import CommandKind as Kind
-from oms.commands import MoveAccount
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import MoveAccount
 
 
 def opened() -> Settlement:

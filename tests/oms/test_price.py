@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from oms.local_time import time_text
-from oms.price import (
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import (
     HIGHEST_PRICE,
     asset_text,
     decimal_text,

@@ -6,18 +6,18 @@ import re
 
 import pytest
 
-from oms.events import EventKind
-from oms.handlers.market import clock_is_due
-from oms.state.price_protection import WINDOW_ROWS, PriceProtection, luld_band
-from oms.state.price_protection_rules import (
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.handlers.market import clock_is_due
+from replicated_exchange.oms.state.price_protection import WINDOW_ROWS, PriceProtection, luld_band
+from replicated_exchange.oms.state.price_protection_rules import (
     NO_PROTECTION,
     SECOND_NS,
     ProtectionRules,
     protection_problems,
 )
-from oms.state_machine import ExchangeStateMachine
-from oms.trading import price_protection
-from protocols.itch50_messages import HALT_REASONS
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.trading import price_protection
+from replicated_exchange.protocols.itch50_messages import HALT_REASONS
 
 LOAD = (
     30,

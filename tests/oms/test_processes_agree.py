@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from random_commands import commands
 
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -11,13 +11,13 @@ from random_commands import INSTRUMENTS
 from random_routing import VENUES, Machine
 from support.seeds import seeds
 
-from harness.whole.protected_prices import ProtectedPrices
-from oms.commands import CommandKind as Kind
-from oms.events import CancelReason, EventKind
-from oms.events.routing import OF_THE_ROUTER
-from oms.events.table import decode
-from oms.state import work
-from oms.terms import Instruction, Terms
+from replicated_exchange.harness.whole.protected_prices import ProtectedPrices
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import CancelReason, EventKind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.terms import Instruction, Terms
 
 PRICE, TICK = 100_0000, 100
 LIMIT, STOP_LIMIT, PEGGED = 2, 4, ord("P")

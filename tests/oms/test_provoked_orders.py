@@ -8,12 +8,12 @@ import pytest
 from support.driver import Check, Driver
 from support.seeds import seeds
 
-from matching.types import OrderType, TimeInForce
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, TradingState
-from oms.faults import COUNTERPARTY, COUNTERPARTY_SESSION, Fault
-from oms.state import work
-from oms.terms import Instruction, Terms
+from replicated_exchange.matching.types import OrderType, TimeInForce
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, TradingState
+from replicated_exchange.oms.faults import COUNTERPARTY, COUNTERPARTY_SESSION, Fault
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.terms import Instruction, Terms
 
 BUY, SELL = 1, 2
 HIDDEN = Terms(instructions=int(Instruction.HIDDEN))

@@ -5,11 +5,15 @@ from __future__ import annotations
 import pytest
 from random_commands import HOSTILE_INTEGERS, HOSTILE_STRINGS
 
-from matching.types import Side
-from oms import events as e
-from oms.events import EventKind, OrdStatus, RejectReason, TradingState
-from oms.handlers.queries import BOOK_LEVELS_MAX, INSTRUMENTS_PER_EVENT, ORDERS_PER_PAGE
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.events import EventKind, OrdStatus, RejectReason, TradingState
+from replicated_exchange.oms.handlers.queries import (
+    BOOK_LEVELS_MAX,
+    INSTRUMENTS_PER_EVENT,
+    ORDERS_PER_PAGE,
+)
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 ACCOUNTS = (("ACC1", "FIRM", 1_000_000, 2**60),)
 SESSIONS = (("S1", "ACC1"), ("S2", "ACC1"))

@@ -6,10 +6,10 @@ import pytest
 from account_lab import AAPL, BUY, SELL, Accounts, reasons
 from support.driver import SECOND_NS
 
-from oms.accounts.limits import AccountType, BreachAction, Scope, Status
-from oms.accounts.quote_guard import QuoteRules
-from oms.commands import CommandKind
-from oms.events import RejectReason
+from replicated_exchange.oms.accounts.limits import AccountType, BreachAction, Scope, Status
+from replicated_exchange.oms.accounts.quote_guard import QuoteRules
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import RejectReason
 
 WINDOW_S, PAUSE_S = 100, 50
 

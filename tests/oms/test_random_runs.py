@@ -24,10 +24,10 @@ from small_runs import (
 )
 from support.seeds import seeds
 
-from matching.types import OrderType
-from oms import events as event_module
-from oms.commands import CommandKind
-from oms.events import (
+from replicated_exchange.matching.types import OrderType
+from replicated_exchange.oms import events as event_module
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import (
     CancelReason,
     CancelRejectedResponseTo,
     EventKind,
@@ -36,9 +36,9 @@ from oms.events import (
     RejectReason,
     SystemEventCode,
 )
-from oms.handlers import market as market_commands
-from oms.settlement_dates import is_date
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.handlers import market as market_commands
+from replicated_exchange.oms.settlement_dates import is_date
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 pytestmark = pytest.mark.slow
 

@@ -10,17 +10,17 @@ import click
 import pytest
 from exchange_script import ScriptPlayer
 
-from cluster.gaps import Gaps
-from cluster.reader import Extent, Position, ReadBatch
-from exchange.commands.dates import time_option
-from exchange.service.replicated import ExchangeService
-from gateway.records import log_search
-from gateway.records.log_search import LogSearch
-from gateway.records.open_orders import open_orders
-from gateway.records.rows import Members, TradeQuery
-from oms.calendar import Calendar
-from oms.queries import orders as order_facts
-from oms.state.read_steps import Stepwise
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.reader import Extent, Position, ReadBatch
+from replicated_exchange.exchange.commands.dates import time_option
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.gateway.records import log_search
+from replicated_exchange.gateway.records.log_search import LogSearch
+from replicated_exchange.gateway.records.open_orders import open_orders
+from replicated_exchange.gateway.records.rows import Members, TradeQuery
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.queries import orders as order_facts
+from replicated_exchange.oms.state.read_steps import Stepwise
 
 ALL = Members()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from oms.state.reference_data import (
+from replicated_exchange.oms.state.reference_data import (
     HIGHEST_QUANTITY,
     Account,
     Instrument,

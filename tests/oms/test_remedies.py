@@ -8,27 +8,27 @@ from sample_commands import SAMPLES, open_exchange
 from support.driver import Check, Driver, of_kind
 from support.node_bugs import UNLUCKY, in_the_core, in_the_rules
 
-import native
-from cluster.amendment import was_passed, with_remedies, without_remedies
-from cluster.codec import ClientFrame, encode_batch, pack, unpack
-from cluster.failed_entry import Rehearsal, failed_entry, failure_of
-from exchange.quarantine import choose_remedies
-from exchange.service.replicated import ExchangeService
-from gateway.outage import expire_stale
-from marketdata.feed import ItchFeed
-from marketdata.tools.validator import StreamValidator
-from oms.accounts.limits import Scope, Status
-from oms.commands import CommandKind as Kind
-from oms.credentials import command_without_secrets
-from oms.events import CancelReason, EventKind, RejectReason, TradingState
-from oms.events.table import decode
-from oms.handlers import quarantine
-from oms.remedies import _NEVER, remedies, remedy_text
-from oms.state.quarantine import digest_of, group_of
-from oms.state_machine import ExchangeStateMachine
-from oms.submissions import FIELDS
-from oms.terms import Terms
-from oms.version import RULES_VERSION
+from replicated_exchange import native
+from replicated_exchange.cluster.amendment import was_passed, with_remedies, without_remedies
+from replicated_exchange.cluster.codec import ClientFrame, encode_batch, pack, unpack
+from replicated_exchange.cluster.failed_entry import Rehearsal, failed_entry, failure_of
+from replicated_exchange.exchange.quarantine import choose_remedies
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.gateway.outage import expire_stale
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.tools.validator import StreamValidator
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.credentials import command_without_secrets
+from replicated_exchange.oms.events import CancelReason, EventKind, RejectReason, TradingState
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.handlers import quarantine
+from replicated_exchange.oms.remedies import _NEVER, remedies, remedy_text
+from replicated_exchange.oms.state.quarantine import digest_of, group_of
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.submissions import FIELDS
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.oms.version import RULES_VERSION
 
 BUY, SELL, PRICE = 1, 2, 100_0000
 CONTINUE = (Kind.CONTINUE_WORK,)
@@ -244,7 +244,7 @@ def test_a_command_that_has_waited_is_rejected_in_its_turn(log):
 def test_an_operators_command_that_has_waited_is_refused(log, monkeypatch):
     log.start_sweep()
     log.run(SAMPLES[Kind.SPLIT_SHARES], continues=False)
-    monkeypatch.delattr("oms.operators.turns._carry_out")
+    monkeypatch.delattr("replicated_exchange.oms.operators.turns._carry_out")
     assert log.run(CONTINUE) == ["REJECT: SplitShares in AAPL, and each repetition"]
     assert log.of(EventKind.COMMAND_REFUSED)
     assert not log.service.state.tasks.open
@@ -343,9 +343,9 @@ def test_every_command_of_a_client_can_be_kept_from_its_handler(monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_any_remedy_between_two_pieces_leaves_a_sound_state(monkeypatch, seed):
-    monkeypatch.setattr("oms.state.work.UNITS_TOGETHER", 20)
-    monkeypatch.setattr("oms.state.work.FEW_ORDERS", 1)
-    monkeypatch.setattr("oms.trading.market_change_stages.SMALL_MARKET", 0)
+    monkeypatch.setattr("replicated_exchange.oms.state.work.UNITS_TOGETHER", 20)
+    monkeypatch.setattr("replicated_exchange.oms.state.work.FEW_ORDERS", 1)
+    monkeypatch.setattr("replicated_exchange.oms.trading.market_change_stages.SMALL_MARKET", 0)
     driver, chance = Driver(check=Check.INVARIANTS), Random(seed)
 
     def run(command):
@@ -357,7 +357,7 @@ def test_any_remedy_between_two_pieces_leaves_a_sound_state(monkeypatch, seed):
                 driver.restart()
             driver.apply(CONTINUE)
 
-    monkeypatch.setattr("oms.state.cancels.CANCELED_TOGETHER", 4)
+    monkeypatch.setattr("replicated_exchange.oms.state.cancels.CANCELED_TOGETHER", 4)
     run(LOAD)
     for phase in (TradingState.TRADING, TradingState.AUCTION_CALL) * 3:
         run((Kind.SET_TRADING_STATE, "AAPL", int(phase), ""))

@@ -6,17 +6,17 @@ import pytest
 from support.twins import Twins, in_a_log
 from twin_runs import script_of
 
-import native
-from cluster.gaps import SHARD_NUMBERS
-from oms.commands import AddUser, CommandKind
-from oms.events import EventKind
-from oms.events.table import decode
-from oms.events.users import UserRole
-from oms.state.approvals import Proposal
-from oms.state.exchange_state import PARTITION_NUMBERS
-from oms.state_machine import ExchangeStateMachine
-from oms.trading.restore_renumbering import count_from, renumber
-from protocols.event_positions import start_of
+from replicated_exchange import native
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.oms.commands import AddUser, CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.state.approvals import Proposal
+from replicated_exchange.oms.state.exchange_state import PARTITION_NUMBERS
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.trading.restore_renumbering import count_from, renumber
+from replicated_exchange.protocols.event_positions import start_of
 
 CLOCK_MS = 63_072_000_000
 """The start of 2027."""

@@ -9,10 +9,10 @@ from action_lab import DIVIDEND, EXPIRY, MERGER, RIGHTS, SPIN_OFF, SPLIT, Action
 from firm_lab import SELL, refusal
 from support.driver import of_kind
 
-from matching.types import Side
-from oms.accounts.limits import AccountType
-from oms.commands import CommandKind
-from oms.events import BookingReason, BustRefusal
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import BookingReason, BustRefusal
 
 
 @pytest.fixture

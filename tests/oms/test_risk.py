@@ -10,15 +10,27 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from oms.events import RejectReason, TradingState
-from oms.price import HIGHEST_PRICE
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
-from oms.state.reference_data import Account, Instrument
-from oms.state.trading_state import ENTRY_REFUSED, HIGHEST_VALUE, DayStatistics, Listing, price_band
-from oms.state_machine import ExchangeStateMachine
-from oms.trading import risk
-from oms.trading.risk import CHECKS, REDUCE_CHECKS, REPLACE_CHECKS, first_refusal, is_plain_order
+from replicated_exchange.oms.events import RejectReason, TradingState
+from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.reference_data import Account, Instrument
+from replicated_exchange.oms.state.trading_state import (
+    ENTRY_REFUSED,
+    HIGHEST_VALUE,
+    DayStatistics,
+    Listing,
+    price_band,
+)
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.trading import risk
+from replicated_exchange.oms.trading.risk import (
+    CHECKS,
+    REDUCE_CHECKS,
+    REPLACE_CHECKS,
+    first_refusal,
+    is_plain_order,
+)
 
 INSTRUMENT = Instrument("AAPL", 1, 100, 10, 100_0000, 1_000, 1_000)
 ACCOUNT = Account("ACC1", "FIRM", 800, 50_000_0000)

@@ -7,9 +7,9 @@ from firm_lab import BUY, SELL
 from margin_lab import Broker
 from support.driver import SECOND_NS, of_kind
 
-from oms.commands import CommandKind as Kind
-from oms.events.routing import OF_THE_ROUTER
-from oms.trading.marks import far_marks, mark_facts
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.trading.marks import far_marks, mark_facts
 
 AT_B = OF_THE_ROUTER, "B"
 

@@ -16,15 +16,15 @@ from random_routing import VENUES, WEB, Machine, around_lists, of_a_router, with
 from support.seeds import seeds
 from support.twins import in_a_log
 
-from oms.commands import CommandKind as Kind
-from oms.events import CancelReason, EventKind, Liquidity
-from oms.events.routing import OF_THE_ROUTER
-from oms.events.table import decode
-from oms.linked_orders import Link, LinkRole
-from oms.sources import AUTO_ROUTED_MARK
-from oms.state import work
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Instruction, Terms
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import CancelReason, EventKind, Liquidity
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.linked_orders import Link, LinkRole
+from replicated_exchange.oms.sources import AUTO_ROUTED_MARK
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Instruction, Terms
 
 pytestmark = pytest.mark.slow
 

@@ -3,11 +3,11 @@
 from exchange_script import ScriptPlayer
 from operator_lab import Operators
 
-from oms.commands import SAME_TIME_IN_FORCE, CommandKind
-from oms.events import EventKind, RejectReason, TradingState
-from oms.events.table import decode
-from oms.state_machine import ExchangeStateMachine
-from oms.version import RULES
+from replicated_exchange.oms.commands import SAME_TIME_IN_FORCE, CommandKind
+from replicated_exchange.oms.events import EventKind, RejectReason, TradingState
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES
 
 
 def test_auctions_are_indicated_in_each_second_since_rules_4():

@@ -8,11 +8,11 @@ import pytest
 from settlement_lab import MARGIN, MON, TUE, Settlement, money
 from support.driver import of_kind
 
-from matching.types import BUY, Side, TimeInForce
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.accounts.limits import Scope, Status
-from oms.commands import CommandKind as Kind
-from oms.events.clearing import AllocationRefusal as Why
+from replicated_exchange.matching.types import BUY, Side, TimeInForce
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.clearing import AllocationRefusal as Why
 
 
 @pytest.fixture

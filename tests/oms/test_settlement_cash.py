@@ -6,15 +6,15 @@ import pytest
 from settlement_lab import FRI, MON, THU, TUE, WED, Settlement, money, refusal, time_of
 from support.driver import of_kind
 
-from exchange.service.replicated import ExchangeService
-from matching.types import Side
-from oms.accounts import cost
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.commands import CommandKind as Kind
-from oms.commands import ExecutedSide
-from oms.events import TradingState
-from oms.state import clearing
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.accounts import cost
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import ExecutedSide
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.state import clearing
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 
 def opened(**rules) -> Settlement:

@@ -6,14 +6,14 @@ import pytest
 from settlement_lab import MON, THU, TUE, WED, Settlement, money, refusal
 from support.driver import of_kind
 
-from matching.types import BUY, SELL, OrderType, Side, TimeInForce
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.commands import CHANNEL_BITS, SetClearingRules
-from oms.commands import CommandKind as Kind
-from oms.events import BookingReason, RejectReason, TradingState
-from oms.events.clearing import OF_THE_LEDGER
-from oms.trading.entry_status import entry_status
-from posttrade.ledger.gaps import acceptance
+from replicated_exchange.matching.types import BUY, SELL, OrderType, Side, TimeInForce
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.commands import CHANNEL_BITS, SetClearingRules
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import BookingReason, RejectReason, TradingState
+from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
+from replicated_exchange.oms.trading.entry_status import entry_status
+from replicated_exchange.posttrade.ledger.gaps import acceptance
 
 LOCATE = "SHARES_NOT_LOCATED"
 

@@ -4,16 +4,16 @@ import pytest
 from support.driver import CONTINUE, of_kind
 from waiting_lab import BUY, MANY, PRICE, SELL, TICK, BusyBooks, bought
 
-import native
-from matching.types import OrderType, TimeInForce
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind
-from oms.state import work
-from oms.state.price_protection_rules import SECOND_NS, ProtectionRules
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Terms
-from oms.trading import market_change_stages
-from oms.version import RULES
+from replicated_exchange import native
+from replicated_exchange.matching.types import OrderType, TimeInForce
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.price_protection_rules import SECOND_NS, ProtectionRules
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.oms.trading import market_change_stages
+from replicated_exchange.oms.version import RULES
 
 needs_the_core = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 ROOM = 448

@@ -5,17 +5,17 @@ from __future__ import annotations
 import pytest
 from operator_lab import DAY_NS, Operators
 
-from oms.accounts.limits import AccountType, Limits
-from oms.commands import CommandKind as Kind
-from oms.events import BookingReason, EventKind, UsersReported
-from oms.events.kyc import KycState
-from oms.events.table import decode
-from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
-from oms.operators import signup
-from oms.queries.accounts import account_facts
-from oms.queries.signup import invitations_page, signup_facts
-from oms.state import work
-from oms.state.signups import SignupMode, SignupRules, invitation_id
+from replicated_exchange.oms.accounts.limits import AccountType, Limits
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import BookingReason, EventKind, UsersReported
+from replicated_exchange.oms.events.kyc import KycState
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
+from replicated_exchange.oms.operators import signup
+from replicated_exchange.oms.queries.accounts import account_facts
+from replicated_exchange.oms.queries.signup import invitations_page, signup_facts
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.signups import SignupMode, SignupRules, invitation_id
 
 CASH = 10_000_0000
 RULES = SignupRules(

@@ -10,14 +10,14 @@ from exchange_script import ScriptPlayer
 from random_commands import HOSTILE_BYTES, HOSTILE_INTEGERS, HOSTILE_STRINGS, LOAD, OPEN_MARKET
 from sample_commands import SAMPLES, open_exchange, spoiled
 
-from oms import commands as command_module
-from oms.commands import CommandKind
-from oms.events import EventKind, OrdStatus, RejectReason
-from oms.state import sessions
-from oms.state.snapshots import snapshot
-from oms.state.snapshots.snapshot import SNAPSHOT_VERSION
-from oms.state_machine import HANDLERS, ExchangeStateMachine
-from oms.version import RULES
+from replicated_exchange.oms import commands as command_module
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind, OrdStatus, RejectReason
+from replicated_exchange.oms.state import sessions
+from replicated_exchange.oms.state.snapshots import snapshot
+from replicated_exchange.oms.state.snapshots.snapshot import SNAPSHOT_VERSION
+from replicated_exchange.oms.state_machine import HANDLERS, ExchangeStateMachine
+from replicated_exchange.oms.version import RULES
 
 
 def enter(name: str, side: int = 1, session: str = "S1", quantity: int = 10) -> tuple:

@@ -8,16 +8,21 @@ from random_accounts import account_commands
 from random_commands import timed_commands
 from support.driver import of_kind
 
-from exchange.records.statements import Excerpt
-from exchange.service.replicated import ExchangeService
-from oms.accounts.statement import UNEXPLAINED, Statement, lines_ending_at, with_opening
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, Occasion
-from oms.events.table import decode
-from oms.state import bookings, work
-from oms.state_machine import ExchangeStateMachine
-from oms.trading import records
-from oms.version import RULES
+from replicated_exchange.exchange.records.statements import Excerpt
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms.accounts.statement import (
+    UNEXPLAINED,
+    Statement,
+    lines_ending_at,
+    with_opening,
+)
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, Occasion
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state import bookings, work
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.trading import records
+from replicated_exchange.oms.version import RULES
 
 CASH, MARGIN = 1, 2
 

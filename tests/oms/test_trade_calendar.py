@@ -7,8 +7,8 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from oms.calendar import Calendar
-from oms.settlement_dates import plus_days
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.settlement_dates import plus_days
 
 HOUR_NS = 3_600 * 10**9
 NEW_YORK, AUCKLAND = "America/New_York", "Pacific/Auckland"

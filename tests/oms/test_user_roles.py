@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 from operator_lab import MILLION, Operators
 
-from oms.commands import CommandKind as Kind
-from oms.credentials import command_without_secrets
-from oms.events import EventKind
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.events.users import UserRole as Role
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.credentials import command_without_secrets
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.events.users import UserRole as Role
 
 DEPOSIT = (Kind.ADJUST_CASH, "LONG", MILLION)
 PAGE = {"certificate": "operations"}

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from user_lab import DIGEST, add, machine, refusal
 
-from oms.commands import (
+from replicated_exchange.oms.commands import (
     AddUserKey,
     ChangePassword,
     CommandKind,
@@ -16,13 +16,13 @@ from oms.commands import (
     RevokeUser,
     RevokeUserKey,
 )
-from oms.events import EventKind
-from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
-from oms.handlers.users import USERS_PER_EVENT
-from oms.queries.standing import active_users
-from oms.state.users import ENDED_LOGINS_MAX, KEYS_PER_USER_MAX
-from oms.state_machine import ExchangeStateMachine
-from oms.version import RULES
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
+from replicated_exchange.oms.handlers.users import USERS_PER_EVENT
+from replicated_exchange.oms.queries.standing import active_users
+from replicated_exchange.oms.state.users import ENDED_LOGINS_MAX, KEYS_PER_USER_MAX
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES
 
 
 def test_the_first_user_of_an_account_can_trade_at_once() -> None:

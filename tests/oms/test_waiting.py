@@ -8,17 +8,17 @@ from support.twins import difference, in_a_log
 from twin_runs import script_of
 from waiting_lab import BUY, EVENTS_PER_ENTRY, MANY, PRICE, SELL, TICK, BusyBooks, bought
 
-from matching.types import OrderType, PegType, SelfTradeAction, TimeInForce
-from oms.accounts.limits import Scope, Setter
-from oms.commands import ALL_GROUPS
-from oms.commands import CommandKind as Kind
-from oms.events import CancelReason, EventKind, RejectReason
-from oms.operators.limits import limits_change
-from oms.state import cancels, waiting_commands, work
-from oms.state.work_quotas import Debts
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Instruction
-from oms.trading import market_change_stages, terms_checks
+from replicated_exchange.matching.types import OrderType, PegType, SelfTradeAction, TimeInForce
+from replicated_exchange.oms.accounts.limits import Scope, Setter
+from replicated_exchange.oms.commands import ALL_GROUPS
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import CancelReason, EventKind, RejectReason
+from replicated_exchange.oms.operators.limits import limits_change
+from replicated_exchange.oms.state import cancels, waiting_commands, work
+from replicated_exchange.oms.state.work_quotas import Debts
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Instruction
+from replicated_exchange.oms.trading import market_change_stages, terms_checks
 
 
 @pytest.mark.parametrize("price", [2 * PRICE // 3 * 2 // TICK * TICK, 0], ids=["limit", "market"])

@@ -5,8 +5,17 @@ from __future__ import annotations
 import pytest
 from support.driver import Check, Driver
 
-from oms.commands import ChangeWatchlist, CommandKind, QueryWatchlists, WatchlistAction
-from oms.state.watchlists import SYMBOLS_PER_WATCHLIST, WATCHLISTS_PER_ACCOUNT, Watchlist
+from replicated_exchange.oms.commands import (
+    ChangeWatchlist,
+    CommandKind,
+    QueryWatchlists,
+    WatchlistAction,
+)
+from replicated_exchange.oms.state.watchlists import (
+    SYMBOLS_PER_WATCHLIST,
+    WATCHLISTS_PER_ACCOUNT,
+    Watchlist,
+)
 
 pytestmark = pytest.mark.slow
 

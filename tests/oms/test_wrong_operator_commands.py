@@ -7,12 +7,12 @@ from msgspec import inspect
 from random_commands import LOAD, OPEN_MARKET
 from sample_commands import SAMPLES, spoiled
 
-from cluster.service import Operation
-from exchange.service.replicated import ExchangeService
-from oms.commands import CommandKind
-from oms.operators.records import Record
-from oms.operators.table import DECLARED
-from oms.queries.approvals import proposal_facts
+from replicated_exchange.cluster.service import Operation
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.operators.records import Record
+from replicated_exchange.oms.operators.table import DECLARED
+from replicated_exchange.oms.queries.approvals import proposal_facts
 
 TYPES = {each.tag: each for each in inspect.multi_type_info(ExchangeService.commands)}
 

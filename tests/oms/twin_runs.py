@@ -18,8 +18,8 @@ from random_accounts import account_commands
 from random_commands import RandomCommands, timed_commands
 from support.twins import Twins, in_a_log, python_only
 
-from oms.state import sessions, trades
-from oms.state.exchange_state import PARTITION_NUMBERS
+from replicated_exchange.oms.state import sessions, trades
+from replicated_exchange.oms.state.exchange_state import PARTITION_NUMBERS
 
 
 def script_of(seed: int, count: int) -> list[tuple[int, tuple]]:

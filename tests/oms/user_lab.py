@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from oms.commands import (
+from replicated_exchange.oms.commands import (
     AddUser,
     CommandKind,
 )
-from oms.events import EventKind
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 LOAD = (
     30,

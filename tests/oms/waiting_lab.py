@@ -2,8 +2,8 @@
 
 from support.driver import Driver, of_kind
 
-from matching.types import Side
-from oms.events import EventKind
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.events import EventKind
 
 BUY, SELL, PRICE, TICK = int(Side.BUY), int(Side.SELL), 100_0000, 100
 MANY = 1_000

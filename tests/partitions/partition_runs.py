@@ -12,11 +12,11 @@ from itertools import permutations
 
 from support.partitioned import BUY, SELL, SYMBOLS, UNIT, Partitioned, common_data, names
 
-from oms.accounts.limits import Limits, Scope, Setter, Status
-from oms.accounts.statuses import Party
-from oms.commands import CommandKind as Kind
-from oms.events import AccountBooked, BookingReason, OrderExecuted
-from oms.state.partitions import Link
+from replicated_exchange.oms.accounts.limits import Limits, Scope, Setter, Status
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import AccountBooked, BookingReason, OrderExecuted
+from replicated_exchange.oms.state.partitions import Link
 
 ACCOUNTS = {"ANN": ("cash", 10_000), "BOB": ("margin", 10_000), "CAT": ("cash", 3_000)}
 STOPPED = {"SID": ("house", 0)}

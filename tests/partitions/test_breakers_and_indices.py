@@ -9,12 +9,12 @@ import pytest
 from support.partitioned import BUY, SYMBOLS, UNIT, Partitioned
 from support.seeds import seeds
 
-from oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
-from oms.commands import CommandKind as Kind
-from oms.events import CircuitBreakerTripped, TradingState
-from oms.events.codes import DELISTING_REASON
-from oms.events.indices import Weighting
-from oms.queries.indices import index_composition, index_levels, levels_answer
+from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import CircuitBreakerTripped, TradingState
+from replicated_exchange.oms.events.codes import DELISTING_REASON
+from replicated_exchange.oms.events.indices import Weighting
+from replicated_exchange.oms.queries.indices import index_composition, index_levels, levels_answer
 
 HALTED, TRADING, CALL = TradingState.HALTED, TradingState.TRADING, TradingState.AUCTION_CALL
 CLOSED = TradingState.CLOSED

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from support.partitioned import BUY, UNIT, Partitioned, common_data, names
 
-from oms.accounts.limits import AccountType, Limits, Scope, Setter
-from oms.commands import CommandKind as Kind
-from oms.operators.reach import REACHES, Reach
-from oms.operators.table import DECLARED
+from replicated_exchange.oms.accounts.limits import AccountType, Limits, Scope, Setter
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.operators.reach import REACHES, Reach
+from replicated_exchange.oms.operators.table import DECLARED
 
 ACCOUNTS = {"ANN": ("cash", 10_000, "F"), "BOB": ("margin", 10_000, "F")}
 CHANGES = [

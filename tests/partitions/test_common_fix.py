@@ -17,20 +17,20 @@ from support.embedded import (
 )
 from support.resetting_client import ResettingClient
 
-import native
-from cluster.machine import system
-from exchange.config.file import load
-from gateway.fix.partitions import joins
-from harness.fix_subscriber import FixSubscriber
-from harness.local import WITH_FIX_MARKET_DATA
-from oms.handlers import queries
-from protocols.fix import format_utc_timestamp
-from protocols.fix_dictionary import FIX44, FIX50SP2
-from protocols.ouch50 import decode_outbound
-from protocols.ouch50_codes import RejectReason
-from protocols.ouch50_messages import EnterOrder
+from replicated_exchange import native
 from replicated_exchange.clients.fix_client import FixClient, FixClientError, new_order_single
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.gateway.fix.partitions import joins
+from replicated_exchange.harness.fix_subscriber import FixSubscriber
+from replicated_exchange.harness.local import WITH_FIX_MARKET_DATA
+from replicated_exchange.oms.handlers import queries
+from replicated_exchange.protocols.fix import format_utc_timestamp
+from replicated_exchange.protocols.fix_dictionary import FIX44, FIX50SP2
+from replicated_exchange.protocols.ouch50 import decode_outbound
+from replicated_exchange.protocols.ouch50_codes import RejectReason
+from replicated_exchange.protocols.ouch50_messages import EnterOrder
 
 pytestmark = pytest.mark.embedded
 

@@ -9,15 +9,23 @@ from pathlib import Path
 
 import pytest
 
-from exchange.config.file import load
-from exchange.config.keys import ConfigError
-from exchange.new_folder import write_exchange_folder
-from gateway.fix.partitions.order_entry import PartitionedOrderEntry
-from gateway.fix.partitions.routing import partitions_of
-from gateway.fix.receipts import Receipt, decoded, encoded
-from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from gateway.fix.session_layer.store import NextFile, Numbering, SessionStore, check_store
-from protocols.fix import FixEncoder, encode_body, parse_message
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.gateway.fix.partitions.order_entry import PartitionedOrderEntry
+from replicated_exchange.gateway.fix.partitions.routing import partitions_of
+from replicated_exchange.gateway.fix.receipts import Receipt, decoded, encoded
+from replicated_exchange.gateway.fix.session_layer.settings import (
+    FixGatewaySettings,
+    FixSessionSettings,
+)
+from replicated_exchange.gateway.fix.session_layer.store import (
+    NextFile,
+    Numbering,
+    SessionStore,
+    check_store,
+)
+from replicated_exchange.protocols.fix import FixEncoder, encode_body, parse_message
 
 BASE = 10**15
 RELEASES = Path(__file__).parent.parent / "exchange" / "releases"

@@ -10,14 +10,14 @@ import pytest
 from support.embedded import embedded_exchange
 from support.web_lab import OrderStream, WebLab, close_code
 
-from cluster.server.http_library import aiohttp
-from gateway.web.journal_queries import Page, Span
-from gateway.web.partitions.lookup import summed
-from gateway.web.partitions.pages import beside, merged, own_span
-from harness.local import wait_for
-from oms.events import AccountReported
-from protocols.event_positions import later, numbers_in, partition_of, reaches
 from replicated_exchange.clients.async_trader import AsyncTrader
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.gateway.web.journal_queries import Page, Span
+from replicated_exchange.gateway.web.partitions.lookup import summed
+from replicated_exchange.gateway.web.partitions.pages import beside, merged, own_span
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.events import AccountReported
+from replicated_exchange.protocols.event_positions import later, numbers_in, partition_of, reaches
 
 pytestmark = pytest.mark.embedded
 

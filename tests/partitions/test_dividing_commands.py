@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from oms import commands as c
-from oms.commands import CommandKind as Kind
-from oms.operators.reach import divided
+from replicated_exchange.oms import commands as c
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.operators.reach import divided
 
 PLACES = {"A": 0, "B": 1, "C": 2}
 A, B, C = ((symbol, 1, 1, 1, 1, 1) for symbol in PLACES)

@@ -8,16 +8,16 @@ from pathlib import Path
 import pytest
 from support.partitioned import BUY, SELL, SYMBOLS, UNIT, Partitioned, document_of, names
 
-from exchange.config.file import resolved
-from exchange.config.settings import first_commands
-from exchange.service.replicated import ExchangeService
-from oms.accounts.limits import BreachAction, Limits, Scope, Setter, Status
-from oms.accounts.partition_limit_shares import shares_of
-from oms.accounts.statuses import Party
-from oms.commands import CommandKind as Kind
-from oms.events import LimitNeared, RejectReason, TradingState
-from oms.trading.restore_renumbering import count_from
-from posttrade.surveillance.monitor import Monitor
+from replicated_exchange.exchange.config.file import resolved
+from replicated_exchange.exchange.config.settings import first_commands
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.oms.accounts.limits import BreachAction, Limits, Scope, Setter, Status
+from replicated_exchange.oms.accounts.partition_limit_shares import shares_of
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import LimitNeared, RejectReason, TradingState
+from replicated_exchange.oms.trading.restore_renumbering import count_from
+from replicated_exchange.posttrade.surveillance.monitor import Monitor
 
 ACCOUNTS = {"ANN": ("house", 0, "F"), "BOB": ("house", 0, "F")}
 ANN, FIRM = (Scope.ACCOUNT, "ANN"), (Scope.FIRM, "F")
@@ -293,8 +293,8 @@ def test_moves_of_cash_raise_no_alert():
 
 
 def test_many_accounts_are_visited_in_pieces_that_survive_a_snapshot(monkeypatch):
-    monkeypatch.setattr("oms.trading.partition_summaries.ACCOUNTS_PER_S", 40)
-    monkeypatch.setattr("oms.trading.partition_summaries._MANY_ACCOUNTS", 40)
+    monkeypatch.setattr("replicated_exchange.oms.trading.partition_summaries.ACCOUNTS_PER_S", 40)
+    monkeypatch.setattr("replicated_exchange.oms.trading.partition_summaries._MANY_ACCOUNTS", 40)
     exchange = Partitioned({f"A{n}": ("house", 0) for n in range(60)} | ACCOUNTS)
     limit(exchange, max_net_value=10_000 * UNIT, breach_action=BreachAction.KILL)
     for symbol in SYMBOLS[2]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from harness.bench.partitions import run_partitions
+from replicated_exchange.harness.bench.partitions import run_partitions
 
 pytestmark = pytest.mark.processes
 

@@ -12,11 +12,11 @@ import pytest
 from support.embedded import embedded_exchange, entered, own_loop
 from trading_parts import BASE, DAY, comparable, play
 
-from cluster.tools import admin
-from exchange.config.settings import client_tls, node_addresses
-from exchange.records.store_location import store_location
-from harness.local import WITH_POST_TRADE, wait_for
-from oms.commands import CommandKind as Kind
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
+from replicated_exchange.oms.commands import CommandKind as Kind
 
 pytestmark = pytest.mark.embedded
 
@@ -121,7 +121,7 @@ async def test_pages_and_numbers_cover_both_partitions(both, monkeypatch):
     two = both[1]
     whole = [await two.verb(verb) for verb in ("trades", "orders")]
     assert [row["symbol"] for row in whole[1]["orders"]] == ["AAPL", "TSLA", "NVDA"]
-    monkeypatch.setattr("exchange.commands.records.orders_and_trades._PAGE", 1)
+    monkeypatch.setattr("replicated_exchange.exchange.commands.records.orders_and_trades._PAGE", 1)
     assert [await two.verb(verb) for verb in ("trades", "orders")] == whole
     assert (await two.verb("orders", BASE + 1))["orders"][0]["name"] == "S0"
     assert "there is no instrument" in await two.refusal("trades", "--symbol", "NONE")

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from support.partitioned import BUY, SELL, UNIT, Partitioned, names
 
-from oms.accounts.limits import Limits, Scope, Setter
-from oms.commands import CommandKind as Kind
-from oms.events import RejectReason
+from replicated_exchange.oms.accounts.limits import Limits, Scope, Setter
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import RejectReason
 
 FILLED = ["OrderAccepted", "OrderExecuted"]
 TWO_SESSIONS = [{"comp_id": name, "account": "ANN"} for name in ("ANN", "SECOND")]

@@ -10,9 +10,9 @@ from support.resetting_client import ResettingClient
 from support.web_lab import WebLab
 from trading_parts import BASE, trade
 
-from cluster.server.http_library import aiohttp
-from harness.old_events import delete_events
 from replicated_exchange.clients.fix_client import new_order_single
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.harness.old_events import delete_events
 
 pytestmark = pytest.mark.embedded
 

@@ -7,9 +7,9 @@ import asyncio
 import pytest
 from support.operations_lab import operations_lab
 
-from gateway.operations.partitions import searches
-from gateway.operations.partitions.overview import joined_history
-from harness.local import WITH_POST_TRADE
+from replicated_exchange.gateway.operations.partitions import searches
+from replicated_exchange.gateway.operations.partitions.overview import joined_history
+from replicated_exchange.harness.local import WITH_POST_TRADE
 
 pytestmark = pytest.mark.embedded
 CHANGES = WITH_POST_TRADE | {"surveillance.enabled": "true"}

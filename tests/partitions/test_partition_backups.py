@@ -10,17 +10,17 @@ from support.embedded import EmbeddedExchange, embedded_exchange, started, verb
 from support.resetting_client import ResettingClient
 from support.web_lab import WebLab
 
-from cluster.server.http_library import aiohttp
-from cluster.tools import admin
-from exchange.config.file import load
-from exchange.config.process_table import NODE
-from exchange.config.settings import client_tls, node_addresses
-from exchange.new_folder import WITH_ARCHIVE, write_exchange_folder
-from exchange.records.store_location import store_location
-from harness.local import wait_for
-from oms.commands import CommandKind as Kind
-from posttrade.store.connect import read_store
 from replicated_exchange.clients.fix_client import new_order_single
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.process_table import NODE
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.new_folder import WITH_ARCHIVE, write_exchange_folder
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.posttrade.store.connect import read_store
 
 pytestmark = pytest.mark.embedded
 

@@ -16,20 +16,20 @@ from support.embedded import (
     started,
 )
 
-from exchange.certificates import issue, make_authority
-from exchange.commands.options import ExitWith, cli
-from exchange.config.file import load
-from exchange.config.settings import any_client_tls
-from exchange.new_folder import write_exchange_folder
-from exchange.operators import check_name
-from exchange.roll.hosts import Commanded
-from exchange.roll.kubernetes import Kubernetes
-from exchange.roll.partitions import InTurn
-from exchange.roll.platform import RollStopped
-from harness.drill import Drill
-from harness.local import new_local_exchange
-from harness.report import check_sessions, check_trades, settle
-from oms.version import RULES_VERSION
+from replicated_exchange.exchange.certificates import issue, make_authority
+from replicated_exchange.exchange.commands.options import ExitWith, cli
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.settings import any_client_tls
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.operators import check_name
+from replicated_exchange.exchange.roll.hosts import Commanded
+from replicated_exchange.exchange.roll.kubernetes import Kubernetes
+from replicated_exchange.exchange.roll.partitions import InTurn
+from replicated_exchange.exchange.roll.platform import RollStopped
+from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.local import new_local_exchange
+from replicated_exchange.harness.report import check_sessions, check_trades, settle
+from replicated_exchange.oms.version import RULES_VERSION
 
 
 @pytest.mark.embedded

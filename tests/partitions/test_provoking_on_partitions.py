@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from test_common_fix import open_orders, trading, until
 
-from exchange.console.gateways import Gateways
-from exchange.console.updates import Updates
+from replicated_exchange.exchange.console.gateways import Gateways
+from replicated_exchange.exchange.console.updates import Updates
 
 BASE = 10**15
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from click.testing import CliRunner
 
-from exchange.command_tree import cli
-from exchange.new_folder import write_exchange_folder
-from exchange.partition_remedies import with_partition
 from replicated_exchange import Exchange
+from replicated_exchange.exchange.command_tree import cli
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.partition_remedies import with_partition
 
 pytestmark = pytest.mark.slow
 

@@ -11,13 +11,13 @@ from support.notified_user import Story, webhooks
 from support.web_lab import WebLab
 from trading_parts import BASE, DAY, comparable, enter, play, trade
 
-from cluster.server.http_library import aiohttp
-from exchange.config.file import load
-from exchange.config.keys import toml_text
-from exchange.records.store_location import alerts_path, store_location
-from harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
-from oms.commands import CommandKind as Kind
-from oms.events.users import UserRole
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.exchange.records.store_location import alerts_path, store_location
+from replicated_exchange.harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.users import UserRole
 
 pytestmark = pytest.mark.embedded
 
@@ -91,8 +91,8 @@ def hide_files_of_partition_1(monkeypatch, nowhere):
     def alerts(config):
         return nowhere if config.partition else alerts_path(config)
 
-    monkeypatch.setattr("exchange.records.store_reader.store_location", store)
-    monkeypatch.setattr("exchange.records.alert_reader.alerts_path", alerts)
+    monkeypatch.setattr("replicated_exchange.exchange.records.store_reader.store_location", store)
+    monkeypatch.setattr("replicated_exchange.exchange.records.alert_reader.alerts_path", alerts)
 
 
 async def members_story(exchange, story):

@@ -6,8 +6,8 @@ import pytest
 from support.embedded import embedded_exchange
 from trading_parts import trade
 
-from cluster.machine import system
-from harness.local import WITH_POST_TRADE
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.local import WITH_POST_TRADE
 
 pytestmark = pytest.mark.embedded(start="2027-03-01T10:00:00-05:00")
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from support.partitioned import BUY, SYMBOLS, Partitioned, names
 
-from oms.accounts.limits import Scope, Status
-from oms.commands import CommandKind as Kind
-from oms.events import TradingState
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import TradingState
 
 HALTED, TRADING = TradingState.HALTED, TradingState.TRADING
 

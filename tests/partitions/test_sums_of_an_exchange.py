@@ -9,10 +9,10 @@ import aiohttp
 import pytest
 from support.embedded import embedded_exchange
 
-from cluster.tools import admin
-from exchange.config.settings import client_tls, node_addresses
-from harness.local import wait_for
-from oms.commands import CommandKind as Kind
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.commands import CommandKind as Kind
 
 pytestmark = pytest.mark.embedded
 

@@ -7,9 +7,9 @@ from itertools import count
 import pytest
 from support.embedded import embedded_exchange
 
-from cluster.tools import admin
-from exchange.config.settings import client_tls, node_addresses
-from oms.commands import CommandKind as Kind
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.oms.commands import CommandKind as Kind
 
 pytestmark = pytest.mark.embedded
 

@@ -9,12 +9,12 @@ import pytest
 from support.embedded import embedded_exchange, verb
 from support.web_lab import web_lab
 
-from cluster.machine.build import run_module
-from exchange.http_client import get_text
-from gateway.relay.problems import relay_problems
-from harness.deadlines import scaled
-from harness.local import local_exchange, new_local_exchange, wait_for
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.gateway.relay.problems import relay_problems
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import local_exchange, new_local_exchange, wait_for
 
 
 @pytest.mark.embedded
@@ -123,7 +123,14 @@ async def test_up_runs_the_processes_of_all_partitions(tmp_path):
 @pytest.mark.processes
 async def test_one_partition_of_a_common_up_stops_and_starts_while_the_other_runs(tmp_path):
     async def run(*words):
-        line = *run_module("exchange"), *words, "--partition", "1", "--config", str(config.source)
+        line = (
+            *run_module("replicated_exchange"),
+            *words,
+            "--partition",
+            "1",
+            "--config",
+            str(config.source),
+        )
         return await (await asyncio.create_subprocess_exec(*line)).wait()
 
     async with local_exchange(tmp_path, partitions=2) as exchange:

@@ -6,10 +6,10 @@ from collections import Counter
 
 import pytest
 
-from harness.simulation.mutations import without
-from harness.whole.campaign import describe
-from harness.whole.partitions.mutations import MISTAKES, find
-from harness.whole.partitions.run import run_seed
+from replicated_exchange.harness.simulation.mutations import without
+from replicated_exchange.harness.whole.campaign import describe
+from replicated_exchange.harness.whole.partitions.mutations import MISTAKES, find
+from replicated_exchange.harness.whole.partitions.run import run_seed
 
 pytestmark = pytest.mark.slow
 

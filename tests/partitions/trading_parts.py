@@ -1,8 +1,8 @@
 """A trading day that is the same on an exchange with one partition or with two."""
 
-from cluster.tools import admin
-from exchange.config.settings import client_tls, node_addresses
-from oms.commands import CommandKind as Kind
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.oms.commands import CommandKind as Kind
 
 BASE = 10**15
 DAY = "2027-03-01"

@@ -14,8 +14,8 @@ from click.testing import CliRunner
 from support.few_levels import compared, with_levels, write_pair
 from support.recorded_flow import Flow
 
-from exchange.cli import cli
 from replicated_exchange.backtest import Settings, Strategy, backtest
+from replicated_exchange.exchange.cli import cli
 from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.rows import FlowError, Repair
 
@@ -289,7 +289,17 @@ def test_several_runs_show_the_share_and_warn_once(tmp_path, day):
     (strategy := tmp_path / "idle.py").write_text(
         "from replicated_exchange import Strategy\nclass Idle(Strategy): pass\n"
     )
-    words = "-m", "exchange", "backtest", strategy, "--flow", path, "--no-orderbook", "--runs", "2"
+    words = (
+        "-m",
+        "replicated_exchange",
+        "backtest",
+        strategy,
+        "--flow",
+        path,
+        "--no-orderbook",
+        "--runs",
+        "2",
+    )
     done = subprocess.run([sys.executable, *words], capture_output=True, text=True, check=True)
     assert re.search(r"recorded flow, seed 1\n.*reproduced +\d+ \(", done.stdout, re.DOTALL)
     assert done.stderr.count("has only 1 price level") == 1

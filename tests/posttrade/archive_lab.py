@@ -12,19 +12,19 @@ from urllib.request import urlopen
 from click.testing import CliRunner
 from support.embedded import new_embedded_exchange
 
-from cluster.client import ClusterClient
-from cluster.reader import EventReader
-from cluster.tools import admin
-from exchange.cli import cli
-from exchange.commands.options import ExitWith
-from exchange.config.file import load
-from exchange.config.settings import client_tls, node_addresses
-from exchange.http_client import get_json
-from exchange.processes import running_pid
-from exchange.records.archive_location import open_archive
-from harness.deadlines import scaled
-from harness.local import WITH_POST_TRADE, wait_for
-from oms.commands import CloseSession, CommandKind, EnterOrder, OpenSession
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.exchange.records.archive_location import open_archive
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
+from replicated_exchange.oms.commands import CloseSession, CommandKind, EnterOrder, OpenSession
 
 NODES = ("node-1", "node-2", "node-3")
 

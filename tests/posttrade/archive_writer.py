@@ -2,13 +2,13 @@
 
 from datetime import UTC
 
-from cluster.codec import pack
-from cluster.storage.event_store import Record
-from oms.calendar import Calendar
-from oms.events import EventKind
-from posttrade.archive.draft import Draft, completed, upload
-from posttrade.archive.manifest import ACTIONS, Manifest
-from posttrade.archive.storage import Folder
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.storage.event_store import Record
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.posttrade.archive.draft import Draft, completed, upload
+from replicated_exchange.posttrade.archive.manifest import ACTIONS, Manifest
+from replicated_exchange.posttrade.archive.storage import Folder
 
 HOUR_NS = 3600 * 10**9
 MIDNIGHT_NS = 1_893_456_000 * 10**9  # 2030-01-01T00:00Z

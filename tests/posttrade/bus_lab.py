@@ -16,16 +16,16 @@ from typing import NamedTuple
 import msgspec
 from jsonschema import Draft202012Validator
 
-from cluster.reader import Position, ReadBatch
-from harness.deadlines import scaled
-from matching.types import OrderType, Side, TimeInForce
-from oms import events as e
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.events.table import EVENT_TYPES, decode
-from oms.linked_orders import Link, LinkRole, OrderClass
-from oms.state_machine import ExchangeStateMachine
-from posttrade.bus.formats import Topic
-from posttrade.bus.records import Recorder
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.matching.types import OrderType, Side, TimeInForce
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.events.table import EVENT_TYPES, decode
+from replicated_exchange.oms.linked_orders import Link, LinkRole, OrderClass
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.posttrade.bus.formats import Topic
+from replicated_exchange.posttrade.bus.records import Recorder
 
 sys.path.append(str(Path(__file__).parents[1] / "oms"))  # random_commands.py
 

@@ -9,25 +9,30 @@ from decimal import Decimal
 from functools import partial
 from itertools import count
 
-from cluster.codec import pack
-from cluster.reader import Position, ReadBatch
-from matching.types import BUY, SELL, OrderType, Side, TimeInForce
-from native.events import PackedEvents
-from oms.accounts.limits import AccountType
-from oms.commands import AllocateShares, CommandKind, ExecutedSide, SetClearingRules
-from oms.events import EventKind, TradingState
-from oms.events.table import decode
-from oms.state_machine import ExchangeStateMachine
-from posttrade.clearing import inputs, views
-from posttrade.clearing.fails import open_fails
-from posttrade.clearing.house import ClearingHouse
-from posttrade.clearing.ledger import CASH, Kind, Transfer
-from posttrade.clearing.state import LAYOUTS, RECORDS, State
-from posttrade.ledger import schema
-from posttrade.ledger.debt_statements import LOAN, debt_statements, findings
-from posttrade.ledger.writer import LedgerWriter
-from posttrade.store.connect import read_store
-from posttrade.store.writer import StoreWriter
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.matching.types import BUY, SELL, OrderType, Side, TimeInForce
+from replicated_exchange.native.events import PackedEvents
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import (
+    AllocateShares,
+    CommandKind,
+    ExecutedSide,
+    SetClearingRules,
+)
+from replicated_exchange.oms.events import EventKind, TradingState
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.posttrade.clearing import inputs, views
+from replicated_exchange.posttrade.clearing.fails import open_fails
+from replicated_exchange.posttrade.clearing.house import ClearingHouse
+from replicated_exchange.posttrade.clearing.ledger import CASH, Kind, Transfer
+from replicated_exchange.posttrade.clearing.state import LAYOUTS, RECORDS, State
+from replicated_exchange.posttrade.ledger import schema
+from replicated_exchange.posttrade.ledger.debt_statements import LOAN, debt_statements, findings
+from replicated_exchange.posttrade.ledger.writer import LedgerWriter
+from replicated_exchange.posttrade.store.connect import read_store
+from replicated_exchange.posttrade.store.writer import StoreWriter
 
 CASH_ACCOUNT, MARGIN, HOUSE = map(int, AccountType)
 

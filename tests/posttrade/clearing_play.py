@@ -9,13 +9,13 @@ from random import Random
 from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, Lab, money
 from clearing_model import Model
 
-from matching.types import BUY, SELL, TimeInForce
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.commands import CommandKind
-from oms.events import Liquidity, TradingState
-from oms.settlement_dates import as_date, plus_days
-from posttrade.clearing import debts, fails, inputs, views
-from posttrade.clearing.ledger import Kind
+from replicated_exchange.matching.types import BUY, SELL, TimeInForce
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import Liquidity, TradingState
+from replicated_exchange.oms.settlement_dates import as_date, plus_days
+from replicated_exchange.posttrade.clearing import debts, fails, inputs, views
+from replicated_exchange.posttrade.clearing.ledger import Kind
 
 DAYS = 12
 ACCOUNTS = {

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from posttrade.store.database import Location
+from replicated_exchange.posttrade.store.database import Location
 
 
 @pytest.fixture

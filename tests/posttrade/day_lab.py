@@ -7,16 +7,16 @@ import json
 from contextlib import asynccontextmanager, suppress
 from random import Random
 
-from cluster.client import ClusterClient
-from cluster.machine.build import run_module
-from cluster.reader import EventReader, Position
-from cluster.server.http_library import aiohttp
-from exchange.config.settings import node_addresses
-from exchange.http_client import get_json
-from harness.local import WITH_POST_TRADE, new_local_exchange, wait_for
-from matching.types import OrderType, Side, TimeInForce
-from oms.commands import CommandKind
-from oms.events.table import RECORDED
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.harness.local import WITH_POST_TRADE, new_local_exchange, wait_for
+from replicated_exchange.matching.types import OrderType, Side, TimeInForce
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events.table import RECORDED
 
 PATIENCE_S = 60
 PARTITIONS = 3
@@ -84,7 +84,12 @@ class Day:
         return self._number, f"o{self._number}"
 
     async def operate(self, *words):
-        line = [*run_module("exchange"), *map(str, words), "--config", str(self.config.source)]
+        line = [
+            *run_module("replicated_exchange"),
+            *map(str, words),
+            "--config",
+            str(self.config.source),
+        ]
         pipe = asyncio.subprocess.PIPE
         child = await asyncio.create_subprocess_exec(*line, stdout=pipe, stderr=pipe)
         output = await child.communicate()

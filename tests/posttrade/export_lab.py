@@ -10,9 +10,9 @@ from xml.etree import ElementTree
 from click.testing import CliRunner
 from support.stored_log import StoredLog
 
-from exchange.cli import cli
-from oms.commands import CommandKind
-from posttrade.exports.rts24 import NAMESPACE, NOTES_NAMESPACE
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.posttrade.exports.rts24 import NAMESPACE, NOTES_NAMESPACE
 
 ISIN, NEW_ISIN, OTHER_ISIN = "XX0000000010", "XX0000000028", "XX0000000036"
 LEI, NEW_LEI, CLIENT_LEI = "00000000000FIRM00132", "00000000000FIRM00229", "0000000000CLIENT0170"

@@ -10,19 +10,19 @@ import ssl
 import warnings
 from ipaddress import ip_network
 
-from cluster.reader import Position, ReadBatch
-from cluster.server.http_library import web
-from exchange.certificates import make_certificates
-from harness.local import wait_for
-from oms.events import EventKind, OrderExecuted
-from posttrade.notifications.database import Database, now_ms
-from posttrade.notifications.dispatcher import Dispatcher
-from posttrade.notifications.mail import Mailer
-from posttrade.notifications.settings import NotificationSettings
-from posttrade.notifications.subscriptions import Subscriptions
-from posttrade.notifications.watcher import Reactions
-from posttrade.notifications.webhooks import Webhooks
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.exchange.certificates import make_certificates
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.events import EventKind, OrderExecuted
+from replicated_exchange.posttrade.notifications.database import Database, now_ms
+from replicated_exchange.posttrade.notifications.dispatcher import Dispatcher
+from replicated_exchange.posttrade.notifications.mail import Mailer
+from replicated_exchange.posttrade.notifications.settings import NotificationSettings
+from replicated_exchange.posttrade.notifications.subscriptions import Subscriptions
+from replicated_exchange.posttrade.notifications.watcher import Reactions
+from replicated_exchange.posttrade.notifications.webhooks import Webhooks
 
 TOPICS = ["FILLS", "MARGIN_CALLS", "PRICE_ALERTS"]
 LOOPBACK = (ip_network("127.0.0.1/32"),)

@@ -4,7 +4,7 @@ import json
 
 from clearing_lab import CASH_ACCOUNT, HOUSE, Lab, write_ledger
 
-from posttrade.reports.questions import answer
+from replicated_exchange.posttrade.reports.questions import answer
 
 MONDAY, TUESDAY, WEDNESDAY, THURSDAY = range(2024_05_20, 2024_05_24)
 PENDING, SETTLED, PART, FAILED = "PENDING", "SETTLED", "PART", "FAILED"

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from clearing_lab import Lab, money
 
-from oms.commands import CommandKind, SetClearingRules
-from oms.events import EventKind
-from oms.queries.margin import payout_facts
-from oms.trading.credit import refusal_of_removal
-from posttrade.clearing.ledger import CASH, Kind
-from posttrade.ledger.fail_statements import commands_for
+from replicated_exchange.oms.commands import CommandKind, SetClearingRules
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.queries.margin import payout_facts
+from replicated_exchange.oms.trading.credit import refusal_of_removal
+from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
+from replicated_exchange.posttrade.ledger.fail_statements import commands_for
 
 MONDAY = 2027_01_04
 

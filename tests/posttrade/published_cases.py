@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from surveillance_lab import AT_THE_CLOSE, BUY, DAY_S, IOC, SELL, Market
 
-from oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import CommandKind as Kind
 
 MAKERS = ("MAKER1", "MAKER2")
 PUBLIC = tuple(f"PUBLIC{number}" for number in range(1, 21))

@@ -15,11 +15,11 @@ from surveillance_lab import AT_THE_CLOSE, BUY, DAY, DAY_S, FIRMS, GTC, GTD, IOC
 from surveillance_twins import Twins
 
 from bench.surveillance import packed
-from native.events import unpack
-from oms.commands import CommandKind
-from oms.events import EventKind
-from posttrade.surveillance import notes
-from posttrade.surveillance.memory import Limits
+from replicated_exchange.native.events import unpack
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.posttrade.surveillance import notes
+from replicated_exchange.posttrade.surveillance.memory import Limits
 
 MEMOS = b"F528=P", b"F528=A", b"F528=A\x01109=ONE", b"F109=TWO", b"O0YPN", b"O0YAN", b"O", b"Sweb"
 TERMS = (

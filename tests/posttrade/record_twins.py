@@ -19,23 +19,30 @@ from store_lab import DAY_NS, START_NS, ZONE, applied, batches_of, write
 from support.store_check import assert_equal_stores
 from support.twins import in_a_log
 
-import native
-from cluster import reader
-from cluster.client_port.readers import Reading
-from cluster.codec import CodecError, FrameKind, Read, decode_node_frame, pack, unpack
-from cluster.reader import Position, ReadBatch
-from marketdata import feed_orders
-from marketdata.feed import ItchFeed
-from native.events import NumberedEvents
-from oms.accounts.fee_rates import LIQUIDITIES
-from oms.calendar import Calendar
-from oms.commands import CommandKind
-from oms.events import EventKind
-from oms.events.table import EVENT_TYPES
-from oms.sources import Source
-from posttrade.history.recorder import Recorder
-from posttrade.store import mapping, schema, sqlite
-from posttrade.store.database import Location
+from replicated_exchange import native
+from replicated_exchange.cluster import reader
+from replicated_exchange.cluster.client_port.readers import Reading
+from replicated_exchange.cluster.codec import (
+    CodecError,
+    FrameKind,
+    Read,
+    decode_node_frame,
+    pack,
+    unpack,
+)
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.marketdata import feed_orders
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.oms.accounts.fee_rates import LIQUIDITIES
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import EVENT_TYPES
+from replicated_exchange.oms.sources import Source
+from replicated_exchange.posttrade.history.recorder import Recorder
+from replicated_exchange.posttrade.store import mapping, schema, sqlite
+from replicated_exchange.posttrade.store.database import Location
 
 from random_accounts import account_commands  # isort: skip
 from random_commands import timed_commands  # isort: skip

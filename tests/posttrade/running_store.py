@@ -11,12 +11,12 @@ from store_lab import select
 from support.embedded import new_embedded_exchange
 from support.store_check import assert_equals_events
 
-from cluster.reader import EventReader
-from exchange.cli import cli
-from exchange.config.settings import node_addresses
-from exchange.records.posttrade_status import post_trade_status
-from exchange.records.store_location import store_location
-from harness.local import WITH_POST_TRADE, wait_for
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.records.posttrade_status import post_trade_status
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
 
 SESSIONS = ["CLIENT1", "CLIENT2", "CLIENT3"]
 

@@ -13,18 +13,18 @@ from support.embedded import (
     EmbeddedExchange,
 )
 
-from cluster.machine import system
-from cluster.tools import admin
-from exchange.cli import cli
-from exchange.commands.options import ExitWith
-from exchange.config.keys import ConfigError
-from exchange.config.settings import node_addresses
-from exchange.records.store_location import store_location
-from harness.local import WITH_POST_TRADE, new_local_exchange, wait_for
-from posttrade.clearing.state import Stage
-from posttrade.ledger import reading
-from posttrade.ledger.writer import LedgerWriter
-from posttrade.store.connect import connect, read_store
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.harness.local import WITH_POST_TRADE, new_local_exchange, wait_for
+from replicated_exchange.posttrade.clearing.state import Stage
+from replicated_exchange.posttrade.ledger import reading
+from replicated_exchange.posttrade.ledger.writer import LedgerWriter
+from replicated_exchange.posttrade.store.connect import connect, read_store
 
 TRADES = int(os.environ.get("SETTLEMENT_TRADES", "10"))
 """The least of each day."""

@@ -4,16 +4,16 @@ import random
 import shutil
 from functools import partial
 
-from cluster.interface import AppliedBatch
-from cluster.storage.event_store import EventStore
-from oms.events import EventKind
-from posttrade.audit.archived import ArchivedPart, files_of_part
-from posttrade.audit.leaves import trees_of
-from posttrade.audit.prover import Prover
-from posttrade.audit.questions import Answer, State
-from posttrade.audit.signer import Signer
-from posttrade.audit.signer_link import Situation
-from posttrade.audit.witnesses import Witnesses
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.storage.event_store import EventStore
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.posttrade.audit.archived import ArchivedPart, files_of_part
+from replicated_exchange.posttrade.audit.leaves import trees_of
+from replicated_exchange.posttrade.audit.prover import Prover
+from replicated_exchange.posttrade.audit.questions import Answer, State
+from replicated_exchange.posttrade.audit.signer import Signer
+from replicated_exchange.posttrade.audit.signer_link import Situation
+from replicated_exchange.posttrade.audit.witnesses import Witnesses
 
 SALT_KEY = bytes(range(32))
 

@@ -8,13 +8,13 @@ from functools import cache
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
-from cluster.reader import Position, ReadBatch
-from oms.accounts.fee_rates import LIQUIDITIES
-from oms.commands import CommandKind as Kind
-from oms.state_machine import ExchangeStateMachine
-from oms.version import RULES, RULES_VERSION
-from posttrade.store.connect import read_store
-from posttrade.store.writer import StoreWriter
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.oms.accounts.fee_rates import LIQUIDITIES
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES, RULES_VERSION
+from replicated_exchange.posttrade.store.connect import read_store
+from replicated_exchange.posttrade.store.writer import StoreWriter
 
 sys.path.append(str(Path(__file__).parents[1] / "oms"))
 

@@ -4,14 +4,14 @@ from itertools import count
 
 from surveillance_twins import Twins
 
-from cluster.reader import Position, ReadBatch
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, TradingState
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Terms
-from posttrade.surveillance import notes
-from posttrade.surveillance.monitor import KINDS
+from replicated_exchange.cluster.reader import Position, ReadBatch
 from replicated_exchange.market.offline import START_NS
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, TradingState
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.posttrade.surveillance import notes
+from replicated_exchange.posttrade.surveillance.monitor import KINDS
 
 BUY, SELL = 1, 2
 DAY, GTC, IOC, GTD, AT_THE_CLOSE = 0, 1, 3, 6, 7

@@ -1,9 +1,9 @@
 """Surveillance with packed events, which the core takes, beside its reference in Python."""
 
 from bench.surveillance import packed
-from posttrade.surveillance import checkpoints
-from posttrade.surveillance.memory import Limits
-from posttrade.surveillance.monitor import Monitor
+from replicated_exchange.posttrade.surveillance import checkpoints
+from replicated_exchange.posttrade.surveillance.memory import Limits
+from replicated_exchange.posttrade.surveillance.monitor import Monitor
 
 
 def described(memory):

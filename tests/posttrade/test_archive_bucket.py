@@ -8,11 +8,11 @@ from dataclasses import replace
 import pytest
 from archive_lab import NODES, archive_lab
 
-from exchange.records.outside_records import log_at_servers
-from harness.local import new_local_exchange, wait_for
-from posttrade.archive.bucket import Bucket, BucketSettings
-from posttrade.archive.storage import Conflict
-from posttrade.consumer import Unavailable
+from replicated_exchange.exchange.records.outside_records import log_at_servers
+from replicated_exchange.harness.local import new_local_exchange, wait_for
+from replicated_exchange.posttrade.archive.bucket import Bucket, BucketSettings
+from replicated_exchange.posttrade.archive.storage import Conflict
+from replicated_exchange.posttrade.consumer import Unavailable
 
 
 @pytest.fixture

@@ -13,15 +13,15 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 from archive_writer import Writer
 
-from exchange.config.file import load
-from exchange.config.keys import ConfigError
-from exchange.exit_codes import exit_code_of
-from exchange.new_folder import write_exchange_folder
-from exchange.records.archive_location import open_archive
-from posttrade.archive.draft import upload
-from posttrade.audit.archive_check import check_parts
-from posttrade.audit.archived import ArchivedPart
-from posttrade.consumer import OutOfReach
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.exit_codes import exit_code_of
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.records.archive_location import open_archive
+from replicated_exchange.posttrade.archive.draft import upload
+from replicated_exchange.posttrade.audit.archive_check import check_parts
+from replicated_exchange.posttrade.audit.archived import ArchivedPart
+from replicated_exchange.posttrade.consumer import OutOfReach
 
 DAY_S = 86_400
 
@@ -79,7 +79,7 @@ def serving(handler):
 @pytest.fixture
 def proxy(s3_server, monkeypatch):
     monkeypatch.setattr("botocore.retries.standard.ExponentialBackoff.delay_amount", lambda *_: 0)
-    monkeypatch.setattr("cluster.machine.system.uniform", lambda *_: 0)
+    monkeypatch.setattr("replicated_exchange.cluster.machine.system.uniform", lambda *_: 0)
     with serving(Proxy) as server:
         server.behind, server.fault = (s3_server.host, s3_server.port), lambda _: None
         yield server

@@ -12,22 +12,22 @@ import pytest
 from archive_lab import invoke
 from archive_writer import EVENT, HOUR_NS, KEPT_UNTIL_S, MIDNIGHT_NS, Writer, record
 
-from cluster.codec import Position, Refusal, pack
-from cluster.errors import ClientRefused
-from cluster.gaps import Gaps
-from cluster.reader import Extent, ReadBatch
-from cluster.storage.event_store import Record
-from exchange.records.posttrade_status import post_trade_lines
-from oms.calendar import Calendar
-from oms.events import EventKind, Occasion
-from posttrade.archive import archiver as archiving
-from posttrade.archive.draft import Draft, completed, upload
-from posttrade.archive.reading import Archive
-from posttrade.archive.source import check_archive
-from posttrade.archive.storage import Conflict, Folder
-from posttrade.archive.verify import Verifier
-from posttrade.consumer import Unavailable
-from posttrade.same_history import check_store
+from replicated_exchange.cluster.codec import Position, Refusal, pack
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.reader import Extent, ReadBatch
+from replicated_exchange.cluster.storage.event_store import Record
+from replicated_exchange.exchange.records.posttrade_status import post_trade_lines
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.events import EventKind, Occasion
+from replicated_exchange.posttrade.archive import archiver as archiving
+from replicated_exchange.posttrade.archive.draft import Draft, completed, upload
+from replicated_exchange.posttrade.archive.reading import Archive
+from replicated_exchange.posttrade.archive.source import check_archive
+from replicated_exchange.posttrade.archive.storage import Conflict, Folder
+from replicated_exchange.posttrade.archive.verify import Verifier
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.same_history import check_store
 
 ACTED = (int(EventKind.OPERATOR_ACTED), "", "alice", "why", (31, "AAPL", 1, ""))
 

@@ -12,23 +12,23 @@ import pytest
 from archive_lab import archive_lab, invoke
 from support.store_check import assert_equals_events
 
-from cluster.snapshots.store import SnapshotStore
-from cluster.storage.disk import RealDisk
-from exchange.backups.encryption import make_keys
-from exchange.data_files import unknown_files
-from exchange.records.archive_location import open_archive
-from exchange.records.audit_sources import all_parts
-from exchange.records.store_location import store_location
-from exchange.service.replicated import ExchangeService
-from harness.local import wait_for
-from marketdata.message_store import scan
-from oms.calendar import Calendar
-from oms.events import EventKind
-from oms.events.table import RECORDED
-from posttrade.archive.draft import Draft, completed, discard, upload
-from posttrade.archive.history import history
-from posttrade.archive.storage import Folder
-from posttrade.notifications.settings import FILE_NAME
+from replicated_exchange.cluster.snapshots.store import SnapshotStore
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.exchange.backups.encryption import make_keys
+from replicated_exchange.exchange.data_files import unknown_files
+from replicated_exchange.exchange.records.archive_location import open_archive
+from replicated_exchange.exchange.records.audit_sources import all_parts
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.marketdata.message_store import scan
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import RECORDED
+from replicated_exchange.posttrade.archive.draft import Draft, completed, discard, upload
+from replicated_exchange.posttrade.archive.history import history
+from replicated_exchange.posttrade.archive.storage import Folder
+from replicated_exchange.posttrade.notifications.settings import FILE_NAME
 
 pytestmark = pytest.mark.embedded
 

@@ -7,15 +7,15 @@ from support.embedded import embedded_exchange
 from support.signup_lab import Inbox, signup_lab
 from support.spare_lab import Member
 
-from exchange.http_client import get_text, readiness
-from harness.local import WITH_SPARES, wait_for
-from oms.events import EventKind
-from posttrade.archive.archiver import Archiver
-from posttrade.clearing.house import ClearingHouse
-from posttrade.history.recorder import Recorder
-from posttrade.notifications import letters
-from posttrade.store.mapping import Mapper
-from posttrade.surveillance.writer import AlertWriter
+from replicated_exchange.exchange.http_client import get_text, readiness
+from replicated_exchange.harness.local import WITH_SPARES, wait_for
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.posttrade.archive.archiver import Archiver
+from replicated_exchange.posttrade.clearing.house import ClearingHouse
+from replicated_exchange.posttrade.history.recorder import Recorder
+from replicated_exchange.posttrade.notifications import letters
+from replicated_exchange.posttrade.store.mapping import Mapper
+from replicated_exchange.posttrade.surveillance.writer import AlertWriter
 
 pytestmark = pytest.mark.embedded
 

@@ -11,13 +11,13 @@ from contextlib import ExitStack
 import pytest
 from bus_lab import ROOT, accounts_of, check_records, committed, random_history, validate
 
-from cluster.gaps import Gaps
-from harness.deadlines import scaled, strict
-from posttrade.bus.bridge import Bridge
-from posttrade.bus.nodes import History
-from posttrade.bus.settings import BusSettings
-from posttrade.consumer import Unavailable
-from posttrade.fence import Fence
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.harness.deadlines import scaled, strict
+from replicated_exchange.posttrade.bus.bridge import Bridge
+from replicated_exchange.posttrade.bus.nodes import History
+from replicated_exchange.posttrade.bus.settings import BusSettings
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.fence import Fence
 
 PARTITIONS = 2
 
@@ -268,7 +268,7 @@ def test_a_broker_that_is_away_is_reported(bus, refusing_ports):
 @pytest.mark.services
 @pytest.mark.parametrize("repeats", ["", ", 3 identical error(s) suppressed"])
 def test_a_problem_reads_the_same_each_time(repeats):
-    from posttrade.bus.broker import _VARYING  # noqa: PLC0415 - it needs the extra
+    from replicated_exchange.posttrade.bus.broker import _VARYING  # noqa: PLC0415 - it needs the extra
 
     assert _VARYING.sub("", f"refused (after 2ms in state CONNECT{repeats})") == "refused"
 

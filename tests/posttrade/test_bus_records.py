@@ -21,24 +21,30 @@ from bus_lab import (
     validator,
 )
 
-from cluster.codec import unpack
-from cluster.reader import Position, ReadBatch
-from exchange.config.exposure import findings
-from exchange.config.file import parse
-from exchange.config.keys import ConfigError
-from oms import events as e
-from oms.events import EventKind
-from oms.events.table import Category, kinds_of
-from oms.handlers.queries import query_book
-from oms.queries.standing import session_accounts
-from oms.terms import Terms
-from posttrade.bus import bookmark as bookmarks
-from posttrade.bus.bookmark import Bookmark
-from posttrade.bus.bridge import Bridge
-from posttrade.bus.formats import RECORDS, Topic, json_schema
-from posttrade.bus.records import KINDS, OVERHEAD_BYTES, SMALLEST_LIMIT_BYTES, FirstSide, Recorder
-from posttrade.bus.settings import BusSettings
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.codec import unpack
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.exchange.config.exposure import findings
+from replicated_exchange.exchange.config.file import parse
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import Category, kinds_of
+from replicated_exchange.oms.handlers.queries import query_book
+from replicated_exchange.oms.queries.standing import session_accounts
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.posttrade.bus import bookmark as bookmarks
+from replicated_exchange.posttrade.bus.bookmark import Bookmark
+from replicated_exchange.posttrade.bus.bridge import Bridge
+from replicated_exchange.posttrade.bus.formats import RECORDS, Topic, json_schema
+from replicated_exchange.posttrade.bus.records import (
+    KINDS,
+    OVERHEAD_BYTES,
+    SMALLEST_LIMIT_BYTES,
+    FirstSide,
+    Recorder,
+)
+from replicated_exchange.posttrade.bus.settings import BusSettings
+from replicated_exchange.posttrade.consumer import Unavailable
 
 ACCEPTED = e.OrderAccepted(
     1, "C1", "a", 7, "ACC1", "AAPL", 1, 2, 0, 100, 1_000_500, 0, 100, 0, 0, 7
@@ -350,6 +356,6 @@ def test_a_password_file_must_exist_and_be_private(tmp_path):
 
 def test_a_missing_extra_is_named(monkeypatch):
     monkeypatch.setitem(sys.modules, "confluent_kafka", None)
-    monkeypatch.delitem(sys.modules, "posttrade.bus.broker", raising=False)
+    monkeypatch.delitem(sys.modules, "replicated_exchange.posttrade.bus.broker", raising=False)
     with pytest.raises(Unavailable, match=r"Install it with: .*confluent-kafka"):
         Bridge(BusSettings(("127.0.0.1:9092",)), nodes=None).open()

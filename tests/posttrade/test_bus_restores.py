@@ -10,9 +10,9 @@ from collections import Counter
 from bus_lab import ROOT, check_records, committed, validate, without_the_lost
 from day_lab import PARTITIONS, a_day
 
-from harness.deadlines import scaled
-from oms.events import EventKind
-from oms.events.table import decode
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import decode
 
 
 def output_of_the_example(*arguments):

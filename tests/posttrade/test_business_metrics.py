@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from cluster.reader import Extent, Position, ReadBatch
-from oms.events import EventKind, OrderExecuted, OrderRejected, RejectReason
-from posttrade.business_metrics import BusinessCounter
+from replicated_exchange.cluster.reader import Extent, Position, ReadBatch
+from replicated_exchange.oms.events import EventKind, OrderExecuted, OrderRejected, RejectReason
+from replicated_exchange.posttrade.business_metrics import BusinessCounter
 
 
 def event(row, kind, **fields):

@@ -4,14 +4,14 @@ trade gives them."""
 import pytest
 from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, Lab, money
 
-from matching.types import BUY, SELL
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.commands import CommandKind
-from oms.events import BustRefusal, EventKind
-from oms.state_machine import ExchangeStateMachine
-from oms.version import RULES
-from posttrade.clearing.inputs import AnnounceDividend
-from posttrade.clearing.ledger import CASH, Kind
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import BustRefusal, EventKind
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES
+from replicated_exchange.posttrade.clearing.inputs import AnnounceDividend
+from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
 
 MON, TUE, WED, THU = range(2027_01_04, 2027_01_08)
 FIRMS = {"DESK": "F", "ONE": "F", "TWO": "F", "X": "G", "FUND": "G"}

@@ -9,15 +9,15 @@ from contextlib import closing
 import pytest
 from surveillance_lab import Market
 
-from cluster.gaps import Gaps
-from cluster.reader import Position, ReadBatch
-from oms.commands import CommandKind
-from oms.events import EventKind
-from oms.events.codes import ChangeEnding
-from oms.events.kyc import KycState
-from posttrade.surveillance import cases, questions
-from posttrade.surveillance.questions import answer
-from posttrade.surveillance.writer import AlertWriter
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.codes import ChangeEnding
+from replicated_exchange.oms.events.kyc import KycState
+from replicated_exchange.posttrade.surveillance import cases, questions
+from replicated_exchange.posttrade.surveillance.questions import answer
+from replicated_exchange.posttrade.surveillance.writer import AlertWriter
 
 FORMULA = '=HYPERLINK("x");@SUM(1), "quoted"'
 

@@ -12,13 +12,13 @@ from support.compliance_lab import ALERTS, CERTIFICATE
 from support.embedded import entered, own_loop
 from support.operations_lab import operations_lab
 
-from cluster.machine import system
-from cluster.server.admission.passwords import hash_password
-from harness.local import WITH_POST_TRADE, wait_for
-from oms.commands import AddUser
-from oms.commands import CommandKind as Kind
-from oms.events.users import UserRole
-from protocols.standard_webhooks import secret_of, signed_headers
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
+from replicated_exchange.oms.commands import AddUser
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.protocols.standard_webhooks import secret_of, signed_headers
 
 pytestmark = pytest.mark.embedded
 

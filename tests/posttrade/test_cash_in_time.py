@@ -6,17 +6,17 @@ import pytest
 from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, money
 from payout_lab import MONDAY, PayoutLab, refusal
 
-from matching.types import BUY, TimeInForce
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.accounts.margin_call_texts import call_text
-from oms.commands import CommandKind, SetClearingRules
-from oms.events import AccountCalled, EventKind, RejectReason
-from oms.queries.accounts import account_row
-from oms.queries.margin import payout_facts
-from oms.trading.margin_calls import call_facts
-from oms.version import RULES
-from posttrade.clearing.inputs import AnnounceDividend, SetCycle
 from replicated_exchange import CommandFailed, Exchange, Rejected
+from replicated_exchange.matching.types import BUY, TimeInForce
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.accounts.margin_call_texts import call_text
+from replicated_exchange.oms.commands import CommandKind, SetClearingRules
+from replicated_exchange.oms.events import AccountCalled, EventKind, RejectReason
+from replicated_exchange.oms.queries.accounts import account_row
+from replicated_exchange.oms.queries.margin import payout_facts
+from replicated_exchange.oms.trading.margin_calls import call_facts
+from replicated_exchange.oms.version import RULES
+from replicated_exchange.posttrade.clearing.inputs import AnnounceDividend, SetCycle
 
 TUESDAY, WEDNESDAY, THURSDAY, FRIDAY = range(MONDAY + 1, MONDAY + 5)
 

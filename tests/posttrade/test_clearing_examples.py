@@ -7,12 +7,12 @@ from collections import Counter
 import pytest
 from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, Lab, money
 
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.commands import CommandKind
-from oms.events import Liquidity
-from posttrade.clearing import fails, inputs, views
-from posttrade.clearing.house import ClearingHouse
-from posttrade.clearing.ledger import CASH, Code, Kind, Transfer
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import Liquidity
+from replicated_exchange.posttrade.clearing import fails, inputs, views
+from replicated_exchange.posttrade.clearing.house import ClearingHouse
+from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind, Transfer
 
 MONDAY, TUESDAY, WEDNESDAY, THURSDAY, FRIDAY = range(2027_01_04, 2027_01_09)
 RICH = HOUSE, 10_000

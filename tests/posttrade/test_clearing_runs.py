@@ -11,9 +11,9 @@ import pytest
 from clearing_lab import Database, Lab
 from clearing_play import Play
 
-from oms.events import BookingReason, EventKind
-from oms.state import work
-from posttrade.clearing.ledger import Code, Kind
+from replicated_exchange.oms.events import BookingReason, EventKind
+from replicated_exchange.oms.state import work
+from replicated_exchange.posttrade.clearing.ledger import Code, Kind
 
 FIRST_SEED = int(os.environ.get("CLEARING_SEED", "1"))
 SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("CLEARING_SEEDS", "4")))

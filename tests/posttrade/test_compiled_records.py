@@ -10,15 +10,15 @@ import pytest
 import record_twins as twins
 from store_lab import ZONE, select, state_of, write
 
-import native
-from cluster.codec import pack
-from native.events import kinds_in, of_kinds
-from oms.calendar import Calendar
-from posttrade.business_metrics import BusinessCounter
-from posttrade.consumer import Unavailable
-from posttrade.store import schema, sqlite
-from posttrade.store.connect import connect
-from posttrade.store.mapping import _PACKED_TABLES, Mapper, Memory
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.native.events import kinds_in, of_kinds
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.posttrade.business_metrics import BusinessCounter
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.store import schema, sqlite
+from replicated_exchange.posttrade.store.connect import connect
+from replicated_exchange.posttrade.store.mapping import _PACKED_TABLES, Mapper, Memory
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 

@@ -10,12 +10,12 @@ from support.seeds import seeds
 from surveillance_lab import BUY, Market, layer
 from surveillance_twins import Twins
 
-import native
 from bench.surveillance import batches_of, crowd, packed
-from posttrade.surveillance.facts import Activity
-from posttrade.surveillance.judge import Judge
-from posttrade.surveillance.memory import Limits
-from posttrade.surveillance.monitor import Monitor
+from replicated_exchange import native
+from replicated_exchange.posttrade.surveillance.facts import Activity
+from replicated_exchange.posttrade.surveillance.judge import Judge
+from replicated_exchange.posttrade.surveillance.memory import Limits
+from replicated_exchange.posttrade.surveillance.monitor import Monitor
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 

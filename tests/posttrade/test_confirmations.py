@@ -21,13 +21,19 @@ from papers_lab import (
     ask,
 )
 
-from matching.types import BUY, SELL, OrderType, TimeInForce
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.commands import CommandKind
-from posttrade.clearing.inputs import AnnounceDividend, BuyIn, CollectPenalty, SetCycle, SetHolidays
-from posttrade.clearing.ledger import Kind
-from posttrade.reports import settlement_questions
-from posttrade.store.database import Location
+from replicated_exchange.matching.types import BUY, SELL, OrderType, TimeInForce
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.posttrade.clearing.inputs import (
+    AnnounceDividend,
+    BuyIn,
+    CollectPenalty,
+    SetCycle,
+    SetHolidays,
+)
+from replicated_exchange.posttrade.clearing.ledger import Kind
+from replicated_exchange.posttrade.reports import settlement_questions
+from replicated_exchange.posttrade.store.database import Location
 
 
 @pytest.fixture

@@ -6,18 +6,18 @@ import pytest
 from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, money
 from payout_lab import MONDAY, PayoutLab, refusal
 
-from oms.accounts import cost
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.commands import CommandKind, SetClearingRules
-from oms.events.clearing import OF_THE_LEDGER
-from oms.queries.clearing import payout_warnings
-from oms.state import work
-from oms.state.clearing import DATES_KEPT
-from oms.trading.restore_renumbering import renumber
-from posttrade.clearing.inputs import AnnounceDividend, Lend
-from posttrade.clearing.ledger import CASH, Kind
-from posttrade.ledger import receivables
 from replicated_exchange import CommandFailed, Exchange
+from replicated_exchange.oms.accounts import cost
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.commands import CommandKind, SetClearingRules
+from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
+from replicated_exchange.oms.queries.clearing import payout_warnings
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.clearing import DATES_KEPT
+from replicated_exchange.oms.trading.restore_renumbering import renumber
+from replicated_exchange.posttrade.clearing.inputs import AnnounceDividend, Lend
+from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
+from replicated_exchange.posttrade.ledger import receivables
 
 TUESDAY, WEDNESDAY, FRIDAY = MONDAY + 1, MONDAY + 2, MONDAY + 4
 

@@ -11,27 +11,27 @@ from store_lab import events_of, select
 from support.store_check import assert_equals_events
 from test_fills_elsewhere import NORTH, Routing, quote
 
-from matching.types import BUY, SELL, TimeInForce
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.accounts.statement import Statement
-from oms.commands import CommandKind
-from oms.events import EventKind
-from oms.events.routing import OF_THE_ROUTER
-from oms.events.table import decode
-from oms.state.identifiers import Identifiers
-from oms.state.work import JobKind
-from oms.state_machine import ExchangeStateMachine
-from oms.trading.work import queue_job
-from posttrade.clearing.inputs import AnnounceDividend
-from posttrade.clearing.ledger import CASH
-from posttrade.exports.cat import Cat
-from posttrade.exports.parties import Directory
-from posttrade.exports.records import Record
-from posttrade.notifications import messages
-from posttrade.reports import lists
-from posttrade.reports.selection import NEVER_NS, Selection
-from posttrade.store import upkeep
-from posttrade.store.connect import connect
+from replicated_exchange.matching.types import BUY, SELL, TimeInForce
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.accounts.statement import Statement
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state.identifiers import Identifiers
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.trading.work import queue_job
+from replicated_exchange.posttrade.clearing.inputs import AnnounceDividend
+from replicated_exchange.posttrade.clearing.ledger import CASH
+from replicated_exchange.posttrade.exports.cat import Cat
+from replicated_exchange.posttrade.exports.parties import Directory
+from replicated_exchange.posttrade.exports.records import Record
+from replicated_exchange.posttrade.notifications import messages
+from replicated_exchange.posttrade.reports import lists
+from replicated_exchange.posttrade.reports.selection import NEVER_NS, Selection
+from replicated_exchange.posttrade.store import upkeep
+from replicated_exchange.posttrade.store.connect import connect
 
 BETWEEN = {
     "nothing": lambda lab: None,

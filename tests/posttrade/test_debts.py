@@ -6,20 +6,20 @@ from __future__ import annotations
 import pytest
 from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, Lab, command_of, money, write_ledger
 
-from matching.types import BUY
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.accounts.margin_calls import CallReason
-from oms.commands import CommandKind, SetClearingRules, SetMarginRules
-from oms.events import EventKind
-from oms.operators.table import DECLARED
-from posttrade.clearing import debts, fails, inputs
-from posttrade.clearing.house import ClearingHouse
-from posttrade.clearing.ledger import CASH, Kind
-from posttrade.ledger import debt_statements, questions
-from posttrade.ledger.debt_statements import Findings
-from posttrade.ledger.fail_statements import commands_for
-from posttrade.store.connect import connect, read_store
-from posttrade.store.database import Location
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.accounts.margin_calls import CallReason
+from replicated_exchange.oms.commands import CommandKind, SetClearingRules, SetMarginRules
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.operators.table import DECLARED
+from replicated_exchange.posttrade.clearing import debts, fails, inputs
+from replicated_exchange.posttrade.clearing.house import ClearingHouse
+from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
+from replicated_exchange.posttrade.ledger import debt_statements, questions
+from replicated_exchange.posttrade.ledger.debt_statements import Findings
+from replicated_exchange.posttrade.ledger.fail_statements import commands_for
+from replicated_exchange.posttrade.store.connect import connect, read_store
+from replicated_exchange.posttrade.store.database import Location
 
 MONDAY, TUESDAY, WEDNESDAY, THURSDAY, FRIDAY = range(2027_01_04, 2027_01_09)
 RICH, POOR = (HOUSE, 1_000_000), (HOUSE, 0)

@@ -7,16 +7,16 @@ import pytest
 from support.embedded import embedded_exchange
 from support.web_lab import WebLab
 
-from cluster.replica import Action
-from cluster.tools import admin
-from exchange.config.settings import node_addresses
-from exchange.http_client import get_text
-from gateway.operations.described import described
-from harness.local import WITH_POST_TRADE, WITH_WEB
-from oms.commands import ApproveChange, CommandKind
-from oms.events import EventKind
-from oms.operators.outcomes import Outcome
-from posttrade.archive.actions import Actions
+from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.gateway.operations.described import described
+from replicated_exchange.harness.local import WITH_POST_TRADE, WITH_WEB
+from replicated_exchange.oms.commands import ApproveChange, CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.operators.outcomes import Outcome
+from replicated_exchange.posttrade.archive.actions import Actions
 
 CHANGES = WITH_WEB | WITH_POST_TRADE | {"risk.enabled": "true"}
 

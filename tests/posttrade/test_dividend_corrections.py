@@ -10,18 +10,18 @@ from clearing_play import Play
 from payout_lab import PayoutLab, refusal
 from support.seeds import seeds
 
-from cluster.codec import pack, unpack
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.accounts.limits import Scope, Status
-from oms.commands import CommandKind as Command
-from oms.commands import SetClearingRules
-from oms.events import EventKind, TradingState
-from oms.queries.clearing import clearing_facts
-from oms.settlement_dates import plus_days
-from oms.state import dividends, work
-from oms.state_machine import ExchangeStateMachine
-from posttrade.clearing import inputs
-from posttrade.clearing.ledger import CASH, Kind
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import CommandKind as Command
+from replicated_exchange.oms.commands import SetClearingRules
+from replicated_exchange.oms.events import EventKind, TradingState
+from replicated_exchange.oms.queries.clearing import clearing_facts
+from replicated_exchange.oms.settlement_dates import plus_days
+from replicated_exchange.oms.state import dividends, work
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.posttrade.clearing import inputs
+from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
 
 MON, TUE, WED, THU, FRI = range(2027_01_04, 2027_01_09)
 DATES = inputs.AnnounceDividend("ACME", TUE, THU)

@@ -14,17 +14,17 @@ from notification_lab import MailServer
 from support.web_lab import web_lab
 from test_notifications_of_an_exchange import ask
 
-from exchange import erasure
-from exchange.backups.manifest import read_manifest
-from exchange.cli import cli
-from exchange.commands.compliance import person_search
-from exchange.commands.options import ExitWith
-from gateway.login.subjects import forms_of
-from harness.local import WITH_POST_TRADE
-from oms.price import format_price
-from oms.version import RULES_VERSION
-from posttrade.consumer import Unavailable
-from posttrade.notifications.erasure import ErasedUser
+from replicated_exchange.exchange import erasure
+from replicated_exchange.exchange.backups.manifest import read_manifest
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands.compliance import person_search
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.gateway.login.subjects import forms_of
+from replicated_exchange.harness.local import WITH_POST_TRADE
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.version import RULES_VERSION
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.notifications.erasure import ErasedUser
 
 NAME, MAIL, SUBJECT = "Zebulon Quux", "zebulon@example.test", "zebulon.quux@id.example.test"
 ID, CONCAT, OTHER = "SE197001011233", "DE19700101ZEBULQUUX#", "PL44051401359"

@@ -18,16 +18,16 @@ from support.stored_log import StoredLog
 from support.web_lab import WebLab
 from test_exports import cat, check_facets, lacks, life, location_of, rts24
 
-from cluster.server.http_library import aiohttp
-from exchange.commands.options import ExitWith
-from exchange.config import file as configuration
-from harness.local import WITH_POST_TRADE, WITH_WEB
-from matching.types import BUY, SELL
-from oms.accounts.margin import US_RULES
-from oms.commands import CommandKind as Kind
-from posttrade.exports import records
-from posttrade.exports.code_changes import Intent, change_for
-from posttrade.exports.short_codes import FILE_NAME, Entry, open_short_codes
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.harness.local import WITH_POST_TRADE, WITH_WEB
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.accounts.margin import US_RULES
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.posttrade.exports import records
+from replicated_exchange.posttrade.exports.code_changes import Intent, change_for
+from replicated_exchange.posttrade.exports.short_codes import FILE_NAME, Entry, open_short_codes
 
 ANN, BOB, EVE = "SE197001011233", "PL44051401359", "ES12345678Z"
 WHO = "InvstmtDcsnPrsn/Prsn/Id", "ExctgPrsn/Prsn/Id", "ExctgPrsn/Algo"

@@ -27,25 +27,25 @@ from export_lab import (
 from store_lab import events_of, random_history, select, write
 from support.stored_log import StoredLog, ns
 
-from exchange.backups.process_folders import to_be_reset
-from exchange.commands.options import ExitWith
-from exchange.config import file as configuration
-from exchange.config.keys import ConfigError
-from exchange.records.store_location import store_location
-from matching.types import BUY, OrderType, TimeInForce
-from oms.commands import CommandKind
-from oms.events import EventKind, TradingState
-from oms.events.table import decode
-from oms.state.identifiers import Identifiers
-from posttrade import retention
-from posttrade.exports import quality, records
-from posttrade.exports.cat import Cat
-from posttrade.exports.parties import Directory
-from posttrade.exports.records import Record
-from posttrade.exports.rts24 import Rts24
-from posttrade.reports import questions
-from posttrade.reports.selection import Selection
-from posttrade.store.database import Location
+from replicated_exchange.exchange.backups.process_folders import to_be_reset
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.matching.types import BUY, OrderType, TimeInForce
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind, TradingState
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state.identifiers import Identifiers
+from replicated_exchange.posttrade import retention
+from replicated_exchange.posttrade.exports import quality, records
+from replicated_exchange.posttrade.exports.cat import Cat
+from replicated_exchange.posttrade.exports.parties import Directory
+from replicated_exchange.posttrade.exports.records import Record
+from replicated_exchange.posttrade.exports.rts24 import Rts24
+from replicated_exchange.posttrade.reports import questions
+from replicated_exchange.posttrade.reports.selection import Selection
+from replicated_exchange.posttrade.store.database import Location
 
 pytestmark = pytest.mark.slow
 
@@ -261,7 +261,9 @@ def test_short_codes_are_resolved_as_of_the_entry_and_can_be_erased(days, tmp_pa
         found, _ = rts24(days, day=day)
         return life(days, found, "GTC", "ClntId/LEI", "ClntId/Prsn/Id", "ExctgPrsn/Clnt")[0][1:]
 
-    monkeypatch.setattr("cluster.machine.system.time_ns", lambda: ns(f"{DAY} 08:00"))
+    monkeypatch.setattr(
+        "replicated_exchange.cluster.machine.system.time_ns", lambda: ns(f"{DAY} 08:00")
+    )
     person, file = "SE197001011233", tmp_path / "codes.csv"
     file.write_text(f"Code;Kind;Identity\r\n4711;national_id;{person}\r\n77;algorithm;VWAP\r\n")
     assert run(days, "short-codes", "import", "FIRM1", file, "--from", DAY)["codes"] == 2

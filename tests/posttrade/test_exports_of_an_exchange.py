@@ -8,10 +8,10 @@ from export_lab import CLIENT_LEI, ISIN, LEI, OTHER_ISIN, read_rts24, run
 from support.embedded import embedded_exchange
 from support.web_lab import WebLab
 
-from cluster.server.http_library import aiohttp
-from exchange.commands.options import ExitWith
-from exchange.config.keys import ConfigError
-from harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
 
 
 @pytest.mark.quick

@@ -14,29 +14,29 @@ from support.seeds import seeds
 from support.store_check import assert_equals_events
 from surveillance_lab import DAY_S, Market
 
-from gateway.records.store_search import _order
-from matching.types import BUY, SELL, OrderType, Side, TimeInForce
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.accounts.statement import Statement
-from oms.commands import CommandKind
-from oms.events import EventKind
-from oms.events.routing import OF_THE_ROUTER
-from oms.events.table import decode
-from oms.state.identifiers import Identifiers
-from oms.terms import Instruction, Terms
-from posttrade.clearing.fails import absent_shares, open_fails
-from posttrade.clearing.inputs import SetCredit
-from posttrade.clearing.ledger import CASH, Code, Kind, Transfer
-from posttrade.exports.cat import Cat
-from posttrade.exports.parties import Directory
-from posttrade.exports.records import Record
-from posttrade.exports.rts24 import Rts24
-from posttrade.ledger.fail_statements import rows_of
-from posttrade.notifications import messages
-from posttrade.reports import lists
-from posttrade.reports.selection import NEVER_NS, Selection
-from posttrade.store import upkeep
-from posttrade.store.connect import connect
+from replicated_exchange.gateway.records.store_search import _order
+from replicated_exchange.matching.types import BUY, SELL, OrderType, Side, TimeInForce
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.accounts.statement import Statement
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state.identifiers import Identifiers
+from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.posttrade.clearing.fails import absent_shares, open_fails
+from replicated_exchange.posttrade.clearing.inputs import SetCredit
+from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind, Transfer
+from replicated_exchange.posttrade.exports.cat import Cat
+from replicated_exchange.posttrade.exports.parties import Directory
+from replicated_exchange.posttrade.exports.records import Record
+from replicated_exchange.posttrade.exports.rts24 import Rts24
+from replicated_exchange.posttrade.ledger.fail_statements import rows_of
+from replicated_exchange.posttrade.notifications import messages
+from replicated_exchange.posttrade.reports import lists
+from replicated_exchange.posttrade.reports.selection import NEVER_NS, Selection
+from replicated_exchange.posttrade.store import upkeep
+from replicated_exchange.posttrade.store.connect import connect
 
 ROUTABLE = int(Instruction.ROUTABLE)
 VENUES = CommandKind.SET_ROUTING, False, 5_000, (("NORTH", 3_000, 0), ("SOUTH", -1_000, 0))

@@ -9,14 +9,14 @@ import threading
 
 import pytest
 
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.reader import Position, ReadBatch
-from harness.local import wait_for
-from posttrade import follower as module
-from posttrade import server
-from posttrade.consumer import Consumer, Unavailable
-from posttrade.follower import ConsumerRunner
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.posttrade import follower as module
+from replicated_exchange.posttrade import server
+from replicated_exchange.posttrade.consumer import Consumer, Unavailable
+from replicated_exchange.posttrade.follower import ConsumerRunner
 
 
 class Log:

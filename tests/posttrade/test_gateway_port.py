@@ -5,19 +5,19 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.server.http_library import web
-from exchange.certificates import make_certificates
-from exchange.config import settings
-from exchange.config.exposure import findings
-from exchange.config.file import parse, resolved
-from exchange.config.process_table import POST_TRADE
-from exchange.wiring.posttrade_parts import gateway_port
-from gateway.http.errors import ApiError, Code
-from gateway.http.tokens import Tokens, read_or_make_key
-from gateway.web.post_trade import NotServed, PostTrade
-from oms.queries.standing import web_gateways
-from posttrade.gateway_port import Caller, PortRoute, Refusal
+from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.exchange.certificates import make_certificates
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.exposure import findings
+from replicated_exchange.exchange.config.file import parse, resolved
+from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.wiring.posttrade_parts import gateway_port
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.tokens import Tokens, read_or_make_key
+from replicated_exchange.gateway.web.post_trade import NotServed, PostTrade
+from replicated_exchange.oms.queries.standing import web_gateways
+from replicated_exchange.posttrade.gateway_port import Caller, PortRoute, Refusal
 
 
 async def echo(request):
@@ -87,8 +87,8 @@ async def test_with_roles_a_revoked_gateway_is_refused(tmp_path, monkeypatch):
             raise TimeoutError
         return None, web_gateways(state, *values)
 
-    monkeypatch.setattr("cluster.reader.EventReader.ask", ask_nodes)
-    monkeypatch.setattr("posttrade.gateway_roles.FRESH_S", 0)
+    monkeypatch.setattr("replicated_exchange.cluster.reader.EventReader.ask", ask_nodes)
+    monkeypatch.setattr("replicated_exchange.posttrade.gateway_roles.FRESH_S", 0)
     async with served(tmp_path, tls={"authority": "tls/ca.pem", "roles": True}) as (_, gateway):
         for grant, is_admitted in (
             (None, False),  # the nodes have never answered

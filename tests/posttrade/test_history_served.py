@@ -14,18 +14,18 @@ import pytest
 from support.history_lab import LOAD, ZONE, History, Market
 from support.web_lab import Site, web_lab
 
-from cluster.server.http_library import web
-from cluster.server.http_server import HttpServer
-from cluster.settings import Address
-from exchange.records.history_client import HistoryError, download, list_days
-from gateway.web.downloads import DOWNLOADS_PER_KEY
-from harness.local import WITH_POST_TRADE, wait_for
-from oms.calendar import Calendar
-from oms.commands import CommandKind
-from oms.events import TradingState
-from posttrade.gateway_port import answer_refusals
-from posttrade.history import service
-from protocols.binaryfile import unframe
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.records.history_client import HistoryError, download, list_days
+from replicated_exchange.gateway.web.downloads import DOWNLOADS_PER_KEY
+from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.posttrade.gateway_port import answer_refusals
+from replicated_exchange.posttrade.history import service
+from replicated_exchange.protocols.binaryfile import unframe
 
 PRICES = ("100.00", "100.02", "99.99")
 

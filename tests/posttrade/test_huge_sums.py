@@ -9,16 +9,16 @@ import pytest
 from clearing_lab import HOUSE, Lab, feed_writer, write_ledger
 from support.embedded import embedded_exchange
 
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.accounts.limits import HIGHEST_VALUE
-from oms.commands import CommandKind
-from oms.version import CURRENT_RULES, RULES
-from posttrade.clearing import inputs
-from posttrade.clearing.ledger import Kind
-from posttrade.ledger import questions, reading, saving
-from posttrade.ledger.writer import LedgerWriter
-from posttrade.store.connect import connect, read_store
-from posttrade.store.database import Location
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.version import CURRENT_RULES, RULES
+from replicated_exchange.posttrade.clearing import inputs
+from replicated_exchange.posttrade.clearing.ledger import Kind
+from replicated_exchange.posttrade.ledger import questions, reading, saving
+from replicated_exchange.posttrade.ledger.writer import LedgerWriter
+from replicated_exchange.posttrade.store.connect import connect, read_store
+from replicated_exchange.posttrade.store.database import Location
 
 
 def test_a_ledger_that_once_held_too_much_can_be_checked(tmp_path):

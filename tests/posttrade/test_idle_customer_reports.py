@@ -11,13 +11,13 @@ from store_lab import DAY_NS, batches_of, select, write
 from support.signup_lab import signup_lab
 from test_idle_customers import ANN, BOB, BUY, Broker
 
-from exchange.records.store_location import store_location
-from harness.old_events import delete_events
-from oms.commands import CommandKind as Kind
-from posttrade.ledger.writer import LedgerWriter
-from posttrade.reports.questions import answer
-from posttrade.reports.selection import NEVER_NS
-from posttrade.store.database import Location
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.harness.old_events import delete_events
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.posttrade.ledger.writer import LedgerWriter
+from replicated_exchange.posttrade.reports.questions import answer
+from replicated_exchange.posttrade.reports.selection import NEVER_NS
+from replicated_exchange.posttrade.store.database import Location
 
 
 @pytest.fixture(scope="module")

@@ -5,14 +5,14 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from oms.commands import CommandKind as Kind
-from oms.events.kyc import ADVERSE_STATES, KycState
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.state.kyc_findings import KYC_FINDINGS_MAX
-from oms.state_machine import ExchangeStateMachine
-from oms.trading.payouts import are_payouts_blocked
-from posttrade.surveillance.alerts import shown_metrics
-from posttrade.surveillance.monitor import Monitor
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.kyc import ADVERSE_STATES, KycState
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.state.kyc_findings import KYC_FINDINGS_MAX
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.trading.payouts import are_payouts_blocked
+from replicated_exchange.posttrade.surveillance.alerts import shown_metrics
+from replicated_exchange.posttrade.surveillance.monitor import Monitor
 
 ACCOUNT = "ACC9", "FIRM1", 100, 10**12
 ADD = Kind.ADD_REFERENCE_DATA, (), (ACCOUNT,), ()

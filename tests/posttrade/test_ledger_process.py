@@ -13,12 +13,12 @@ import pytest
 from clearing_lab import rows_in
 from running_store import SESSIONS, a_lab
 
-from exchange.commands.clearing_reader import LedgerReader
-from exchange.config.settings import WEB_LOGINS_KEY
-from exchange.http_client import get_json
-from harness.bench.reader import fill
-from harness.local import wait_for
-from posttrade.clearing.inputs import BuyIn
+from replicated_exchange.exchange.commands.clearing_reader import LedgerReader
+from replicated_exchange.exchange.config.settings import WEB_LOGINS_KEY
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.harness.bench.reader import fill
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.posttrade.clearing.inputs import BuyIn
 
 
 async def facts_of(lab, line):

@@ -13,22 +13,22 @@ import pytest
 from clearing_lab import HOUSE, MARGIN, Lab, feed_writer, money, rows_in, write_ledger
 from clearing_play import Play
 
-from cluster.gaps import Gaps
-from cluster.reader import Position
-from oms.events import EventKind
-from oms.settlement_dates import plus_days
-from posttrade.clearing import inputs, views
-from posttrade.clearing.house import ClearingHouse
-from posttrade.clearing.ledger import CASH, Code, Kind, Transfer
-from posttrade.clearing.state import Member
-from posttrade.consumer import Unavailable
-from posttrade.ledger import reading, saving, schema
-from posttrade.ledger import writer as writer_module
-from posttrade.ledger.writer import LedgerWriter
-from posttrade.reports.questions import answer
-from posttrade.store.connect import connect, read_store
-from posttrade.store.database import Location
-from posttrade.store_aside import set_ledger_aside
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.reader import Position
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.settlement_dates import plus_days
+from replicated_exchange.posttrade.clearing import inputs, views
+from replicated_exchange.posttrade.clearing.house import ClearingHouse
+from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind, Transfer
+from replicated_exchange.posttrade.clearing.state import Member
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.ledger import reading, saving, schema
+from replicated_exchange.posttrade.ledger import writer as writer_module
+from replicated_exchange.posttrade.ledger.writer import LedgerWriter
+from replicated_exchange.posttrade.reports.questions import answer
+from replicated_exchange.posttrade.store.connect import connect, read_store
+from replicated_exchange.posttrade.store.database import Location
+from replicated_exchange.posttrade.store_aside import set_ledger_aside
 
 MONDAY, TUESDAY = 2027_01_04, 2027_01_05
 

@@ -9,13 +9,20 @@ from textwrap import dedent
 import pytest
 from pymerkle import InmemoryTree
 
-import native
-from cluster.codec import pack
-from oms.events import EventKind
-from posttrade.audit import proofs
-from posttrade.audit.leaves import Tree, read_leaf, trees_of
-from posttrade.audit.merkle import Edge, Tile, TiledTree, is_consistent, is_included, leaf_hash
-from posttrade.audit.notes import Checkpoint, Invalid, Key, PrivateKey
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.posttrade.audit import proofs
+from replicated_exchange.posttrade.audit.leaves import Tree, read_leaf, trees_of
+from replicated_exchange.posttrade.audit.merkle import (
+    Edge,
+    Tile,
+    TiledTree,
+    is_consistent,
+    is_included,
+    leaf_hash,
+)
+from replicated_exchange.posttrade.audit.notes import Checkpoint, Invalid, Key, PrivateKey
 
 TREE = Tree("x", 1, bytes(range(32)))
 SIGNERS = [PrivateKey(f"node-{n}.0000000{n}", bytes([n]) * 32) for n in (1, 2, 3)]

@@ -14,21 +14,21 @@ from support.seeds import seeds
 from support.store_check import assert_equals_events
 from support.twins import in_a_log
 
-from oms.accounts.statement import UNEXPLAINED, Statement
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind
-from oms.state.identifiers import Identifiers
-from oms.state_machine import ExchangeStateMachine
-from posttrade.bus.records import Recorder
-from posttrade.clearing import views
-from posttrade.clearing.house import ClearingHouse
-from posttrade.exports.cat import Cat
-from posttrade.exports.parties import Directory
-from posttrade.exports.rts24 import Rts24
-from posttrade.reports.questions import answer
-from posttrade.reports.selection import Selection
-from posttrade.store.database import Location
-from posttrade.surveillance import monitor
+from replicated_exchange.oms.accounts.statement import UNEXPLAINED, Statement
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.state.identifiers import Identifiers
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.posttrade.bus.records import Recorder
+from replicated_exchange.posttrade.clearing import views
+from replicated_exchange.posttrade.clearing.house import ClearingHouse
+from replicated_exchange.posttrade.exports.cat import Cat
+from replicated_exchange.posttrade.exports.parties import Directory
+from replicated_exchange.posttrade.exports.rts24 import Rts24
+from replicated_exchange.posttrade.reports.questions import answer
+from replicated_exchange.posttrade.reports.selection import Selection
+from replicated_exchange.posttrade.store.database import Location
+from replicated_exchange.posttrade.surveillance import monitor
 
 pytestmark = pytest.mark.slow
 

@@ -5,9 +5,9 @@ import contextlib
 from notification_lab import Office, certificates, executed
 from services.servers import Mailpit
 
-from cluster.settings import Address
-from harness.local import wait_for
-from posttrade.notifications.settings import MailSecurity
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.posttrade.notifications.settings import MailSecurity
 
 
 def office_at(server, folder, **settings):

@@ -6,13 +6,13 @@ from contextlib import closing
 import pytest
 from notification_lab import TIME_NS, Office, executed
 
-from cluster.reader import Position
-from oms.events import EventKind, ExchangeRestored
-from posttrade.notifications import other_site
-from posttrade.notifications.database import position_of
-from posttrade.notifications.officers import SINGLY_MAX, Raised, announce
-from posttrade.notifications.outbox import Outcome, Result
-from posttrade.notifications.watcher import Watcher
+from replicated_exchange.cluster.reader import Position
+from replicated_exchange.oms.events import EventKind, ExchangeRestored
+from replicated_exchange.posttrade.notifications import other_site
+from replicated_exchange.posttrade.notifications.database import position_of
+from replicated_exchange.posttrade.notifications.officers import SINGLY_MAX, Raised, announce
+from replicated_exchange.posttrade.notifications.outbox import Outcome, Result
+from replicated_exchange.posttrade.notifications.watcher import Watcher
 
 
 @pytest.fixture

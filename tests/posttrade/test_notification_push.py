@@ -14,13 +14,13 @@ from notification_lab import LOOPBACK, TOPICS, Office, Receiver, executed
 from support.markdown import ROOT
 from support.push_service import CONTACT, PushService, bytes_of, text_of
 
-from cluster.server.http_library import web
-from exchange.config.file import parse
-from exchange.config.keys import ConfigError
-from harness.local import wait_for
-from posttrade.gateway_port import Refusal
-from posttrade.notifications import messages, other_site, push
-from posttrade.notifications.outbox import Outcome, Result
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.exchange.config.file import parse
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.posttrade.gateway_port import Refusal
+from replicated_exchange.posttrade.notifications import messages, other_site, push
+from replicated_exchange.posttrade.notifications.outbox import Outcome, Result
 
 SENT = Outcome(Result.SENT)
 

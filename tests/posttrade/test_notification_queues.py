@@ -7,18 +7,18 @@ import sqlite3
 import pytest
 from notification_lab import TOPICS, Office, code_in, executed
 
-from cluster.codec import Refusal as Why
-from cluster.errors import ClientRefused
-from cluster.gaps import Gaps
-from cluster.reader import Position, ReadBatch
-from cluster.settings import Address
-from exchange.backups.undone import undone_facts
-from oms.events import EventKind as Kind
-from posttrade.consumer import Unavailable
-from posttrade.gateway_port import Refusal
-from posttrade.notifications.database import Database
-from posttrade.notifications.outbox import Outcome, Result
-from posttrade.notifications.watcher import NewEvents, Watcher
+from replicated_exchange.cluster.codec import Refusal as Why
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.backups.undone import undone_facts
+from replicated_exchange.oms.events import EventKind as Kind
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.gateway_port import Refusal
+from replicated_exchange.posttrade.notifications.database import Database
+from replicated_exchange.posttrade.notifications.outbox import Outcome, Result
+from replicated_exchange.posttrade.notifications.watcher import NewEvents, Watcher
 
 SENT, RETRY = Outcome(Result.SENT), Outcome(Result.RETRY, "status 500")
 CALLED = (Kind.ACCOUNT_CALLED, "", "ACC1", 1, -5_0000, 500_0000, 505_0000, 10**18, 0)

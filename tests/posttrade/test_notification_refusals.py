@@ -6,12 +6,12 @@ import ssl
 import pytest
 from notification_lab import TOPICS, MailServer, Office, executed
 
-from cluster.settings import Address
-from harness.local import wait_for
-from posttrade.notifications.mail import Mailer
-from posttrade.notifications.outbox import Outcome, Result
-from posttrade.notifications.refusals import judge, masked, without_address
-from posttrade.notifications.settings import MailSecurity
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.posttrade.notifications.mail import Mailer
+from replicated_exchange.posttrade.notifications.outbox import Outcome, Result
+from replicated_exchange.posttrade.notifications.refusals import judge, masked, without_address
+from replicated_exchange.posttrade.notifications.settings import MailSecurity
 
 ANN, BOB, EVE = "ann@example.test", "bob@example.test", "eve@example.test"
 SENDER_REFUSED = "553 5.7.1 <exchange@example.com>: Sender address rejected: not owned by user"

@@ -20,14 +20,14 @@ from notification_lab import (
 )
 from standardwebhooks import Webhook, WebhookVerificationError
 
-from cluster.server.http_library import web
-from cluster.settings import Address
-from harness.local import wait_for
-from posttrade.notifications.mail import Mailer
-from posttrade.notifications.outbox import Delivery, Result
-from posttrade.notifications.settings import NotificationSettings
-from posttrade.notifications.webhooks import Webhooks
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.posttrade.notifications.mail import Mailer
+from replicated_exchange.posttrade.notifications.outbox import Delivery, Result
+from replicated_exchange.posttrade.notifications.settings import NotificationSettings
+from replicated_exchange.posttrade.notifications.webhooks import Webhooks
 
 BODY = '{"id": "id", "type": "test", "message": "Hello."}'
 NO_TRUST = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

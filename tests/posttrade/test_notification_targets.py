@@ -4,9 +4,14 @@ from ipaddress import ip_network
 
 import pytest
 
-from exchange.config.file import parse, resolved
-from exchange.config.keys import ConfigError
-from posttrade.notifications.targets import Forbidden, checked_mail_address, checked_url, may_reach
+from replicated_exchange.exchange.config.file import parse, resolved
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.posttrade.notifications.targets import (
+    Forbidden,
+    checked_mail_address,
+    checked_url,
+    may_reach,
+)
 
 RULES = ["hooks.example.com", "*.example.org:8443", "http://127.0.0.1:9000", "10.0.0.5"]
 NETWORKS = [ip_network("127.0.0.0/8")]

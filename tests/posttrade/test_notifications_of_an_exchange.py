@@ -8,12 +8,12 @@ from notification_lab import MailServer, Receiver, code_in, never_answers
 from standardwebhooks import Webhook
 from support.web_lab import web_lab
 
-from exchange.http_client import get_text
-from harness.local import WITH_POST_TRADE, wait_for
-from oms.accounts.limits import Scope
-from oms.accounts.statuses import Status
-from oms.commands import CommandKind
-from oms.events import TradingState
+from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
+from replicated_exchange.oms.accounts.limits import Scope
+from replicated_exchange.oms.accounts.statuses import Status
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import TradingState
 
 ROOT = "/v1/notifications"
 

@@ -11,12 +11,12 @@ from clearing_play import ACCOUNTS, Play
 from payout_lab import PayoutLab, refusal
 from support.seeds import seeds
 
-from oms.commands import CommandKind
-from oms.settlement_dates import plus_days
-from oms.state.clearing import SETTLED
-from oms.trading.settlement_receivables import awaited
-from posttrade.clearing.ledger import CASH, Kind
-from posttrade.ledger import receivables
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.settlement_dates import plus_days
+from replicated_exchange.oms.state.clearing import SETTLED
+from replicated_exchange.oms.trading.settlement_receivables import awaited
+from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
+from replicated_exchange.posttrade.ledger import receivables
 
 pytestmark = pytest.mark.slow
 

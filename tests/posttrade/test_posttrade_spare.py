@@ -17,29 +17,29 @@ from support.notified_user import Story, webhooks
 from support.store_check import assert_equals_events
 from support.web_lab import WebLab
 
-from cluster.machine.build import run_module
-from cluster.reader import EventReader
-from cluster.server.http_library import aiohttp
-from exchange.config.keys import toml_text
-from exchange.config.process_table import POST_TRADE
-from exchange.config.settings import node_addresses
-from exchange.data_files import unknown_files
-from exchange.http_client import readiness
-from exchange.records.posttrade_status import post_trade_status
-from exchange.records.store_location import store_location
-from exchange.records.store_reader import StoreReader
-from harness.bench.reader import fill
-from harness.local import WITH_SPARES, WITH_WEB, new_local_exchange, wait_for
-from harness.old_events import small_event_files
-from posttrade.archive import archiver
-from posttrade.archive.storage import Conflict
-from posttrade.consumer import Unavailable
-from posttrade.fence import Fence
-from posttrade.store.connect import connect
-from posttrade.store.upkeep import prepare
-from posttrade.store_aside import set_store_aside
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.server.http_library import aiohttp
 from replicated_exchange.embedded.folders import folders_of
 from replicated_exchange.embedded.logs import log_path
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.data_files import unknown_files
+from replicated_exchange.exchange.http_client import readiness
+from replicated_exchange.exchange.records.posttrade_status import post_trade_status
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.exchange.records.store_reader import StoreReader
+from replicated_exchange.harness.bench.reader import fill
+from replicated_exchange.harness.local import WITH_SPARES, WITH_WEB, new_local_exchange, wait_for
+from replicated_exchange.harness.old_events import small_event_files
+from replicated_exchange.posttrade.archive import archiver
+from replicated_exchange.posttrade.archive.storage import Conflict
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.fence import Fence
+from replicated_exchange.posttrade.store.connect import connect
+from replicated_exchange.posttrade.store.upkeep import prepare
+from replicated_exchange.posttrade.store_aside import set_store_aside
 
 FIRST, SPARE = "posttrade", "posttrade-spare"
 PAIR = {key: text for key, text in WITH_SPARES.items() if "posttrade" in key} | {
@@ -402,7 +402,7 @@ async def test_real_processes_take_turns_in_one_database(tmp_path, in_postgres):
 
     async def typed(*words):
         child = await asyncio.create_subprocess_exec(
-            *run_module("exchange"), *words, "--config", exchange.config.source
+            *run_module("replicated_exchange"), *words, "--config", exchange.config.source
         )
         assert await child.wait() == 0, words
 

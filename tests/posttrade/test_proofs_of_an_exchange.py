@@ -17,17 +17,17 @@ from click.testing import CliRunner
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from support.web_lab import web_lab
 
-from cluster.tools import admin
-from exchange.cli import cli
-from exchange.commands.options import ExitWith
-from exchange.config.settings import client_tls, node_addresses
-from harness.deadlines import scaled
-from harness.local import wait_for
-from harness.report import settle
-from harness.trading.ledger import Ledger
-from protocols.ouch50_messages import EnterOrder
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.report import settle
+from replicated_exchange.harness.trading.ledger import Ledger
+from replicated_exchange.protocols.ouch50_messages import EnterOrder
 
 CHANGES = {"audit.checkpoint_s": "3600", "web.trusted_proxies": '["127.0.0.1"]'}
 ORDER = {"symbol": "AAPL", "side": "BUY", "type": "LIMIT", "quantity": 10, "price": "95.00"}
@@ -120,7 +120,9 @@ async def test_a_trade_is_proved_and_checked_offline(tmp_path, monkeypatch):
         with pytest.raises(ExitWith, match="the last event is"):
             await verb("audit", "prove", "--event", 10**9, *config)
 
-        monkeypatch.setattr("exchange.commands.audit.proofs._event_on_exchange", lambda *_: 1)
+        monkeypatch.setattr(
+            "replicated_exchange.exchange.commands.audit.proofs._event_on_exchange", lambda *_: 1
+        )
         with pytest.raises(ExitWith, match="does not match the log of the nodes"):
             await verb("audit", "prove", "--order", 1, *config)
 

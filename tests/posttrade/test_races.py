@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from oms.events import HaltLocked, OrderReleased
-from posttrade.reports.races import Durations, Races
+from replicated_exchange.oms.events import HaltLocked, OrderReleased
+from replicated_exchange.posttrade.reports.races import Durations, Races
 
 US = 1_000
 

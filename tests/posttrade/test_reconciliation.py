@@ -9,19 +9,24 @@ import pytest
 from clearing_lab import CASH_ACCOUNT, HOUSE, Lab, money, write_ledger
 from click.testing import CliRunner
 
-from exchange.cli import cli
-from exchange.commands import clearing_reader, options
-from exchange.commands.clearing import reconcile
-from exchange.commands.nodes import proposals_in
-from exchange.commands.options import ExitWith
-from exchange.config import file as configuration
-from exchange.records.store_location import store_location
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.commands import CommandKind
-from oms.settlement_dates import Calendar
-from posttrade.reconciliation import notes
-from posttrade.reconciliation.breaks import Break, Compared, describer
-from posttrade.reconciliation.comparison import Difference, Holding, Statement, compare
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands import clearing_reader, options
+from replicated_exchange.exchange.commands.clearing import reconcile
+from replicated_exchange.exchange.commands.nodes import proposals_in
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.settlement_dates import Calendar
+from replicated_exchange.posttrade.reconciliation import notes
+from replicated_exchange.posttrade.reconciliation.breaks import Break, Compared, describer
+from replicated_exchange.posttrade.reconciliation.comparison import (
+    Difference,
+    Holding,
+    Statement,
+    compare,
+)
 
 MONDAY, TUESDAY, WEDNESDAY = 2040_01_02, 2040_01_03, 2040_01_04
 

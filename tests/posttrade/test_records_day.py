@@ -11,9 +11,9 @@ from bus_lab import check_records, committed, validate
 from day_lab import PARTITIONS, PATIENCE_S, a_day
 from support.store_check import assert_equals_events, digests
 
-from exchange.records.store_location import store_location
-from oms.events import EventKind
-from posttrade.store.connect import NoStore
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.posttrade.store.connect import NoStore
 
 ORDERS = int(os.environ.get("DAY_ORDERS", "1200"))
 """`make test-records` sets 300,000."""

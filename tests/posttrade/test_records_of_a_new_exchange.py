@@ -8,13 +8,13 @@ import pytest
 from click.testing import CliRunner
 from support.embedded import CALM, EmbeddedExchange, embedded_exchange, started
 
-from exchange.cli import cli
-from exchange.config.file import load
-from exchange.config.keys import toml_text
-from exchange.config.warnings import exchange_warnings
-from exchange.new_folder import WITH_ARCHIVE
-from harness.local import WITH_POST_TRADE, new_local_exchange
-from harness.old_events import delete_events
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.exchange.config.warnings import exchange_warnings
+from replicated_exchange.exchange.new_folder import WITH_ARCHIVE
+from replicated_exchange.harness.local import WITH_POST_TRADE, new_local_exchange
+from replicated_exchange.harness.old_events import delete_events
 
 
 def test_init_writes_both_keys_and_an_archive_outside_the_data_folder(tmp_path):

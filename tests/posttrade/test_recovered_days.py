@@ -12,14 +12,14 @@ import pytest
 from settled_days import PATIENCE_S, SELLERS, an_exchange, closes_out, gives_shares
 from support.embedded import EmbeddedExchange, new_embedded_exchange
 
-from cluster.machine import system
-from exchange.http_client import get_json
-from harness.deadlines import scaled
-from harness.local import new_local_exchange, wait_for
-from harness.whole.store_rows import contents
-from oms.settlement_dates import Calendar, date_text
-from posttrade.ledger.schema import OF_HISTORY, OF_STATE
-from posttrade.store.connect import read_store
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import new_local_exchange, wait_for
+from replicated_exchange.harness.whole.store_rows import contents
+from replicated_exchange.oms.settlement_dates import Calendar, date_text
+from replicated_exchange.posttrade.ledger.schema import OF_HISTORY, OF_STATE
+from replicated_exchange.posttrade.store.connect import read_store
 
 DAYS = 5
 

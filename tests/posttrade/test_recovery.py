@@ -25,23 +25,23 @@ from support.embedded import (
 )
 from support.web_lab import Key, WebLab
 
-from cluster.client import ClusterClient
-from cluster.machine import system
-from cluster.server.http_library import aiohttp
-from cluster.storage.disk import RealDisk
-from cluster.storage.event_store import stored_records
-from exchange.config.file import load
-from exchange.config.settings import node_addresses
-from exchange.records.archive_location import open_archive
-from gateway.login.codes import code_at
-from harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
-from marketdata.message_store import scan
-from oms.calendar import Calendar
-from oms.commands import CommandKind, OpenSession
-from oms.credentials import stand_in
-from posttrade.archive.draft import Draft, completed, discard, upload
-from posttrade.archive.history import counting
-from posttrade.archive.storage import Folder
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.event_store import stored_records
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.records.archive_location import open_archive
+from replicated_exchange.gateway.login.codes import code_at
+from replicated_exchange.harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
+from replicated_exchange.marketdata.message_store import scan
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.commands import CommandKind, OpenSession
+from replicated_exchange.oms.credentials import stand_in
+from replicated_exchange.posttrade.archive.draft import Draft, completed, discard, upload
+from replicated_exchange.posttrade.archive.history import counting
+from replicated_exchange.posttrade.archive.storage import Folder
 
 pytestmark = pytest.mark.embedded
 ARCHIVE = {"archive.folder": '"archive"', "store.enabled": "false"}

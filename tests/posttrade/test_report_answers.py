@@ -9,29 +9,29 @@ import msgspec
 import pytest
 from support.stored_log import NEW_YORK, StoredLog, ns
 
-from cluster.reader import Position
-from exchange.config.fees import FeeSection, fees_command
-from exchange.records.statements import Excerpt, read_excerpt
-from gateway.http.errors import ApiError
-from gateway.records.log_search import LogSearch
-from gateway.records.rows import NEVER_NS, Members, TradeQuery
-from gateway.records.store_search import StoreSearch
-from gateway.web.alpaca.history_windows import HistoryQuery, Period
-from gateway.web.alpaca.portfolio_history import Valued, history_of, times_of
-from gateway.web.journal_queries import Page, Reach, Span
-from gateway.web.old_statement import continued
-from oms.accounts.fee_rates import parse_rate
-from oms.accounts.statement import KINDS, Line, Statement
-from oms.calendar import Calendar
-from oms.commands import CommandKind
-from oms.events import BookingReason
-from oms.queries.public_facts import Hours, WeeklyHours
-from posttrade import retention
-from posttrade.reports import lists, questions, sums, tiers
-from posttrade.reports.selection import Selection
-from posttrade.store.connect import read_store
-from posttrade.store.database import Location
-from posttrade.store.sqlite import Sqlite
+from replicated_exchange.cluster.reader import Position
+from replicated_exchange.exchange.config.fees import FeeSection, fees_command
+from replicated_exchange.exchange.records.statements import Excerpt, read_excerpt
+from replicated_exchange.gateway.http.errors import ApiError
+from replicated_exchange.gateway.records.log_search import LogSearch
+from replicated_exchange.gateway.records.rows import NEVER_NS, Members, TradeQuery
+from replicated_exchange.gateway.records.store_search import StoreSearch
+from replicated_exchange.gateway.web.alpaca.history_windows import HistoryQuery, Period
+from replicated_exchange.gateway.web.alpaca.portfolio_history import Valued, history_of, times_of
+from replicated_exchange.gateway.web.journal_queries import Page, Reach, Span
+from replicated_exchange.gateway.web.old_statement import continued
+from replicated_exchange.oms.accounts.fee_rates import parse_rate
+from replicated_exchange.oms.accounts.statement import KINDS, Line, Statement
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import BookingReason
+from replicated_exchange.oms.queries.public_facts import Hours, WeeklyHours
+from replicated_exchange.posttrade import retention
+from replicated_exchange.posttrade.reports import lists, questions, sums, tiers
+from replicated_exchange.posttrade.reports.selection import Selection
+from replicated_exchange.posttrade.store.connect import read_store
+from replicated_exchange.posttrade.store.database import Location
+from replicated_exchange.posttrade.store.sqlite import Sqlite
 
 RATES = (("add", parse_rate("-0.0020")), ("remove", parse_rate("0.0030")))
 OPEN = "trading all TRADING"

@@ -14,19 +14,19 @@ from support.embedded import embedded_exchange
 from support.stored_log import StoredLog
 from support.web_lab import WebLab
 
-from cluster.server.http_library import aiohttp
-from exchange.cli import cli
-from exchange.commands.options import ExitWith
-from exchange.config import file as configuration
-from exchange.config import settings
-from exchange.records.own_records import confirm_store
-from exchange.records.store_location import store_location
-from exchange.records.store_reader import StoreReader
-from harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
-from oms.commands import CommandKind
-from posttrade.consumer import Unavailable
-from posttrade.reports import remote
-from posttrade.reports.selection import Selection
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.records.own_records import confirm_store
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.exchange.records.store_reader import StoreReader
+from replicated_exchange.harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.reports import remote
+from replicated_exchange.posttrade.reports.selection import Selection
 
 FEES = """
 [[fees]]

@@ -11,21 +11,26 @@ import pytest
 from click.testing import CliRunner
 from support.stored_log import StoredLog
 
-from exchange.cli import cli
-from exchange.commands.clearing import value_at_risk
-from exchange.commands.options import ExitWith
-from exchange.config import file as configuration
-from exchange.config.keys import ConfigError
-from exchange.records.price_files import read_prices
-from exchange.records.store_location import store_location
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.commands import CommandKind
-from oms.queries.accounts import instruments_page
-from posttrade.consumer import Unavailable
-from posttrade.exposure.report import Backtest, Scenarios
-from posttrade.exposure.returns import Action, Close, daily_returns, with_imported
-from posttrade.merged.answers import merged
-from posttrade.reports.questions import answer
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands.clearing import value_at_risk
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.config import file as configuration
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.records.price_files import read_prices
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.queries.accounts import instruments_page
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.exposure.report import Backtest, Scenarios
+from replicated_exchange.posttrade.exposure.returns import (
+    Action,
+    Close,
+    daily_returns,
+    with_imported,
+)
+from replicated_exchange.posttrade.merged.answers import merged
+from replicated_exchange.posttrade.reports.questions import answer
 
 pytestmark = pytest.mark.slow
 
@@ -154,7 +159,10 @@ def run(year, monkeypatch):
     path, log, *_ = year
     monkeypatch.setattr(value_at_risk, "ask_all", lambda *_: instruments_page(log.machine.state, 0))
     first_seq = log.batches[0].events[0][0]
-    monkeypatch.setattr("exchange.commands.records.report._Part._ask_nodes", lambda *_: first_seq)
+    monkeypatch.setattr(
+        "replicated_exchange.exchange.commands.records.report._Part._ask_nodes",
+        lambda *_: first_seq,
+    )
 
     def run(*words):
         line = ["clearing", "risk", *words, "--config", str(path)]

@@ -8,18 +8,18 @@ import pytest
 from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, Lab, money
 from support.seeds import seeds
 
-from matching.types import SELL
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.commands import CommandKind, SetClearingRules
-from oms.events import EventKind
-from oms.events.kyc import KycState
-from oms.settlement_dates import plus_days
-from oms.trading.settlement_cash import unsettled_cash
-from posttrade.clearing import fails, views
-from posttrade.clearing.house import ClearingHouse
-from posttrade.clearing.inputs import AnnounceDividend, Lend
-from posttrade.clearing.ledger import CASH
-from posttrade.ledger import fail_statements
+from replicated_exchange.matching.types import SELL
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.commands import CommandKind, SetClearingRules
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.kyc import KycState
+from replicated_exchange.oms.settlement_dates import plus_days
+from replicated_exchange.oms.trading.settlement_cash import unsettled_cash
+from replicated_exchange.posttrade.clearing import fails, views
+from replicated_exchange.posttrade.clearing.house import ClearingHouse
+from replicated_exchange.posttrade.clearing.inputs import AnnounceDividend, Lend
+from replicated_exchange.posttrade.clearing.ledger import CASH
+from replicated_exchange.posttrade.ledger import fail_statements
 
 SYMBOLS = ("ACME", "BOLT", "CORE")
 MONDAY = 2027_01_04

@@ -12,8 +12,8 @@ from support.embedded import (
     new_embedded_exchange,
 )
 
-from harness.local import new_local_exchange, wait_for
-from oms.settlement_dates import Calendar, date_text
+from replicated_exchange.harness.local import new_local_exchange, wait_for
+from replicated_exchange.oms.settlement_dates import Calendar, date_text
 
 DAYS = int(os.environ.get("SETTLEMENT_DAYS", "2"))
 KILLED = (("leader", "posttrade"), (), ("posttrade",), ("leader",), ("posttrade", "leader"))

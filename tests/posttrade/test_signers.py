@@ -3,13 +3,13 @@
 import pytest
 from signer_lab import SignerLab
 
-from posttrade.audit import own_tree, signer
-from posttrade.audit.archive_check import check_parts
-from posttrade.audit.leaves import read_leaf
-from posttrade.audit.notes import Invalid, PrivateKey
-from posttrade.audit.prover import Prover
-from posttrade.audit.questions import State
-from posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.audit import own_tree, signer
+from replicated_exchange.posttrade.audit.archive_check import check_parts
+from replicated_exchange.posttrade.audit.leaves import read_leaf
+from replicated_exchange.posttrade.audit.notes import Invalid, PrivateKey
+from replicated_exchange.posttrade.audit.prover import Prover
+from replicated_exchange.posttrade.audit.questions import State
+from replicated_exchange.posttrade.consumer import Unavailable
 
 
 @pytest.fixture

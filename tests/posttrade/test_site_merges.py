@@ -8,14 +8,14 @@ import pytest
 from export_lab import register_of_release
 from notification_lab import Office, executed
 
-from cluster.client_port.note_board import PIECE_BYTES, NoteBoard
-from cluster.reader import Position, ReadBatch
-from oms.events import EventKind, ExchangeRestored, UserRevoked
-from posttrade.exports.short_codes import Entry, open_short_codes
-from posttrade.notifications import dispatcher, other_site
-from posttrade.notifications.database import MIGRATIONS
-from posttrade.notifications.other_site import Copy
-from posttrade.notifications.watcher import Watcher
+from replicated_exchange.cluster.client_port.note_board import PIECE_BYTES, NoteBoard
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.oms.events import EventKind, ExchangeRestored, UserRevoked
+from replicated_exchange.posttrade.exports.short_codes import Entry, open_short_codes
+from replicated_exchange.posttrade.notifications import dispatcher, other_site
+from replicated_exchange.posttrade.notifications.database import MIGRATIONS
+from replicated_exchange.posttrade.notifications.other_site import Copy
+from replicated_exchange.posttrade.notifications.watcher import Watcher
 
 
 class Site(Office):

@@ -13,20 +13,20 @@ from store_lab import select
 from support.embedded import embedded_exchange
 from support.web_lab import WebLab
 
-from cluster.machine import system
-from cluster.reader import EventReader
-from cluster.retention import holds
-from cluster.server.http_library import aiohttp
-from cluster.tools import admin
-from exchange.config.settings import WEB_LOGINS_KEY, node_addresses
-from exchange.http_client import get_json
-from exchange.records.store_location import store_location
-from harness.bench.reader import fill
-from harness.local import WITH_POST_TRADE, WITH_WEB
-from harness.old_events import delete_events, small_event_files
-from oms.commands import CommandKind, Settle
-from posttrade.retention_holds import REPORT_EVERY_S
-from protocols.binaryfile import unframe
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.retention import holds
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import WEB_LOGINS_KEY, node_addresses
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.harness.bench.reader import fill
+from replicated_exchange.harness.local import WITH_POST_TRADE, WITH_WEB
+from replicated_exchange.harness.old_events import delete_events, small_event_files
+from replicated_exchange.oms.commands import CommandKind, Settle
+from replicated_exchange.posttrade.retention_holds import REPORT_EVERY_S
+from replicated_exchange.protocols.binaryfile import unframe
 
 HOLDING = WITH_POST_TRADE | {"store.holds_events": "true", "risk.enabled": "true"}
 SESSIONS = ["CLIENT1", "CLIENT2", "CLIENT3"]

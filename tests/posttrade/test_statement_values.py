@@ -7,9 +7,9 @@ import pytest
 from clearing_lab import money
 from papers_lab import MONDAY, TUESDAY, Papers
 
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.commands import CommandKind
-from posttrade.store.database import Location
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.posttrade.store.database import Location
 
 DAY, MONTH = "2024-05-20", "2024-05"
 DIVIDEND = (ActionKind.DIVIDEND, 0, 1, "", "2")

@@ -28,21 +28,21 @@ from store_lab import (
 )
 from support.store_check import assert_equal_stores, assert_equals_events
 
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.gaps import Gaps
-from exchange.config.file import parse
-from exchange.config.keys import ConfigError
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind
-from oms.sources import Source
-from posttrade import retention
-from posttrade.consumer import Unavailable
-from posttrade.store import schema, upkeep
-from posttrade.store.connect import NoStore, connect, read_store
-from posttrade.store.database import Location
-from posttrade.store.source import StoreSource
-from posttrade.store.writer import StoreWriter
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.exchange.config.file import parse
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.sources import Source
+from replicated_exchange.posttrade import retention
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.store import schema, upkeep
+from replicated_exchange.posttrade.store.connect import NoStore, connect, read_store
+from replicated_exchange.posttrade.store.database import Location
+from replicated_exchange.posttrade.store.source import StoreSource
+from replicated_exchange.posttrade.store.writer import StoreWriter
 
 BUY, SELL, DAY, GTC = 1, 2, 0, 1
 SYMBOLS = ("AAPL", "MSFT")
@@ -398,7 +398,7 @@ def test_a_later_release_migrates_the_schema(new_store, monkeypatch):
     later = (*schema.MIGRATIONS, lambda dialect: iter(["CREATE TABLE ledger (amount bigint)"]))
     monkeypatch.setattr(upkeep, "MIGRATIONS", later)
     for module in ("upkeep", "database", "connect"):
-        monkeypatch.setattr(f"posttrade.store.{module}.VERSION", len(later))
+        monkeypatch.setattr(f"replicated_exchange.posttrade.store.{module}.VERSION", len(later))
     with pytest.raises(Unavailable, match="restart the post-trade process"):
         state_of(location)
     with closing(StoreWriter(location)) as writer:

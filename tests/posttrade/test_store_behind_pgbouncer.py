@@ -9,14 +9,14 @@ from papers_lab import MONDAY, THURSDAY, TUESDAY, WEDNESDAY, Papers
 from services.servers import PgBouncer
 from store_lab import random_history, select, write
 
-from posttrade import retention, store_copy
-from posttrade.consumer import Unavailable
-from posttrade.ledger import schema as ledger
-from posttrade.store import schema
-from posttrade.store.connect import connect
-from posttrade.store.database import Location
-from posttrade.store.writer import StoreWriter
-from posttrade.store_aside import set_store_aside
+from replicated_exchange.posttrade import retention, store_copy
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.ledger import schema as ledger
+from replicated_exchange.posttrade.store import schema
+from replicated_exchange.posttrade.store.connect import connect
+from replicated_exchange.posttrade.store.database import Location
+from replicated_exchange.posttrade.store.writer import StoreWriter
+from replicated_exchange.posttrade.store_aside import set_store_aside
 
 SESSIONS = 3
 

@@ -13,17 +13,17 @@ from clearing_lab import write_ledger
 from clearing_play import Play
 from store_lab import random_history, select, state_of, write
 
-from cluster.storage.database import open_database
-from exchange.backups.contents import Unusable, open_file
-from exchange.data_files import Format
-from posttrade import store_copy
-from posttrade.history import database as history
-from posttrade.ledger import schema as ledger
-from posttrade.store import schema
-from posttrade.store.connect import connect
-from posttrade.store.database import WAS_EMPTY, Location
-from posttrade.store.values import compact_json
-from posttrade.surveillance import database as surveillance
+from replicated_exchange.cluster.storage.database import open_database
+from replicated_exchange.exchange.backups.contents import Unusable, open_file
+from replicated_exchange.exchange.data_files import Format
+from replicated_exchange.posttrade import store_copy
+from replicated_exchange.posttrade.history import database as history
+from replicated_exchange.posttrade.ledger import schema as ledger
+from replicated_exchange.posttrade.store import schema
+from replicated_exchange.posttrade.store.connect import connect
+from replicated_exchange.posttrade.store.database import WAS_EMPTY, Location
+from replicated_exchange.posttrade.store.values import compact_json
+from replicated_exchange.posttrade.surveillance import database as surveillance
 
 in_postgres = pytest.mark.parametrize(
     "new_store", [pytest.param("postgres", marks=pytest.mark.services)], indirect=True

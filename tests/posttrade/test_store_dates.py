@@ -11,15 +11,15 @@ import pytest
 from store_lab import applied, select
 from test_store import BUY, OPENING, SELL, order
 
-from cluster.reader import Position, ReadBatch
-from oms.events import EventKind
-from posttrade.consumer import Unavailable
-from posttrade.reports import questions
-from posttrade.reports.selection import Selection, Store
-from posttrade.store.connect import read_store
-from posttrade.store.database import Location
-from posttrade.store.writer import StoreWriter
-from posttrade.store_aside import set_store_aside
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.reports import questions
+from replicated_exchange.posttrade.reports.selection import Selection, Store
+from replicated_exchange.posttrade.store.connect import read_store
+from replicated_exchange.posttrade.store.database import Location
+from replicated_exchange.posttrade.store.writer import StoreWriter
+from replicated_exchange.posttrade.store_aside import set_store_aside
 
 HOUR_NS = 3_600 * 10**9
 START_NS = int(datetime(2026, 12, 31, 9, tzinfo=UTC).timestamp()) * 10**9

@@ -15,16 +15,16 @@ from store_lab import DAY_NS
 from support.markdown import ROOT
 from support.stored_log import StoredLog
 
-from harness.local import wait_for
-from posttrade import retention, store_copy, store_upkeep
-from posttrade.consumer import Unavailable
-from posttrade.ledger.writer import LedgerWriter
-from posttrade.reports.selection import Selection
-from posttrade.store import lost_rows, months, schema, upkeep
-from posttrade.store.connect import connect, read_store
-from posttrade.store.database import TOO_MANY_DAYS, Location
-from posttrade.store.writer import StoreWriter
-from posttrade.store_aside import set_store_aside
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.posttrade import retention, store_copy, store_upkeep
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.ledger.writer import LedgerWriter
+from replicated_exchange.posttrade.reports.selection import Selection
+from replicated_exchange.posttrade.store import lost_rows, months, schema, upkeep
+from replicated_exchange.posttrade.store.connect import connect, read_store
+from replicated_exchange.posttrade.store.database import TOO_MANY_DAYS, Location
+from replicated_exchange.posttrade.store.writer import StoreWriter
+from replicated_exchange.posttrade.store_aside import set_store_aside
 
 DAILY = [table for table in schema.TABLES if table.is_daily]
 DAYS = [date(2030, 1, 2), date(2030, 1, 3), date(2030, 12, 31), date(2031, 1, 2)]

@@ -9,9 +9,9 @@ import pytest
 from running_store import SESSIONS, a_lab
 from support.store_check import digests
 
-from exchange.config.keys import toml_text
-from harness.bench.reader import fill
-from harness.local import new_local_exchange, wait_for
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.harness.bench.reader import fill
+from replicated_exchange.harness.local import new_local_exchange, wait_for
 
 
 async def kill_while_it_writes(lab, kill):

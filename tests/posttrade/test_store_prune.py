@@ -13,15 +13,15 @@ from click.testing import CliRunner
 from papers_lab import FAILED, MONDAY, THURSDAY, TUESDAY, WEDNESDAY, Papers, ask
 from support.seeds import seeds
 
-from exchange.cli import cli
-from exchange.commands import options
-from exchange.commands.records import store
-from oms.settlement_dates import date_text
-from posttrade import retention
-from posttrade.reports.selection import Store
-from posttrade.store.connect import connect, read_store
-from posttrade.store.database import Location
-from posttrade.store.schema import ORDERS
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.commands.records import store
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.posttrade import retention
+from replicated_exchange.posttrade.reports.selection import Store
+from replicated_exchange.posttrade.store.connect import connect, read_store
+from replicated_exchange.posttrade.store.database import Location
+from replicated_exchange.posttrade.store.schema import ORDERS
 
 pytestmark = pytest.mark.slow
 

@@ -8,10 +8,10 @@ import pytest
 from surveillance_lab import BUY, FIRMS, FOR_A_CLIENT, FOR_THE_FIRM, Market, layer
 
 from bench.surveillance import batches_of, crowd
-from oms.events import EventKind
-from posttrade.surveillance import checkpoints
-from posttrade.surveillance.memory import Limits
-from posttrade.surveillance.monitor import Monitor
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.posttrade.surveillance import checkpoints
+from replicated_exchange.posttrade.surveillance.memory import Limits
+from replicated_exchange.posttrade.surveillance.monitor import Monitor
 
 TIGHT = Limits(
     events_per_cut=250,

@@ -22,14 +22,14 @@ from surveillance_lab import (
     units,
 )
 
-from matching.types import OrderType, PegType
-from oms.accounts.limits import AccountType, Scope, Status
-from oms.accounts.quote_guard import QuoteRules
-from oms.commands import CommandKind as Kind
-from oms.linked_orders import OrderClass
-from oms.terms import Terms
-from posttrade.surveillance import checkpoints, notes
-from posttrade.surveillance.monitor import Monitor
+from replicated_exchange.matching.types import OrderType, PegType
+from replicated_exchange.oms.accounts.limits import AccountType, Scope, Status
+from replicated_exchange.oms.accounts.quote_guard import QuoteRules
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.linked_orders import OrderClass
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.posttrade.surveillance import checkpoints, notes
+from replicated_exchange.posttrade.surveillance.monitor import Monitor
 
 OLDEST, BOTH, DECREMENT = 2, 3, 4
 SELL_SHORT = 5

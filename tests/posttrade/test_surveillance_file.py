@@ -12,16 +12,16 @@ import pytest
 from surveillance_lab import FOR_A_CLIENT, FOR_THE_FIRM, SELL, Market, layer
 
 from bench.surveillance import packed
-from cluster.gaps import Gaps
-from oms.commands import CommandKind
-from oms.events import EventKind
-from oms.operators.cases import case_command
-from posttrade.consumer import Unavailable
-from posttrade.surveillance import checkpoints, notes
-from posttrade.surveillance.database import add_alerts
-from posttrade.surveillance.monitor import Monitor
-from posttrade.surveillance.questions import answer
-from posttrade.surveillance.writer import AlertWriter
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.operators.cases import case_command
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.surveillance import checkpoints, notes
+from replicated_exchange.posttrade.surveillance.database import add_alerts
+from replicated_exchange.posttrade.surveillance.monitor import Monitor
+from replicated_exchange.posttrade.surveillance.questions import answer
+from replicated_exchange.posttrade.surveillance.writer import AlertWriter
 
 
 @pytest.fixture(scope="module")

@@ -8,13 +8,13 @@ from itertools import count
 import pytest
 from archive_lab import archive_lab
 
-from cluster.client import ClusterClient
-from exchange.config.settings import client_tls, node_addresses
-from exchange.data_files import unknown_files
-from exchange.records.alert_reader import AlertReader
-from harness.local import wait_for
-from oms.commands import CommandKind as Kind
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.data_files import unknown_files
+from replicated_exchange.exchange.records.alert_reader import AlertReader
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.posttrade.consumer import Unavailable
 
 pytestmark = pytest.mark.embedded
 NUMBERS = count(2)

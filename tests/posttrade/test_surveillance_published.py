@@ -4,8 +4,8 @@ import pytest
 from published_cases import CASES
 from surveillance_lab import AT_THE_CLOSE, BUY, DAY_S, IOC, SELL, Market
 
-from posttrade.surveillance import checkpoints
-from posttrade.surveillance.monitor import Monitor
+from replicated_exchange.posttrade.surveillance import checkpoints
+from replicated_exchange.posttrade.surveillance.monitor import Monitor
 
 EXPECTED = {
     "layers_outside_the_quote": ("layering", "ANN"),

@@ -6,12 +6,12 @@ import pytest
 from click.testing import CliRunner
 from surveillance_twins import Twins
 
-from harness.abuse.__main__ import main
-from harness.abuse.days import Injected, Recorder, Simulation
-from harness.abuse.players import Player, Stage
-from harness.abuse.score import scores
-from oms.events import BookingReason, EventKind
-from oms.state.snapshots.snapshot import without_collector
+from replicated_exchange.harness.abuse.__main__ import main
+from replicated_exchange.harness.abuse.days import Injected, Recorder, Simulation
+from replicated_exchange.harness.abuse.players import Player, Stage
+from replicated_exchange.harness.abuse.score import scores
+from replicated_exchange.oms.events import BookingReason, EventKind
+from replicated_exchange.oms.state.snapshots.snapshot import without_collector
 
 pytestmark = pytest.mark.slow
 

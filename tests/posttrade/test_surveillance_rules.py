@@ -18,10 +18,10 @@ from surveillance_lab import (
     units,
 )
 
-from oms.accounts.limits import Scope, Status
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind
-from posttrade.surveillance import notes
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.posttrade.surveillance import notes
 
 
 @pytest.fixture

@@ -9,8 +9,8 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from posttrade import tables
-from posttrade.tables import Column, Kind
+from replicated_exchange.posttrade import tables
+from replicated_exchange.posttrade.tables import Column, Kind
 
 COLUMNS = [Column(kind.name.lower(), kind) for kind in Kind]
 TIME_NS = 1_893_594_600_000_000_007

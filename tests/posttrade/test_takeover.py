@@ -13,28 +13,28 @@ from archive_lab import NODES, archive_lab, invoke
 from notification_lab import Receiver
 from support.store_check import assert_equals_events
 
-from cluster.confirmed_losses import confirming_reason
-from cluster.gaps import Gap, Gaps
-from cluster.replica import Action
-from cluster.tools import admin
-from exchange.backups.manifest import read_manifest
-from exchange.config.file import load
-from exchange.config.settings import client_tls, node_addresses
-from exchange.records.store_location import store_location
-from gateway.operations.described import described
-from marketdata.message_store import scan
-from oms.commands import CommandKind
-from oms.events import EventKind
-from oms.events.table import RECORDED
-from oms.operators.confirmations import CONFIRMING
-from oms.state_machine import ExchangeStateMachine
-from oms.version import RULES
-from posttrade.archive.history import history
-from posttrade.consumer import Unavailable
-from posttrade.notifications.database import Database
-from posttrade.notifications.settings import FILE_NAME
-from posttrade.restore_confirmation import LaterEvents, Takeover
-from posttrade.store.connect import read_store
+from replicated_exchange.cluster.confirmed_losses import confirming_reason
+from replicated_exchange.cluster.gaps import Gap, Gaps
+from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.backups.manifest import read_manifest
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.gateway.operations.described import described
+from replicated_exchange.marketdata.message_store import scan
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import RECORDED
+from replicated_exchange.oms.operators.confirmations import CONFIRMING
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES
+from replicated_exchange.posttrade.archive.history import history
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.notifications.database import Database
+from replicated_exchange.posttrade.notifications.settings import FILE_NAME
+from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
+from replicated_exchange.posttrade.store.connect import read_store
 
 embedded = pytest.mark.embedded
 ARCHIVE = {"archive.folder": '"archive"'}

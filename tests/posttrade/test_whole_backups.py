@@ -13,21 +13,21 @@ import pytest
 from support.embedded import new_embedded_exchange
 from support.web_lab import WebLab
 
-from cluster.server.http_library import aiohttp
-from cluster.tools import admin
-from exchange.backups.manifest import read_manifest
-from exchange.config.file import load
-from exchange.config.settings import node_addresses
-from exchange.records.posttrade_status import post_trade_status
-from exchange.records.store_location import store_location
-from harness.local import WITH_POST_TRADE, WITH_WEB
-from harness.old_events import delete_events
-from oms.version import RULES_VERSION
-from posttrade.consumer import Unavailable
-from posttrade.ledger.schema import OF_HISTORY, TRANSFERS
-from posttrade.store.connect import read_store
-from posttrade.store.database import Location
-from posttrade.store.schema import BOOKINGS, NOTES, ORDERS, TRADES
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.backups.manifest import read_manifest
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.records.posttrade_status import post_trade_status
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.harness.local import WITH_POST_TRADE, WITH_WEB
+from replicated_exchange.harness.old_events import delete_events
+from replicated_exchange.oms.version import RULES_VERSION
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.ledger.schema import OF_HISTORY, TRANSFERS
+from replicated_exchange.posttrade.store.connect import read_store
+from replicated_exchange.posttrade.store.database import Location
+from replicated_exchange.posttrade.store.schema import BOOKINGS, NOTES, ORDERS, TRADES
 
 PROCESSES = ("node-1", "node-2", "node-3", "gateway-web-1", "posttrade")
 KEYS = (
@@ -217,7 +217,9 @@ async def test_a_gap_is_accepted_by_two_operators_where_changes_take_two(tmp_pat
         await venue.settle_a_day()
         await venue.verb("approvals", "require", "2")
         with monkeypatch.context() as under_older_rules:
-            under_older_rules.setattr("oms.operators.clearing.GAP_WAITS_SINCE", RULES_VERSION + 1)
+            under_older_rules.setattr(
+                "replicated_exchange.oms.operators.clearing.GAP_WAITS_SINCE", RULES_VERSION + 1
+            )
             assert "upgrade --finish" in await venue.typed("clearing", "accept-gap", code=1)
         assert "second operator" in await venue.typed("clearing", "accept-gap", "--yes")
         await asyncio.sleep(2)
@@ -336,7 +338,7 @@ async def test_a_restore_replaces_only_a_database_that_is_behind(tmp_path, new_s
         assert trades_in(location) == [100]
         await venue.lose_all_disks()
         with monkeypatch.context() as patch:
-            patch.setattr("posttrade.store_copy._fill", interrupt)
+            patch.setattr("replicated_exchange.posttrade.store_copy._fill", interrupt)
             assert "not created: interrupted" in await venue.typed(*words, code=1)
         with pytest.raises(Unavailable, match="a restore is loading"):
             trades_in(location)

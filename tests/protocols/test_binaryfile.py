@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from protocols.binaryfile import (
+from replicated_exchange.protocols.binaryfile import (
     END,
     BinaryFileError,
     BinaryFileReader,

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from protocols import itch50
-from protocols import itch50_messages as m
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols import itch50_messages as m
 
 # Type, total length, names of the alpha fields with their widths: written here from the published
 # tables a second time, so that a slip in the codec's own table shows.

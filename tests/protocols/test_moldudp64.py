@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from protocols import moldudp64
-from protocols.moldudp64 import (
+from replicated_exchange.protocols import moldudp64
+from replicated_exchange.protocols.moldudp64 import (
     DataPacket,
     EndOfSession,
     Heartbeat,

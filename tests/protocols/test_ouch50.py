@@ -11,10 +11,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from protocols import ouch50, ouch50_codes
-from protocols import ouch50_messages as m
-from protocols.ouch50_appendage import NO_APPENDAGE, Appendage, encode_appendage
-from protocols.ouch50_fields import AppendageError, BadField, Ouch50Error, UnknownTag
+from replicated_exchange.protocols import ouch50, ouch50_codes
+from replicated_exchange.protocols import ouch50_messages as m
+from replicated_exchange.protocols.ouch50_appendage import NO_APPENDAGE, Appendage, encode_appendage
+from replicated_exchange.protocols.ouch50_fields import (
+    AppendageError,
+    BadField,
+    Ouch50Error,
+    UnknownTag,
+)
 
 # Class, type, shortest length, where the u16 length of the appendage stands (- none), fields as
 # name@offset:width, text with an a: written here from the published tables a second time, so that

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from protocols.ouch50_appendage import (
+from replicated_exchange.protocols.ouch50_appendage import (
     MAX_APPENDAGE_LENGTH,
     NO_APPENDAGE,
     Appendage,
@@ -21,7 +21,12 @@ from protocols.ouch50_appendage import (
     user_ref_idx_appendage,
     user_ref_idx_element,
 )
-from protocols.ouch50_fields import AppendageError, BadField, Ouch50Error, UnknownTag
+from replicated_exchange.protocols.ouch50_fields import (
+    AppendageError,
+    BadField,
+    Ouch50Error,
+    UnknownTag,
+)
 
 # Every tag with a value, and the element that says so: written by hand from Appendix A.
 GOLDEN: dict[str, tuple[int | str, str]] = {

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from protocols import ouch50_codes
+from replicated_exchange.protocols import ouch50_codes
 
 
 @pytest.mark.parametrize(

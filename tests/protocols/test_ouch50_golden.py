@@ -13,11 +13,11 @@ from typing import Any, get_args
 import pytest
 from support.stories import Story, read_stories
 
-from protocols import ouch50, soupbintcp
-from protocols.ouch50_appendage import Appendage
-from protocols.ouch50_fields import Ouch50Error
-from protocols.ouch50_messages import InboundMessage, OutboundMessage
-from protocols.soupbintcp import Direction, PacketReader
+from replicated_exchange.protocols import ouch50, soupbintcp
+from replicated_exchange.protocols.ouch50_appendage import Appendage
+from replicated_exchange.protocols.ouch50_fields import Ouch50Error
+from replicated_exchange.protocols.ouch50_messages import InboundMessage, OutboundMessage
+from replicated_exchange.protocols.soupbintcp import Direction, PacketReader
 
 CheckStory = Callable[[Story, Callable[[list[str]], list[str]]], None]
 MESSAGES = read_stories("protocols", "ouch_messages.txt")

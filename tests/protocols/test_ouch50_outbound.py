@@ -11,16 +11,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from protocols import ouch50, ouch50_outbound
-from protocols import ouch50_messages as m
-from protocols.ouch50_appendage import (
+from replicated_exchange.protocols import ouch50, ouch50_outbound
+from replicated_exchange.protocols import ouch50_messages as m
+from replicated_exchange.protocols.ouch50_appendage import (
     NO_APPENDAGE,
     Appendage,
     encode_appendage,
     user_ref_idx_appendage,
 )
-from protocols.ouch50_fields import Ouch50Error, cl_ord_id_field, symbol_field
-from protocols.ouch50_tails import (
+from replicated_exchange.protocols.ouch50_fields import Ouch50Error, cl_ord_id_field, symbol_field
+from replicated_exchange.protocols.ouch50_tails import (
     cl_ord_id_of_enter,
     cl_ord_id_of_replace,
     enter_tail,

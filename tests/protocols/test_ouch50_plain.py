@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from protocols import ouch50
-from protocols import ouch50_messages as m
-from protocols.ouch50_appendage import Appendage
-from protocols.ouch50_plain import (
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols import ouch50_messages as m
+from replicated_exchange.protocols.ouch50_appendage import Appendage
+from replicated_exchange.protocols.ouch50_plain import (
     CANCEL_LENGTH,
     ENTER_LENGTH,
     REPLACE_LENGTH,

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from protocols import soupbintcp
-from protocols.soupbintcp import (
+from replicated_exchange.protocols import soupbintcp
+from replicated_exchange.protocols.soupbintcp import (
     Direction,
     LoginAccepted,
     LoginRejectReason,

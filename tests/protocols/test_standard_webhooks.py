@@ -5,7 +5,13 @@ from datetime import UTC, datetime
 import pytest
 from standardwebhooks import Webhook
 
-from protocols.standard_webhooks import TOLERANCE_S, is_signed, key_of, secret_of, signed_headers
+from replicated_exchange.protocols.standard_webhooks import (
+    TOLERANCE_S,
+    is_signed,
+    key_of,
+    secret_of,
+    signed_headers,
+)
 
 KEYS = [bytes(range(24)), bytes(range(32)), bytes(range(64))]
 BODIES = ["{}", '{"name": "Zoë ☃", "dots": "a.b"}']

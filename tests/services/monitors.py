@@ -11,7 +11,7 @@ from typing import Any
 from services import installation
 from services.servers import _WITHOUT_PROXY, HOST, Server
 
-from harness.deadlines import scaled
+from replicated_exchange.harness.deadlines import scaled
 
 
 def program(name: str) -> Path:

@@ -20,9 +20,9 @@ from typing import Any
 
 from services import installation
 
-from exchange.certificates import issue, make_authority, save
-from harness.deadlines import scaled
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.exchange.certificates import issue, make_authority, save
+from replicated_exchange.harness.deadlines import scaled
 
 HOST = "127.0.0.1"
 _JAVA_SECURITY = "org.apache.kafka.common.security"

@@ -4,8 +4,8 @@ from collections import Counter
 
 import pytest
 
-from harness.simulation.options import Options
-from harness.simulation.run import Run, as_it_was
+from replicated_exchange.harness.simulation.options import Options
+from replicated_exchange.harness.simulation.run import Run, as_it_was
 
 
 @pytest.mark.slow

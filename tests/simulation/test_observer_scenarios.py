@@ -4,13 +4,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from cluster.interface import NodeRole
-from cluster.new_history import TERM_STEP
-from cluster.node.node import observer_facts
-from harness.simulation.member import Member
-from harness.simulation.options import Options
-from harness.simulation.run import Run, as_it_was
-from harness.simulation.world import Violation
+from replicated_exchange.cluster.interface import NodeRole
+from replicated_exchange.cluster.new_history import TERM_STEP
+from replicated_exchange.cluster.node.node import observer_facts
+from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.options import Options
+from replicated_exchange.harness.simulation.run import Run, as_it_was
+from replicated_exchange.harness.simulation.world import Violation
 
 
 @pytest.fixture

@@ -5,14 +5,14 @@ from itertools import pairwise
 
 import pytest
 
-from cluster.consensus import disk_gate
-from cluster.interface import AppliedBatch, NodeRole
-from harness.simulation.clocks import with_limit
-from harness.simulation.gateway import Gateway
-from harness.simulation.member import Member
-from harness.simulation.options import SESSIONS, Options
-from harness.simulation.run import Run, as_it_was
-from harness.simulation.world import EPOCH_NS
+from replicated_exchange.cluster.consensus import disk_gate
+from replicated_exchange.cluster.interface import AppliedBatch, NodeRole
+from replicated_exchange.harness.simulation.clocks import with_limit
+from replicated_exchange.harness.simulation.gateway import Gateway
+from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.options import SESSIONS, Options
+from replicated_exchange.harness.simulation.run import Run, as_it_was
+from replicated_exchange.harness.simulation.world import EPOCH_NS
 
 
 @pytest.fixture
@@ -347,7 +347,7 @@ def test_time_continues_from_a_snapshot_that_no_entry_follows():
 
 
 def test_garbage_is_collected_once_per_so_many_events(quiet: Run, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("cluster.applier.EVENTS_PER_COLLECTION", 100)
+    monkeypatch.setattr("replicated_exchange.cluster.applier.EVENTS_PER_COLLECTION", 100)
     core, events = leader_of(quiet).core, []
     core.applier._collect_at_event = 0
     core.applier._collect_garbage = lambda: events.append(core.replica.next_event_seq)

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from harness.simulation.campaign import run_campaign
-from harness.simulation.fault_scenarios import SCENARIOS, TWO_CLOCKS
-from harness.simulation.faults import FAULT_KINDS
-from harness.simulation.mistakes import MISTAKES
-from harness.simulation.mutants import why_not
-from harness.simulation.mutations import (
+from replicated_exchange.harness.simulation.campaign import run_campaign
+from replicated_exchange.harness.simulation.fault_scenarios import SCENARIOS, TWO_CLOCKS
+from replicated_exchange.harness.simulation.faults import FAULT_KINDS
+from replicated_exchange.harness.simulation.mistakes import MISTAKES
+from replicated_exchange.harness.simulation.mutants import why_not
+from replicated_exchange.harness.simulation.mutations import (
     AUTOMATIC,
     EPOCHS,
     MUTATIONS,
@@ -22,9 +22,9 @@ from harness.simulation.mutations import (
     Mutation,
     notice,
 )
-from harness.simulation.options import SCENARIO_NAMES
-from harness.simulation.run import run_seed
-from harness.simulation.upgrades import has_upgrade
+from replicated_exchange.harness.simulation.options import SCENARIO_NAMES
+from replicated_exchange.harness.simulation.run import run_seed
+from replicated_exchange.harness.simulation.upgrades import has_upgrade
 
 pytestmark = pytest.mark.slow
 
@@ -209,7 +209,7 @@ def test_many_seeds_that_change_their_nodes(quarter: int):
 
 def test_a_seed_gives_the_same_run_in_every_process():
     code = (
-        "from harness.simulation.run import run_seed\n"
+        "from replicated_exchange.harness.simulation.run import run_seed\n"
         "for seed in (3, 4, 5):\n"
         "    o = run_seed(seed)\n"
         "    print(o.steps, o.virtual_s, sorted(o.statistics.items()))"

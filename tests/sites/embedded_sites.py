@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager
 
 from support.embedded import EmbeddedExchange
 
-from harness.two_sites import write_site_folders
-from harness.whole.slips.places import HOSTS, Links
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.harness.two_sites import write_site_folders
+from replicated_exchange.harness.whole.slips.places import HOSTS, Links
 
 EmbeddedNetwork = Links
 AT_BOTH_SITES = {

@@ -6,11 +6,11 @@ from contextlib import asynccontextmanager
 
 from embedded_sites import AT_BOTH_SITES, HOSTS, EmbeddedNetwork, EmbeddedPlace
 
-from exchange.config.file import with_learned
-from exchange.http_client import node_statuses
-from harness.local import wait_for
-from harness.two_sites import write_site_folders
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.config.file import with_learned
+from replicated_exchange.exchange.http_client import node_statuses
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.two_sites import write_site_folders
 
 LEASE_S = 2
 AUTOMATIC = {"sites.automatic_promotion": "true", "sites.reopening_call_s": "1"}

@@ -2,13 +2,13 @@
 
 import pytest
 
-from cluster.codec import pack, unpack
-from cluster.sites.fence import Fence, read_fence, write_fence
-from cluster.sites.later_history import later_site
-from cluster.sites.messages import Facts, Look, Renew, Seal, question_of
-from cluster.sites.witness import Witness
-from cluster.storage.disk import RealDisk
-from cluster.storage.segment import JournalError
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.cluster.sites.fence import Fence, read_fence, write_fence
+from replicated_exchange.cluster.sites.later_history import later_site
+from replicated_exchange.cluster.sites.messages import Facts, Look, Renew, Seal, question_of
+from replicated_exchange.cluster.sites.witness import Witness
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.segment import JournalError
 
 DISK = RealDisk()
 FENCE_OF_RULES_5 = bytes.fromhex("4558434846454e4301000000722faacb94a178cd03e8a477657374c3")

@@ -11,13 +11,13 @@ import pytest
 from msgspec.structs import replace
 from site_nodes import AUTOMATIC, ISOLATED, LEASE_S, site_nodes
 
-from cluster.sites.automatic import AutomaticPromotion
-from cluster.sites.fence import WITNESS
-from cluster.sites.messages import Activity, Facts, Pledge
-from exchange.config.file import load
-from exchange.config.keys import ConfigError
-from exchange.http_client import get_text
-from exchange.new_folder import write_exchange_folder
+from replicated_exchange.cluster.sites.automatic import AutomaticPromotion
+from replicated_exchange.cluster.sites.fence import WITNESS
+from replicated_exchange.cluster.sites.messages import Activity, Facts, Pledge
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.exchange.new_folder import write_exchange_folder
 
 pytestmark = pytest.mark.embedded
 READY = "automatic promotion: site west is ready"

@@ -3,10 +3,10 @@ removal."""
 
 import pytest
 
-from harness.simulation.automatic import PLOTS, automatic_seeds
-from harness.simulation.campaign import run_campaign
-from harness.simulation.mutations import AUTOMATIC, Mutation, notice
-from harness.simulation.run import run_seed
+from replicated_exchange.harness.simulation.automatic import PLOTS, automatic_seeds
+from replicated_exchange.harness.simulation.campaign import run_campaign
+from replicated_exchange.harness.simulation.mutations import AUTOMATIC, Mutation, notice
+from replicated_exchange.harness.simulation.run import run_seed
 
 SEEDS = automatic_seeds(8 * len(PLOTS))
 NAMES = [plot.name for plot in PLOTS]

@@ -12,11 +12,11 @@ from support.ouch_trader import OuchTrader
 from support.resetting_client import ResettingClient
 from support.web_lab import WebLab, next_answer
 
-from cluster.server.http_library import aiohttp
-from exchange.http_client import is_ready
-from harness.local import wait_for
-from protocols.ouch50 import decode_outbound
-from protocols.ouch50_messages import EnterOrder
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.http_client import is_ready
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.protocols.ouch50 import decode_outbound
+from replicated_exchange.protocols.ouch50_messages import EnterOrder
 
 pytestmark = pytest.mark.embedded
 

@@ -9,9 +9,9 @@ from support.push_service import PushService
 from support.signup_lab import Inbox
 from support.web_lab import WebLab
 
-from cluster.server.http_library import aiohttp
-from harness.local import wait_for
-from posttrade.notifications import other_site
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.posttrade.notifications import other_site
 
 pytestmark = [
     pytest.mark.embedded,

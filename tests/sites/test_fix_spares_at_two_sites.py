@@ -8,10 +8,10 @@ from embedded_sites import EmbeddedNetwork, embedded_sites
 from support.resetting_client import ResettingClient
 from support.spare_lab import RISK_DESK, Member
 
-from exchange.config.process_table import DROP_COPY, FIX
-from gateway.fix.restores import MUST_RESET
-from harness.local import WITH_FIX_SPARES, wait_for
 from replicated_exchange.clients.fix_client import FixClientError
+from replicated_exchange.exchange.config.process_table import DROP_COPY, FIX
+from replicated_exchange.gateway.fix.restores import MUST_RESET
+from replicated_exchange.harness.local import WITH_FIX_SPARES, wait_for
 
 pytestmark = pytest.mark.embedded
 

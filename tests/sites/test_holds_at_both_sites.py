@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
 
-from harness.local import wait_for
-from posttrade.retention_holds import REPORT_EVERY_S
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.posttrade.retention_holds import REPORT_EVERY_S
 
 
 @pytest.mark.embedded

@@ -15,14 +15,21 @@ from embedded_sites import EmbeddedNetwork, embedded_sites
 from support.embedded import embedded_exchange
 from support.markdown import ROOT
 
-from cluster import process_metrics
-from cluster.node import metrics
-from exchange.config.process_table import FIX, NODE, OPERATIONS, PROCESSES, RELAY, WEB
-from exchange.http_client import get_json, get_text
-from exchange.monitoring.rules import ALERTS, SUPERSEDED
-from exchange.wiring.running import build_labels
-from harness.local import WITH_WEB
-from posttrade.server import FIGURES, new_family
+from replicated_exchange.cluster import process_metrics
+from replicated_exchange.cluster.node import metrics
+from replicated_exchange.exchange.config.process_table import (
+    FIX,
+    NODE,
+    OPERATIONS,
+    PROCESSES,
+    RELAY,
+    WEB,
+)
+from replicated_exchange.exchange.http_client import get_json, get_text
+from replicated_exchange.exchange.monitoring.rules import ALERTS, SUPERSEDED
+from replicated_exchange.exchange.wiring.running import build_labels
+from replicated_exchange.harness.local import WITH_WEB
+from replicated_exchange.posttrade.server import FIGURES, new_family
 
 PAGE = ROOT / "docs/reference/metrics.md"
 EVERY_PROCESS = {

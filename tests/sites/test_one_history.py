@@ -9,10 +9,10 @@ from contextlib import asynccontextmanager
 import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
 
-from cluster.tools import admin
-from exchange.config.settings import client_tls, node_addresses
-from exchange.http_client import get_json, is_ready, node_statuses
-from harness.local import wait_for
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.http_client import get_json, is_ready, node_statuses
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded
 QUICK = {"sites.lease_s": "2", "sites.reopening_call_s": "1", "audit.checkpoint_s": "0"}

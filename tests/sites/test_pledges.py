@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from cluster.sites.fence import Fence, write_fence
-from cluster.sites.messages import Look, Pledge, Renew, Seal
-from cluster.sites.witness import Witness
-from harness.simulation.disk import SimulatedDisk
+from replicated_exchange.cluster.sites.fence import Fence, write_fence
+from replicated_exchange.cluster.sites.messages import Look, Pledge, Renew, Seal
+from replicated_exchange.cluster.sites.witness import Witness
+from replicated_exchange.harness.simulation.disk import SimulatedDisk
 
 FOLDER, LEASE_S = Path("witness"), 10
 AUTOMATIC = Seal("x", 1_000, "west", is_automatic=True)

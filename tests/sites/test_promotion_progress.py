@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
-from cluster.errors import Unreachable
-from cluster.sites import promotion
-from cluster.sites.messages import Facts, Look
-from exchange.commands.cluster import sites
+from replicated_exchange.cluster.errors import Unreachable
+from replicated_exchange.cluster.sites import promotion
+from replicated_exchange.cluster.sites.messages import Facts, Look
+from replicated_exchange.exchange.commands.cluster import sites
 
 SITES = {node: "east" if node < 4 else "west" for node in range(1, 7)}
 

@@ -9,11 +9,11 @@ import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
 from support.resetting_client import ResettingClient
 
-from exchange.http_client import get_text, readiness
-from exchange.records.store_location import store_location
-from harness.local import wait_for
-from harness.old_events import small_event_files
-from posttrade.store.connect import read_store
+from replicated_exchange.exchange.http_client import get_text, readiness
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.old_events import small_event_files
+from replicated_exchange.posttrade.store.connect import read_store
 
 pytestmark = pytest.mark.embedded
 
@@ -33,7 +33,7 @@ PARTS = {"store", "clearing", "surveillance", "history"}
 
 @pytest.fixture(autouse=True)
 def frequent_reports(monkeypatch):
-    monkeypatch.setattr("posttrade.retention_holds.REPORT_EVERY_S", 1.0)
+    monkeypatch.setattr("replicated_exchange.posttrade.retention_holds.REPORT_EVERY_S", 1.0)
 
 
 @asynccontextmanager

@@ -7,8 +7,8 @@ from embedded_sites import EmbeddedNetwork, embedded_sites
 from support.notified_user import Story, webhooks
 from support.web_lab import WebLab
 
-from cluster.server.http_library import aiohttp
-from harness.local import wait_for
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded
 

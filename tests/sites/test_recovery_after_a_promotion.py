@@ -9,7 +9,7 @@ import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
 from support.embedded import new_embedded_exchange, started
 
-from harness.local import wait_for
+from replicated_exchange.harness.local import wait_for
 
 
 @pytest.mark.embedded

@@ -5,16 +5,16 @@ from random import Random
 
 import pytest
 
-from cluster.codec import pack, unpack
-from cluster.membership import Membership, Safety, membership_of
-from cluster.node_plans import added_member, planned, without_leavers
-from cluster.settings import Address, WaitForDisk
-from cluster.sites import safety
-from cluster.sites.fence import FORMER_WITNESS, WITNESS
-from cluster.sites.messages import Renew, question_of
-from cluster.sites.waiting_nodes import change_problem
-from cluster.sites.witness import Witness
-from harness.simulation.disk import SimulatedDisk
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.cluster.membership import Membership, Safety, membership_of
+from replicated_exchange.cluster.node_plans import added_member, planned, without_leavers
+from replicated_exchange.cluster.settings import Address, WaitForDisk
+from replicated_exchange.cluster.sites import safety
+from replicated_exchange.cluster.sites.fence import FORMER_WITNESS, WITNESS
+from replicated_exchange.cluster.sites.messages import Renew, question_of
+from replicated_exchange.cluster.sites.waiting_nodes import change_problem
+from replicated_exchange.cluster.sites.witness import Witness
+from replicated_exchange.harness.simulation.disk import SimulatedDisk
 
 FIRST = Safety(Address("first", 7300), 10, WaitForDisk.NEVER)
 MOVED = FIRST._replace(witness=Address("second", 7300))

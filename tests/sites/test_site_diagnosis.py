@@ -6,10 +6,10 @@ import asyncio
 import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
 
-from cluster.settings import Address
-from exchange.doctor.machine import Machine
-from exchange.http_client import get_text
-from harness.local import wait_for
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.doctor.machine import Machine
+from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded
 

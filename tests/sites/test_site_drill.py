@@ -22,16 +22,16 @@ from typing import Any
 import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
 
-from cluster.machine import system
-from cluster.server.http_library import aiohttp
-from exchange.config.keys import toml_text
-from exchange.http_client import get_json, is_ready, node_statuses
-from harness.deadlines import scaled
-from harness.local import wait_for
-from harness.machines import NoMachines
-from harness.two_sites import HOSTS, Network, Place, network, two_sites
-from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.exchange.http_client import get_json, is_ready, node_statuses
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.machines import NoMachines
+from replicated_exchange.harness.two_sites import HOSTS, Network, Place, network, two_sites
+from replicated_exchange.protocols.fix import FixMessage
 
 TRIALS = range(int(os.environ.get("SITE_TRIALS", "1")))
 ORDERS_PER_S = 100

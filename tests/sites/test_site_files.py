@@ -9,8 +9,8 @@ from embedded_sites import EmbeddedNetwork, embedded_sites
 from support.resetting_client import ResettingClient
 from test_change_of_site import until_ready
 
-from exchange.config.file import load, resolved
-from exchange.config.shared_keys import differing_keys, digests_of
+from replicated_exchange.exchange.config.file import load, resolved
+from replicated_exchange.exchange.config.shared_keys import differing_keys, digests_of
 
 SESSION = '[[fix_sessions]]\ncomp_id = "A.1"\naccount = "ACC1"\n'
 

@@ -13,31 +13,36 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from cluster.errors import Unreachable
-from cluster.membership import Promotion
-from cluster.server.tls import client_context
-from cluster.settings import Address, TlsSettings
-from cluster.sites import losses
-from cluster.sites.fence import WITNESS, Fence, Grantor, read_fence, write_fence
-from cluster.sites.link import Links
-from cluster.sites.losses import Loss, LostEvent
-from cluster.sites.messages import Look, Promote, Renew, Seal
-from cluster.sites.witness import Witness
-from cluster.sites.witness_server import WitnessServer, WitnessSettings
-from cluster.storage.disk import RealDisk
-from cluster.storage.segment import JournalError
-from exchange.certificates import make_certificates
-from exchange.commands import run
-from exchange.commands.options import ExitWith, cli
-from exchange.config.file import load, parse
-from exchange.config.keys import ConfigError
-from exchange.http_client import get_json
-from exchange.supervision.supervisor import Supervisor
-from gateway.fix.restores import is_acceptable, mark_as_moved, must_reset, restore_news
-from gateway.fix.session_layer.store import SessionStore
-from harness.deadlines import scaled
-from oms.events import EventKind
+from replicated_exchange.cluster.errors import Unreachable
+from replicated_exchange.cluster.membership import Promotion
+from replicated_exchange.cluster.server.tls import client_context
+from replicated_exchange.cluster.settings import Address, TlsSettings
+from replicated_exchange.cluster.sites import losses
+from replicated_exchange.cluster.sites.fence import WITNESS, Fence, Grantor, read_fence, write_fence
+from replicated_exchange.cluster.sites.link import Links
+from replicated_exchange.cluster.sites.losses import Loss, LostEvent
+from replicated_exchange.cluster.sites.messages import Look, Promote, Renew, Seal
+from replicated_exchange.cluster.sites.witness import Witness
+from replicated_exchange.cluster.sites.witness_server import WitnessServer, WitnessSettings
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.segment import JournalError
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.certificates import make_certificates
+from replicated_exchange.exchange.commands import run
+from replicated_exchange.exchange.commands.options import ExitWith, cli
+from replicated_exchange.exchange.config.file import load, parse
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.supervision.supervisor import Supervisor
+from replicated_exchange.gateway.fix.restores import (
+    is_acceptable,
+    mark_as_moved,
+    must_reset,
+    restore_news,
+)
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.oms.events import EventKind
 
 DISK = RealDisk()
 EXAMPLES = Path(__file__).parents[2] / "deploy" / "two-sites"

@@ -2,10 +2,10 @@
 
 import pytest
 
-from harness.simulation.campaign import run_campaign
-from harness.simulation.mutations import SITES, Mutation, notice
-from harness.simulation.run import run_seed
-from harness.simulation.sites import DISASTERS, LOST_DISKS, PLOTS, site_seeds
+from replicated_exchange.harness.simulation.campaign import run_campaign
+from replicated_exchange.harness.simulation.mutations import SITES, Mutation, notice
+from replicated_exchange.harness.simulation.run import run_seed
+from replicated_exchange.harness.simulation.sites import DISASTERS, LOST_DISKS, PLOTS, site_seeds
 
 pytestmark = pytest.mark.slow
 

@@ -7,8 +7,8 @@ import shutil
 import pytest
 from site_nodes import ISOLATED, LEASE_S, Site, site_nodes
 
-from exchange.commands.cluster import sites
-from exchange.config.file import load
+from replicated_exchange.exchange.commands.cluster import sites
+from replicated_exchange.exchange.config.file import load
 
 pytestmark = pytest.mark.embedded
 

@@ -6,11 +6,11 @@ import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
 from site_nodes import AUTOMATIC, LEASE_S, THREE_SITES, Site, site_nodes
 
-from exchange.config.file import load
-from exchange.config.keys import toml_text
-from exchange.http_client import get_json, is_ready
-from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.keys import toml_text
+from replicated_exchange.exchange.http_client import get_json, is_ready
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded
 SWAP = ("site", "set", "--waiting-site", "north")

@@ -18,10 +18,18 @@ from __future__ import annotations
 
 import re
 
-from oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
-from oms.accounts.limits import IN_MONEY, AccountType, BreachAction, Limits, Scope, Setter, Status
-from oms.accounts.margin_calls import CallReason
-from oms.commands import (
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
+from replicated_exchange.oms.accounts.limits import (
+    IN_MONEY,
+    AccountType,
+    BreachAction,
+    Limits,
+    Scope,
+    Setter,
+    Status,
+)
+from replicated_exchange.oms.accounts.margin_calls import CallReason
+from replicated_exchange.oms.commands import (
     AdjustCash,
     AdjustPositions,
     Command,
@@ -38,10 +46,10 @@ from oms.commands import (
     SplitShares,
     StartLedger,
 )
-from oms.events import AccountBooked, BookingReason, EventKind, Occasion
-from oms.events.codes import ChangeEnding
-from oms.events.indices import IndexCause
-from oms.price import format_amount, format_price
+from replicated_exchange.oms.events import AccountBooked, BookingReason, EventKind, Occasion
+from replicated_exchange.oms.events.codes import ChangeEnding
+from replicated_exchange.oms.events.indices import IndexCause
+from replicated_exchange.oms.price import format_amount, format_price
 from support.routing_script import ROUTING_COMMANDS, RoutingLines
 
 SECOND_NS = 1_000_000_000

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import Any
 from zoneinfo import ZoneInfo
 
-from cluster.server.http_library import aiohttp
-from harness.local import wait_for
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.harness.local import wait_for
 from support.web_lab import Key, Reply, WebLab
 
 NEW_YORK = ZoneInfo("America/New_York")

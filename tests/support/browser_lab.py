@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from cluster.machine import system
-from harness.deadlines import scaled
-from harness.local import WatchedExchange
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import WatchedExchange
 from support.quoted_market import QuotedMarket
 
 playwright = pytest.importorskip("playwright.async_api", reason="needs the package playwright")

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from exchange.command_index import with_new_name
-from harness.deadlines import strict
+from replicated_exchange.exchange.command_index import with_new_name
+from replicated_exchange.harness.deadlines import strict
 
 OWNER = "EXCHANGE_TEST_OWNER"
 """A variable that all descendants of one pytest process inherit, also after their parent's end."""
@@ -33,7 +33,7 @@ class Leftover(NamedTuple):
 
 def starts_an_exchange(arguments: Sequence[object]) -> bool:
     """Whether a command line starts an exchange, or one of its processes."""
-    words = [Path(str(argument)).name for argument in arguments]
+    words = [Path(str(argument)).name.removeprefix("replicated_") for argument in arguments]
     if "exchange" in words:
         typed = with_new_name(words[words.index("exchange") + 1 :])
         return any(" ".join(typed[:count]) in SERVING_COMMANDS for count in (1, 2))

@@ -6,8 +6,8 @@ import ssl
 from dataclasses import replace
 from pathlib import Path
 
-from cluster.server.admission.tls import ListenerTls
-from exchange.certificates import issue, make_authority, save
+from replicated_exchange.cluster.server.admission.tls import ListenerTls
+from replicated_exchange.exchange.certificates import issue, make_authority, save
 
 NAME = "node-1"  # `issue` lets certificates of nodes serve
 

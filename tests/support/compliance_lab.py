@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from harness.local import WITH_POST_TRADE, wait_for
-from oms.commands import CommandKind as Kind
-from oms.events.codes import TradingState
-from oms.operators.market import state_change
+from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.codes import TradingState
+from replicated_exchange.oms.operators.market import state_change
 from support.operations_lab import OperationsLab, operations_lab
 from support.web_lab import Key
 

@@ -2,8 +2,8 @@
 
 import asyncio
 
-from harness.local import wait_for
-from harness.software_passkey import SoftwarePasskey
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.software_passkey import SoftwarePasskey
 from support.signup_lab import PASSWORD
 
 PAGE = "https://trade.example.com"

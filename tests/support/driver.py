@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from enum import IntEnum
 
-import native
-from cluster.codec import pack, unpack
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, TradingState
-from oms.events.table import decode
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Terms
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, TradingState
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Terms
 from support.twins import Twins
 
 SECOND_NS = 10**9

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from cluster.machine import system
-from protocols.fix import FixMessage, format_utc_timestamp
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.protocols.fix import FixMessage, format_utc_timestamp
 
 READER = '\n[[drop_copy_sessions]]\ncomp_id = "RISK1"\nsessions = ["CLIENT1", "CLIENT2"]\n'
 

@@ -11,13 +11,17 @@ import time
 from contextlib import asynccontextmanager, contextmanager
 from datetime import datetime
 
-from cluster.machine import system
-from exchange.processes import started_mark_path
-from harness.local import LocalExchangeError, WatchedExchange, new_local_exchange
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.commands import Command
 from replicated_exchange.embedded.fibers import block
 from replicated_exchange.embedded.loop import EmbeddedLoop
 from replicated_exchange.embedded.services import Services
+from replicated_exchange.exchange.processes import started_mark_path
+from replicated_exchange.harness.local import (
+    LocalExchangeError,
+    WatchedExchange,
+    new_local_exchange,
+)
 
 START = "2027-03-01T15:00:00+00:00"
 """A Monday, at 10:00 in New York."""

@@ -12,9 +12,9 @@ from bisect import bisect_right
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-import native
-from cluster.client import ClusterClient, ConnectionState, EventBatch, QueueFull
-from cluster.codec import (
+from replicated_exchange import native
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch, QueueFull
+from replicated_exchange.cluster.codec import (
     FrameKind,
     Refusal,
     array_head,
@@ -23,21 +23,26 @@ from cluster.codec import (
     unpack,
     unpack_commands,
 )
-from cluster.errors import ClientRefused
-from cluster.gaps import Gaps
-from cluster.machine.timings import Timings
-from cluster.reader import Extent, Position, ReadBatch
-from cluster.settings import Address
-from cluster.submissions import reader_of
-from cluster.traces import ClientTrace
-from exchange.service.replicated import ExchangeService
-from gateway.records.trade_history import TradeHistory
-from marketdata.publisher import SINK_NAME
-from oms.commands import Command, CommandKind, LoadReferenceData, SetTradingState
-from oms.events import Event
-from oms.events.users import ALL_WEB_SESSIONS
-from oms.state.reference_data import Account, Instrument, SessionDefinition
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine.timings import Timings
+from replicated_exchange.cluster.reader import Extent, Position, ReadBatch
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.submissions import reader_of
+from replicated_exchange.cluster.traces import ClientTrace
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.gateway.records.trade_history import TradeHistory
+from replicated_exchange.marketdata.publisher import SINK_NAME
+from replicated_exchange.oms.commands import (
+    Command,
+    CommandKind,
+    LoadReferenceData,
+    SetTradingState,
+)
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.events.users import ALL_WEB_SESSIONS
+from replicated_exchange.oms.state.reference_data import Account, Instrument, SessionDefinition
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 START_NS = 1_704_187_800_000_000_000  # 2024-01-02 09:30:00 UTC
 

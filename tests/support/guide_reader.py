@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from harness.deadlines import scaled
+from replicated_exchange.harness.deadlines import scaled
 from support.guide_pages import INTERRUPT, Step, compare, edited, rewrite, steps_of
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -184,5 +184,6 @@ class Reader:
             terminal.close()
         for socket in self.folder.rglob("data/run/up.sock"):  # of `exchange up --detach`
             subprocess.run(
-                [sys.executable, "-m", "exchange", "down", socket.parents[2]], check=False
+                [sys.executable, "-m", "replicated_exchange", "down", socket.parents[2]],
+                check=False,
             )

@@ -7,17 +7,17 @@ import gzip
 from datetime import datetime
 from zoneinfo import ZoneInfo
 
-from cluster.interface import AppliedBatch
-from cluster.reader import Position, ReadBatch
-from marketdata.feed import ItchFeed
-from marketdata.feed_orders import new_orders
-from oms.state_machine import ExchangeStateMachine
-from posttrade.history.database import reading
-from posttrade.history.export import export
-from posttrade.history.files import FILE_TYPES, Files
-from posttrade.history.recorder import KINDS, Recorder
-from posttrade.history.writer import HistoryWriter
-from protocols.binaryfile import unframe
+from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.feed_orders import new_orders
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.posttrade.history.database import reading
+from replicated_exchange.posttrade.history.export import export
+from replicated_exchange.posttrade.history.files import FILE_TYPES, Files
+from replicated_exchange.posttrade.history.recorder import KINDS, Recorder
+from replicated_exchange.posttrade.history.writer import HistoryWriter
+from replicated_exchange.protocols.binaryfile import unframe
 
 ZONE = ZoneInfo("America/New_York")
 SECOND_NS = 1_000_000_000

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from cluster.server import bugs
+from replicated_exchange.cluster.server import bugs
 
 WITH_PROCESSES = ("processes", "chaos", "interop", "services")
 _read_bytes = {}

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from harness.local import wait_for
-from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.protocols.fix import FixMessage
 
 NEW: str = """
 [[instruments]]

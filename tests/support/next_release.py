@@ -14,9 +14,8 @@ import shutil
 import sys
 from pathlib import Path
 
-import oms
-from exchange.installation import PACKAGES
-from oms.version import RULES_VERSION, SHARED_RULES_VERSION
+from replicated_exchange import oms
+from replicated_exchange.oms.version import RULES_VERSION, SHARED_RULES_VERSION
 
 NEXT_RULES = RULES_VERSION + 1
 ROOT = Path(oms.__file__).parents[1]
@@ -42,14 +41,15 @@ def raise_rules(root: Path) -> None:
 
 def install(folder: Path) -> Path:
     """Write the build into a new folder, and return its command."""
-    for package in PACKAGES:
-        shutil.copytree(ROOT / package, folder / package, ignore=shutil.ignore_patterns("src"))
-    raise_rules(folder)
+    shutil.copytree(ROOT, folder / ROOT.name, ignore=shutil.ignore_patterns("src"))
+    raise_rules(folder / ROOT.name)
     command = folder / "bin" / "exchange"
     command.parent.mkdir()
     variables = f"PYTHONPATH={shlex.quote(str(folder))} PYTHONSAFEPATH=1"
     python = shlex.quote(sys.executable)
-    command.write_text(f'#!/bin/sh\nexport {variables}\nexec {python} -m exchange "$@"\n')
+    command.write_text(
+        f'#!/bin/sh\nexport {variables}\nexec {python} -m replicated_exchange "$@"\n'
+    )
     command.chmod(0o755)
     return command
 

@@ -3,10 +3,10 @@
 import ctypes
 import sys
 
-from marketdata.publisher import ItchPublisher
-from native.events import unpack
-from oms import state_machine
-from oms.dispatch import Dispatcher
+from replicated_exchange.marketdata.publisher import ItchPublisher
+from replicated_exchange.native.events import unpack
+from replicated_exchange.oms import state_machine
+from replicated_exchange.oms.dispatch import Dispatcher
 
 UNLUCKY = 667
 """The quantity that meets the bugs."""

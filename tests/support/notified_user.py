@@ -3,9 +3,9 @@
 import json
 from contextlib import asynccontextmanager
 
-from cluster.server.http_library import web
-from harness.local import wait_for
+from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.harness.local import wait_for
 from support.web_lab import WebLab
 
 

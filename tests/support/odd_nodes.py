@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from contextlib import asynccontextmanager
 
-from cluster.codec import FrameKind, frame
-from cluster.settings import Address
+from replicated_exchange.cluster.codec import FrameKind, frame
+from replicated_exchange.cluster.settings import Address
 
 OLD_REFUSAL = (
     "frame kind 1 with fields of types ['int', 'str', 'int', 'int', 'tuple', 'int', 'str']"

@@ -6,12 +6,12 @@ from __future__ import annotations
 import shutil
 from contextlib import asynccontextmanager
 
-from cluster.tools import admin
-from exchange.config.settings import client_tls, node_addresses
-from harness.local import WITH_WEB
-from harness.old_events import delete_events
-from oms.commands import CommandKind, EndDay, SetTradingState
-from oms.events import TradingState
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.harness.local import WITH_WEB
+from replicated_exchange.harness.old_events import delete_events
+from replicated_exchange.oms.commands import CommandKind, EndDay, SetTradingState
+from replicated_exchange.oms.events import TradingState
 from support.embedded import embedded_exchange
 
 WITH_PAGES = WITH_WEB | {"addresses.operations": '["127.0.0.1:8090"]'}

@@ -7,12 +7,12 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from cluster.machine import system
-from cluster.server.admission.passwords import hash_password
-from cluster.server.http_library import aiohttp
-from exchange.commands.users.users import ROLES
-from harness.local import wait_for
-from oms.commands import AddUser, CommandKind
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.commands.users.users import ROLES
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.commands import AddUser, CommandKind
 from support.web_lab import Reply, WebLab, web_lab
 
 PEOPLE = {"olga": "operator", "otto": "operator", "cleo": "compliance", "vera": "viewer"}

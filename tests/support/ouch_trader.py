@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 
-from gateway.ouch.trading_days import session_of_day
-from harness.local import wait_for
-from protocols import ouch50
-from protocols.ouch50_messages import EnterOrder, OrderAccepted
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.gateway.ouch.trading_days import session_of_day
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols.ouch50_messages import EnterOrder, OrderAccepted
 from support.drop_copy_reader import order
 
 

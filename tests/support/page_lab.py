@@ -9,9 +9,9 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from cluster.machine import system
-from gateway.web.v1.stream_orders import ACTIONS
-from harness.local import wait_for
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.web.v1.stream_orders import ACTIONS
+from replicated_exchange.harness.local import wait_for
 from support.browser_lab import expect, log_in, moving_market, opened, press
 from support.web_lab import Key, WebLab, web_lab
 

@@ -8,20 +8,20 @@ from pathlib import Path
 
 import msgpack
 
-from exchange.config.file import resolved
-from exchange.config.settings import first_commands
-from exchange.new_folder import partition_tables
-from exchange.service.replicated import ExchangeService
-from native.events import PackedEvents
-from oms.commands import CommandKind as Kind
-from oms.commands import as_tuples
-from oms.events import OF_THE_RELAY
-from oms.events.table import decode
-from oms.partitions.common_data import COMMON, common_names
-from oms.partitions.messages import messages_page, position_in
-from oms.state_machine import ExchangeStateMachine
-from oms.trading.credit import withdrawable
-from oms.trading.restore_renumbering import count_from, renumber
+from replicated_exchange.exchange.config.file import resolved
+from replicated_exchange.exchange.config.settings import first_commands
+from replicated_exchange.exchange.new_folder import partition_tables
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.native.events import PackedEvents
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import as_tuples
+from replicated_exchange.oms.events import OF_THE_RELAY
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.partitions.common_data import COMMON, common_names
+from replicated_exchange.oms.partitions.messages import messages_page, position_in
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.trading.credit import withdrawable
+from replicated_exchange.oms.trading.restore_renumbering import count_from, renumber
 
 START_NS = 1_803_913_200 * 10**9
 """Monday, 1 March 2027, at 10:00 in New York."""

@@ -15,10 +15,10 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from cluster.machine import system
-from cluster.server.http_library import web
-from harness.local import wait_for
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.harness.local import wait_for
 
 CONTACT = "operations@example.test"
 CURVE = ec.SECP256R1()

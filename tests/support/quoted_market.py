@@ -10,12 +10,12 @@ import random
 from collections.abc import Sequence
 from typing import Final
 
-from cluster.settings import Address
-from harness.trading.traders import MIDDLE_PRICE, TICK
-from oms.price import format_price
-from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient, new_order_single, order_cancel_request
 from replicated_exchange.clients.tasks import cancel
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.harness.trading.traders import MIDDLE_PRICE, TICK
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.protocols.fix import FixMessage
 
 TURN_S: Final = 0.5
 FARTHEST: Final = 70_000

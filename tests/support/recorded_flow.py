@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from protocols import itch50
-from protocols import itch50_messages as itch
+from replicated_exchange.protocols import itch50
+from replicated_exchange.protocols import itch50_messages as itch
 
 OPEN_NS = 34_200 * 10**9
 FOLDER_VARIABLE = "EXCHANGE_FLOWS"

@@ -2,11 +2,11 @@
 
 from pathlib import Path
 
-from cluster.snapshots.maker import snapshot_bytes
-from cluster.snapshots.rebuild import rebuild
-from cluster.snapshots.store import SnapshotHeader, SnapshotStore
-from cluster.storage.disk import Disk
-from exchange.service.replicated import ExchangeService
+from replicated_exchange.cluster.snapshots.maker import snapshot_bytes
+from replicated_exchange.cluster.snapshots.rebuild import rebuild
+from replicated_exchange.cluster.snapshots.store import SnapshotHeader, SnapshotStore
+from replicated_exchange.cluster.storage.disk import Disk
+from replicated_exchange.exchange.service.replicated import ExchangeService
 
 
 def make_snapshot(disk: Disk, wal: Path, snapshots: Path, index: int) -> SnapshotHeader:

@@ -3,11 +3,16 @@
 import asyncio
 import contextlib
 
-from cluster.machine import system
-from harness.deadlines import scaled
-from protocols.fix import FixDecoder, FixEncoder, encode_body, format_utc_timestamp
-from protocols.fix_dictionary import VERSIONS
 from replicated_exchange.clients.fix_client import new_order_single
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.protocols.fix import (
+    FixDecoder,
+    FixEncoder,
+    encode_body,
+    format_utc_timestamp,
+)
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 
 class ResettingClient:

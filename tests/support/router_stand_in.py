@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from cluster.client import ClusterClient
-from cluster.codec import TOOL_PREFIX
-from exchange.config.settings import node_addresses
-from harness.local import wait_for
-from oms.events import EventKind
-from oms.events.table import decode
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.codec import TOOL_PREFIX
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import decode
 
 
 async def children_after(config, *commands) -> list:

@@ -16,11 +16,18 @@ from __future__ import annotations
 
 import re
 
-from oms.accounts.fee_rates import Rate, parse_rate
-from oms.commands import CommandKind, EndChild, FillChild, ReportVenue, ResolveChild, SetRouting
-from oms.events import EventKind
-from oms.events.routing import OF_THE_ROUTER
-from oms.price import format_price, parse_price
+from replicated_exchange.oms.accounts.fee_rates import Rate, parse_rate
+from replicated_exchange.oms.commands import (
+    CommandKind,
+    EndChild,
+    FillChild,
+    ReportVenue,
+    ResolveChild,
+    SetRouting,
+)
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.price import format_price, parse_price
 
 ROUTING_COMMANDS = {
     "venues": re.compile(

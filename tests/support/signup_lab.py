@@ -20,8 +20,8 @@ from email.message import EmailMessage
 from pathlib import Path
 from typing import Any
 
-from harness.local import WEB_PORT, WITH_POST_TRADE, WITH_WEB, wait_for
 from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.harness.local import WEB_PORT, WITH_POST_TRADE, WITH_WEB, wait_for
 from support.web_lab import Reply, WebLab, web_lab
 
 PASSWORD = "correct horse"

@@ -6,15 +6,15 @@ from collections import Counter
 from contextlib import asynccontextmanager, closing
 from random import Random
 
-from cluster.machine import system
-from cluster.reader import EventReader
-from exchange.config.process_table import DROP_COPY, FIX
-from exchange.config.settings import client_tls, node_addresses
-from gateway.fix.application.reports import ORDER_REPORTS
-from gateway.fix.session_layer.store import SessionStore
-from harness.local import WITH_FIX_SPARES
-from harness.whole.network import Network
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.exchange.config.process_table import DROP_COPY, FIX
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.gateway.fix.application.reports import ORDER_REPORTS
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.harness.local import WITH_FIX_SPARES
+from replicated_exchange.harness.whole.network import Network
 from support.embedded import new_embedded_exchange, started
 
 NODES = ("node-1", "node-2", "node-3")

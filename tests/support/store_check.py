@@ -7,8 +7,8 @@ from collections import defaultdict
 from itertools import zip_longest
 from zoneinfo import ZoneInfo
 
-from harness.whole.store_rows import QUERIES, contents, expected_rows
-from posttrade.store.connect import read_store
+from replicated_exchange.harness.whole.store_rows import QUERIES, contents, expected_rows
+from replicated_exchange.posttrade.store.connect import read_store
 
 
 def assert_equals_events(location, events):

@@ -8,12 +8,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
-from cluster.gaps import Gaps
-from cluster.reader import Extent, Position, ReadBatch
-from exchange.service.replicated import ExchangeService
-from posttrade.reports import questions
-from posttrade.store.database import Location
-from posttrade.store.writer import StoreWriter
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.reader import Extent, Position, ReadBatch
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.posttrade.reports import questions
+from replicated_exchange.posttrade.store.database import Location
+from replicated_exchange.posttrade.store.writer import StoreWriter
 
 sys.path.append(str(Path(__file__).parents[1] / "oms"))
 from exchange_script import ScriptPlayer

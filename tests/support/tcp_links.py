@@ -7,7 +7,7 @@ import contextlib
 import random
 from dataclasses import dataclass
 
-from cluster.settings import Address
+from replicated_exchange.cluster.settings import Address
 
 READ_BYTES = 1 << 16
 CHUNKS_HELD = 64

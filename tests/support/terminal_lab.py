@@ -16,8 +16,8 @@ from collections.abc import Mapping
 
 import pyte
 
-from cluster.machine import system
-from harness.deadlines import scaled
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.deadlines import scaled
 
 DOWN = "\x1b[B"
 _DEADLINE_S = 30.0
@@ -32,7 +32,7 @@ class Terminal:
         *words: object,
         size: tuple[int, int] = (80, 24),
         variables: Mapping[str, str] | None = None,
-        program: tuple[str, str] = ("-m", "exchange"),
+        program: tuple[str, str] = ("-m", "replicated_exchange"),
     ) -> None:
         self.screen = pyte.Screen(*size)
         self._stream = pyte.ByteStream(self.screen)

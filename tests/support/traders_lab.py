@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
-from cluster.settings import Address
-from exchange.http_client import CONNECT_ERRORS, get_json
-from harness.deadlines import scaled
-from harness.local import wait_for
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
 
 
 async def books(address: Address, depth: int = 50) -> dict[str, dict[str, Any]]:

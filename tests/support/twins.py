@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-import native
-from cluster.codec import pack, unpack
-from native.events import PackedEvents
-from oms.state_machine import ExchangeStateMachine
-from oms.trading.restore_renumbering import count_from
+from replicated_exchange import native
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.native.events import PackedEvents
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.trading.restore_renumbering import count_from
 
 
 @contextmanager

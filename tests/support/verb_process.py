@@ -8,12 +8,12 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from cluster.machine.build import run_module
-from harness.deadlines import scaled
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.harness.deadlines import scaled
 
 
 async def verb(*words: str) -> subprocess.CompletedProcess[str]:
-    line = [*run_module("exchange"), *words]
+    line = [*run_module("replicated_exchange"), *words]
     return await asyncio.to_thread(
         subprocess.run, line, capture_output=True, text=True, timeout=scaled(60), check=False
     )

@@ -11,18 +11,18 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cluster.machine import system
-from cluster.server.admission.passwords import hash_password
-from cluster.server.http_library import aiohttp
-from cluster.tools import admin
-from exchange.commands.users.users import ROLES
-from exchange.config.process_table import WEB
-from exchange.config.settings import client_tls, node_addresses
-from gateway.http.api_keys import new_key
-from harness.deadlines import scaled
-from harness.local import WITH_WEB, LocalExchange, local_exchange, wait_for
-from oms.commands import AddUser, CommandKind
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.tools import admin
 from replicated_exchange.embedded.loop import EmbeddedLoop
+from replicated_exchange.exchange.commands.users.users import ROLES
+from replicated_exchange.exchange.config.process_table import WEB
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.gateway.http.api_keys import new_key
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import WITH_WEB, LocalExchange, local_exchange, wait_for
+from replicated_exchange.oms.commands import AddUser, CommandKind
 from support.embedded import EmbeddedExchange, embedded_exchange
 
 TWO_GATEWAYS = {
@@ -123,7 +123,7 @@ class WebLab:
         """What a verb of `exchange` prints."""
         if isinstance(self.exchange, EmbeddedExchange):
             return await self.exchange.verb(*arguments)
-        command = [sys.executable, "-m", "exchange", *arguments, "--json"]
+        command = [sys.executable, "-m", "replicated_exchange", *arguments, "--json"]
         command += ["--config", str(self.exchange.config.source)]
         done = await asyncio.to_thread(
             subprocess.run, command, capture_output=True, text=True, timeout=scaled(60)

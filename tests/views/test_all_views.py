@@ -11,10 +11,10 @@ from functools import cache
 
 import pytest
 
-from cluster.machine.build import run_module
-from harness.whole.campaign import describe
-from harness.whole.draw import GROUP, Draw
-from harness.whole.run import run_seed
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.harness.whole.campaign import describe
+from replicated_exchange.harness.whole.draw import GROUP, Draw
+from replicated_exchange.harness.whole.run import run_seed
 
 SEEDS = range(1, GROUP + 1)
 played = cache(run_seed)
@@ -41,7 +41,7 @@ def test_a_seed_repeats_in_another_process_with_other_hashes():
     words = ["simulate", "--whole", "--seed", str(outcome.seed), "--seeds", "1", "--json"]
     other = "2" if os.environ.get("PYTHONHASHSEED") == "1" else "1"
     done = subprocess.run(
-        [*run_module("exchange"), *words],
+        [*run_module("replicated_exchange"), *words],
         env=os.environ | {"PYTHONHASHSEED": other},
         capture_output=True,
         text=True,

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from exchange.output import say
-from harness.simulation.mutations import without
-from harness.whole import campaign
-from harness.whole.mutations import FOUND_AT, MISTAKES, find
-from harness.whole.run import Outcome
+from replicated_exchange.exchange.output import say
+from replicated_exchange.harness.simulation.mutations import without
+from replicated_exchange.harness.whole import campaign
+from replicated_exchange.harness.whole.mutations import FOUND_AT, MISTAKES, find
+from replicated_exchange.harness.whole.run import Outcome
 
 
 @pytest.mark.mutation

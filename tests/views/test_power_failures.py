@@ -9,12 +9,12 @@ from random import Random
 
 import pytest
 
-from cluster.server.small_files import write_file
-from cluster.storage.database import open_database
-from harness.whole.disks import Disks
-from harness.whole.draw import Draw
-from harness.whole.run import new_config
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.storage.database import open_database
 from replicated_exchange.embedded.folders import folders_of, put_back, read_image
+from replicated_exchange.harness.whole.disks import Disks
+from replicated_exchange.harness.whole.draw import Draw
+from replicated_exchange.harness.whole.run import new_config
 
 pytestmark = pytest.mark.embedded
 NAME = "gateway-web-2"

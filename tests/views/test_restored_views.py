@@ -15,31 +15,31 @@ from pathlib import Path
 
 import pytest
 
-from cluster.client import EventBatch
-from cluster.tools import admin
-from exchange.config.process_table import PROCESSES, RELAY, WITNESS
-from exchange.config.settings import node_addresses
-from exchange.data_files import kind_of, unknown_files
-from exchange.records.store_location import store_location
-from gateway.fix.session_layer.store import SessionStore
-from harness.local import wait_for
-from harness.whole import registry
-from harness.whole.checks import check, views_of
-from harness.whole.client import running
-from harness.whole.days import night
-from harness.whole.draw import Draw
-from harness.whole.features.fair_access import change_fair_access
-from harness.whole.features.fix import expected_fix_reports, fix_reports
-from harness.whole.features.market_data import volumes_of_the_model
-from harness.whole.features.old_events import delete_old_events
-from harness.whole.features.ouch import OuchTrader
-from harness.whole.features.records import the_store
-from harness.whole.features.web_v1 import OrderStream, Ticks
-from harness.whole.run import new_config
-from harness.whole.trader import Trader
-from harness.whole.views import Gateway, MarketData
-from harness.whole.world import USERS, World
-from protocols.fix import parse_message
+from replicated_exchange.cluster.client import EventBatch
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.process_table import PROCESSES, RELAY, WITNESS
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.data_files import kind_of, unknown_files
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.whole import registry
+from replicated_exchange.harness.whole.checks import check, views_of
+from replicated_exchange.harness.whole.client import running
+from replicated_exchange.harness.whole.days import night
+from replicated_exchange.harness.whole.draw import Draw
+from replicated_exchange.harness.whole.features.fair_access import change_fair_access
+from replicated_exchange.harness.whole.features.fix import expected_fix_reports, fix_reports
+from replicated_exchange.harness.whole.features.market_data import volumes_of_the_model
+from replicated_exchange.harness.whole.features.old_events import delete_old_events
+from replicated_exchange.harness.whole.features.ouch import OuchTrader
+from replicated_exchange.harness.whole.features.records import the_store
+from replicated_exchange.harness.whole.features.web_v1 import OrderStream, Ticks
+from replicated_exchange.harness.whole.run import new_config
+from replicated_exchange.harness.whole.trader import Trader
+from replicated_exchange.harness.whole.views import Gateway, MarketData
+from replicated_exchange.harness.whole.world import USERS, World
+from replicated_exchange.protocols.fix import parse_message
 
 SEED = int(os.environ.get("VIEWS_SEED", "1"))
 BACKUPS = int(os.environ.get("VIEWS_BACKUPS", "2"))

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.gaps import Gaps
-from harness.simulation.mutations import without
-from harness.whole.campaign import describe
-from harness.whole.slips import of_records, of_sites
-from harness.whole.slips.mutations import MISTAKES, find
-from harness.whole.slips.promises import Broken, Promises
-from harness.whole.slips.run import run_seed, stories_of
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.harness.simulation.mutations import without
+from replicated_exchange.harness.whole.campaign import describe
+from replicated_exchange.harness.whole.slips import of_records, of_sites
+from replicated_exchange.harness.whole.slips.mutations import MISTAKES, find
+from replicated_exchange.harness.whole.slips.promises import Broken, Promises
+from replicated_exchange.harness.whole.slips.run import run_seed, stories_of
 
 SEEDS = range(1, 22)
 IN_EVERY_RUN = (2, 3, 6)

@@ -5,7 +5,7 @@ from support.embedded import entered, own_loop
 from support.operations_lab import operations_lab
 from support.web_lab import TWO_GATEWAYS, Site, web_lab
 
-from cluster.machine import system
+from replicated_exchange.cluster.machine import system
 
 
 @pytest.fixture(scope="module")

@@ -7,18 +7,18 @@ import time
 
 from support.fake_cluster import FakeCluster
 
-from gateway.http.user_directory import UserDirectory
-from gateway.web.accounts import Accounts
-from gateway.web.journal import Journal
-from gateway.web.lookup import Lookup
-from gateway.web.old_lists import OldLists
-from gateway.web.order_entry import WebOrderEntry, new_name
-from gateway.web.post_trade import PostTrade
-from gateway.web.trading import OrderRequest, Trading
-from matching.types import BUY, DAY, LIMIT
-from oms.commands import AddUser, CommandKind, EnterOrder
-from oms.events import TradingState
-from oms.events.users import TO_WEB_GATEWAYS, UserRole
+from replicated_exchange.gateway.http.user_directory import UserDirectory
+from replicated_exchange.gateway.web.accounts import Accounts
+from replicated_exchange.gateway.web.journal import Journal
+from replicated_exchange.gateway.web.lookup import Lookup
+from replicated_exchange.gateway.web.old_lists import OldLists
+from replicated_exchange.gateway.web.order_entry import WebOrderEntry, new_name
+from replicated_exchange.gateway.web.post_trade import PostTrade
+from replicated_exchange.gateway.web.trading import OrderRequest, Trading
+from replicated_exchange.matching.types import BUY, DAY, LIMIT
+from replicated_exchange.oms.commands import AddUser, CommandKind, EnterOrder
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS, UserRole
 
 SYMBOLS = ("AAPL", "MSFT", "NVDA")
 BID = OrderRequest("AAPL", BUY, LIMIT, DAY, 10, 95_0000)

@@ -12,15 +12,22 @@ from random import Random
 import msgspec
 import pytest
 
-from cluster.machine import system
-from exchange.data_files import Backup, kind_of
-from gateway.http import access_files, access_log
-from gateway.http.access_files import OTHERS, USERS, AccessLogSettings, Series, moment, read
-from gateway.http.access_log import AccessLog, Line
-from gateway.http.counters import Counters
-from gateway.http.proxy import Proxy
-from harness.deadlines import scaled
-from harness.local import wait_for
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.data_files import Backup, kind_of
+from replicated_exchange.gateway.http import access_files, access_log
+from replicated_exchange.gateway.http.access_files import (
+    OTHERS,
+    USERS,
+    AccessLogSettings,
+    Series,
+    moment,
+    read,
+)
+from replicated_exchange.gateway.http.access_log import AccessLog, Line
+from replicated_exchange.gateway.http.counters import Counters
+from replicated_exchange.gateway.http.proxy import Proxy
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
 
 DAY_NS = 86_400 * 10**9
 NOON_NS = 20_000 * DAY_NS + DAY_NS // 2

@@ -10,11 +10,11 @@ from support.embedded import entered
 from support.operations_lab import operations_lab
 from support.web_lab import close_code, log_in, page
 
-from cluster.machine import system
-from exchange.data_files import unknown_files
-from gateway.http.access_files import moment, read
-from gateway.web.v1.orders import OrderHandlers
-from gateway.web.v1.orders import request_of as real_request_of
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.data_files import unknown_files
+from replicated_exchange.gateway.http.access_files import moment, read
+from replicated_exchange.gateway.web.v1.orders import OrderHandlers
+from replicated_exchange.gateway.web.v1.orders import request_of as real_request_of
 
 pytestmark = pytest.mark.embedded
 ORDER = {"symbol": "AAPL", "side": "BUY", "type": "LIMIT", "quantity": 1, "price": "99"}

@@ -10,9 +10,9 @@ import pytest
 from click.testing import CliRunner
 from support.web_lab import WebLab, web_lab
 
-from exchange.cli import cli
-from exchange.commands.options import ExitWith
-from harness.local import wait_for
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.harness.local import wait_for
 
 
 class Desk:

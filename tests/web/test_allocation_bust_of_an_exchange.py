@@ -3,7 +3,7 @@
 import pytest
 from support.web_lab import web_lab
 
-from harness.local import WITH_POST_TRADE, wait_for
+from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
 
 
 @pytest.mark.quick

@@ -11,17 +11,17 @@ import pytest
 from support.alpaca_lab import NEW_YORK, Desk
 from support.web_lab import Site, web_lab
 
-from cluster.machine import system
-from gateway.dates import Dates
-from gateway.web.alpaca.hours import next_open_and_close
-from gateway.web.alpaca.ids import named_uuid
-from gateway.web.alpaca.stream_bars import StreamBars
-from gateway.web.market_data import MarketData
-from harness.deadlines import scaled
-from marketdata.candles.store import CandleStore
-from marketdata.trades import Trade, packed
-from oms.calendar import Calendar
-from oms.queries.public_facts import Hours, WeeklyHours
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.web.alpaca.hours import next_open_and_close
+from replicated_exchange.gateway.web.alpaca.ids import named_uuid
+from replicated_exchange.gateway.web.alpaca.stream_bars import StreamBars
+from replicated_exchange.gateway.web.market_data import MarketData
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.marketdata.candles.store import CandleStore
+from replicated_exchange.marketdata.trades import Trade, packed
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.queries.public_facts import Hours, WeeklyHours
 
 NS = 1_000_000_000
 CHRISTMAS, EVE = date(2026, 12, 25).toordinal(), date(2026, 12, 24).toordinal()

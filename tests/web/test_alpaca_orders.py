@@ -16,13 +16,13 @@ from msgspec import structs
 from support.alpaca_lab import NEW_YORK, Desk
 from support.web_lab import Site
 
-from gateway.web.alpaca.day_costs import DayCosts, DayPosition
-from gateway.web.alpaca.models import order_answer
-from gateway.web.orders import Order
-from harness.deadlines import scaled
-from matching.types import Side
-from oms.accounts.ledger import Ledger, Security
-from oms.commands import CommandKind
+from replicated_exchange.gateway.web.alpaca.day_costs import DayCosts, DayPosition
+from replicated_exchange.gateway.web.alpaca.models import order_answer
+from replicated_exchange.gateway.web.orders import Order
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.accounts.ledger import Ledger, Security
+from replicated_exchange.oms.commands import CommandKind
 
 
 async def pages(desk: Desk, path: str, size: int, following) -> list[dict]:

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 from support.web_lab import Reply, Site, next_answer
 
-from cluster.machine import system
-from cluster.server.http_library import aiohttp
-from harness.deadlines import strict
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.harness.deadlines import strict
 
 GOOD: dict[str, Any] = {"symbol": "AAPL", "side": "BUY", "quantity": 10, "price": "90.05"}
 QUICK_S = strict(2.0)

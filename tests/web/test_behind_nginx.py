@@ -11,8 +11,8 @@ import pytest
 from services.servers import Nginx
 from support.operations_lab import operations_lab
 
-from cluster.server.http_library import aiohttp
-from harness.deadlines import scaled
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.harness.deadlines import scaled
 
 pytestmark = [
     pytest.mark.embedded(start=None),

@@ -5,14 +5,14 @@ import asyncio
 import pytest
 from support.web_lab import close_code, web_lab
 
-from cluster.server import bugs
-from gateway.web import journal_tables, order_entry
-from gateway.web.alpaca import streams
-from gateway.web.journal import Journal
-from gateway.web.orders import Orders
-from gateway.web.v1 import stream
-from oms.events import EventKind
+from replicated_exchange.cluster.server import bugs
 from replicated_exchange.embedded.services import EmbeddedError
+from replicated_exchange.gateway.web import journal_tables, order_entry
+from replicated_exchange.gateway.web.alpaca import streams
+from replicated_exchange.gateway.web.journal import Journal
+from replicated_exchange.gateway.web.orders import Orders
+from replicated_exchange.gateway.web.v1 import stream
+from replicated_exchange.oms.events import EventKind
 
 pytestmark = pytest.mark.embedded
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from support.web_lab import web_lab
 
-from exchange.http_client import get_text
-from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.harness.local import wait_for
 
 
 @pytest.mark.quick

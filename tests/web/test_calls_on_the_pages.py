@@ -6,8 +6,14 @@ import pytest
 from support.browser_lab import expect, log_in, opened
 from support.operations_lab import OperationsLab
 
-from oms.accounts.limits import AccountType
-from oms.commands import AdjustCash, AdjustPositions, CommandKind, SetAccountTypes, SetSecurities
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import (
+    AdjustCash,
+    AdjustPositions,
+    CommandKind,
+    SetAccountTypes,
+    SetSecurities,
+)
 
 pytestmark = pytest.mark.embedded(start=None)
 

@@ -12,15 +12,26 @@ import pytest
 from support.embedded import entered
 from support.operations_lab import OperationsLab, operations_lab
 
-from cluster.client import ClientRefused, ClusterClient
-from cluster.codec import FROM_OLDEST_EVENT, GRANT
-from cluster.reader import EventReader
-from cluster.tools import admin
-from exchange.config.settings import client_tls, node_addresses
-from harness.local import wait_for
-from oms.commands import AddUser, CommandKind, EnterOrder, QueryUsers, RevokeUser, SetTradingState
-from oms.events import EventKind
-from oms.events.users import ALL_WEB_SESSIONS, TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
+from replicated_exchange.cluster.client import ClientRefused, ClusterClient
+from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT, GRANT
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.commands import (
+    AddUser,
+    CommandKind,
+    EnterOrder,
+    QueryUsers,
+    RevokeUser,
+    SetTradingState,
+)
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.users import (
+    ALL_WEB_SESSIONS,
+    TO_OPERATIONS_PAGES,
+    TO_WEB_GATEWAYS,
+)
 
 pytestmark = pytest.mark.embedded
 

@@ -7,10 +7,10 @@ from support.browser_lab import expect, log_in, opened, overflowing
 from support.embedded import entered
 from support.operations_lab import operations_lab
 
-from harness.local import WITH_POST_TRADE, wait_for
-from oms.commands import CommandKind
-from oms.events.codes import TradingState
-from oms.operators.market import state_change
+from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events.codes import TradingState
+from replicated_exchange.oms.operators.market import state_change
 
 pytestmark = pytest.mark.embedded
 

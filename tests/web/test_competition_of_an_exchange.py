@@ -13,12 +13,12 @@ import pytest
 from click.testing import CliRunner
 from support.web_lab import Key, web_lab
 
-from exchange.cli import cli
-from exchange.commands.accounts import competition
-from exchange.commands.options import ExitWith
-from exchange.config.keys import ConfigError
-from exchange.teams import account_for, read_teams
-from harness.local import wait_for
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands.accounts import competition
+from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.teams import account_for, read_teams
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded
 

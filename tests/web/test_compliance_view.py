@@ -9,12 +9,12 @@ from support.browser_lab import expect, log_in, opened, overflowing
 from support.compliance_lab import ALERTS, compliance_lab
 from support.embedded import entered
 
-from exchange.healthcheck import check as check_health
-from exchange.records.alert_reader import AlertReader
-from exchange.records.store_reader import StoreReader
-from gateway.records.rows import NEVER_NS
-from harness.local import wait_for
-from oms.commands import CommandKind
+from replicated_exchange.exchange.healthcheck import check as check_health
+from replicated_exchange.exchange.records.alert_reader import AlertReader
+from replicated_exchange.exchange.records.store_reader import StoreReader
+from replicated_exchange.gateway.records.rows import NEVER_NS
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.commands import CommandKind
 
 pytestmark = pytest.mark.embedded
 

@@ -9,8 +9,8 @@ from support.customer import WITH_PASSKEYS, Customer
 from support.push_service import PushService
 from support.signup_lab import PASSWORD, signup_lab
 
-from cluster.machine import system
-from gateway.login.codes import code_at
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.login.codes import code_at
 
 pytestmark = pytest.mark.embedded
 

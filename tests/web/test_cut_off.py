@@ -12,14 +12,14 @@ from support.operations_lab import OperationsLab, operations_lab
 from support.ouch_trader import OuchTrader
 from support.web_lab import close_code, log_in, page
 
-from cluster.codec import GRANT
-from exchange.http_client import get_text, is_ready
-from gateway.cut_off import CutOffMonitor
-from gateway.http.errors import Code
-from harness.deadlines import scaled, strict
-from harness.local import wait_for
-from oms.commands import CommandKind, RevokeUser
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.codec import GRANT
+from replicated_exchange.exchange.http_client import get_text, is_ready
+from replicated_exchange.gateway.cut_off import CutOffMonitor
+from replicated_exchange.gateway.http.errors import Code
+from replicated_exchange.harness.deadlines import scaled, strict
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.commands import CommandKind, RevokeUser
 
 pytestmark = pytest.mark.embedded
 

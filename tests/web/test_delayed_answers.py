@@ -7,9 +7,9 @@ import asyncio
 import pytest
 from order_lab import in_lab, over_fix
 
-from gateway.web.trading import Closed, OrderChange, OrderRequest
-from oms.commands import CommandKind
-from oms.events import CancelReason, OrdStatus, TradingState
+from replicated_exchange.gateway.web.trading import Closed, OrderChange, OrderRequest
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import CancelReason, OrdStatus, TradingState
 
 OFFER = OrderRequest("AAPL", 2, 2, 0, 10, 100_0000)
 LIFT = OFFER._replace(side=1)

@@ -14,20 +14,20 @@ import pytest
 from support.embedded import entered
 from support.operations_lab import PEOPLE, operations_lab
 
-from cluster.client import ClusterClient
-from cluster.codec import FROM_OLDEST_EVENT, TOOL_PREFIX
-from cluster.machine import system
-from cluster.server.http_library import aiohttp
-from cluster.server.http_server import HttpServer
-from exchange.config.settings import client_tls, node_addresses
-from exchange.service.user_access import UserAccess
-from gateway.http.endpoint import DECLARED, Access
-from gateway.http.errors import Code
-from harness.local import WITH_POST_TRADE, wait_for
-from oms.events import EventKind
-from posttrade.bus.records import KINDS as KINDS_OF_KAFKA
-from posttrade.gateway_port import Caller, GatewayPort
-from protocols.standard_webhooks import secret_of, signed_headers
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT, TOOL_PREFIX
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.service.user_access import UserAccess
+from replicated_exchange.gateway.http.endpoint import DECLARED, Access
+from replicated_exchange.gateway.http.errors import Code
+from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.posttrade.bus.records import KINDS as KINDS_OF_KAFKA
+from replicated_exchange.posttrade.gateway_port import Caller, GatewayPort
+from replicated_exchange.protocols.standard_webhooks import secret_of, signed_headers
 
 pytestmark = pytest.mark.embedded
 

@@ -6,8 +6,8 @@ import pytest
 from support.browser_lab import expect, log_in, opened, overflowing
 from support.web_lab import Site
 
-from oms.accounts.limits import Limits, Scope, Setter, Status
-from oms.commands import CommandKind
+from replicated_exchange.oms.accounts.limits import Limits, Scope, Setter, Status
+from replicated_exchange.oms.commands import CommandKind
 
 pytestmark = pytest.mark.embedded(start=None)
 

@@ -7,9 +7,9 @@ from unittest.mock import Mock, patch
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from gateway.http import openapi
-from gateway.http.endpoint import Access, Route, json_response
-from gateway.http.site import Site
+from replicated_exchange.gateway.http import openapi
+from replicated_exchange.gateway.http.endpoint import Access, Route, json_response
+from replicated_exchange.gateway.http.site import Site
 
 
 async def test_gateways_with_the_same_routes_share_a_definition(tmp_path):

@@ -15,15 +15,15 @@ import pytest
 from support.operations_lab import operations_lab
 from support.web_lab import TWO_GATEWAYS, close_code, log_in, page, web_lab
 
-from cluster.server.http_library import aiohttp
-from exchange.config.file import load
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import WEB
-from exchange.http_client import readiness
-from exchange.supervision.lifecycle import own_pids
-from harness.deadlines import scaled
-from harness.local import WITH_POST_TRADE, new_local_exchange, wait_for
 from replicated_exchange import AsyncTrader
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import WEB
+from replicated_exchange.exchange.http_client import readiness
+from replicated_exchange.exchange.supervision.lifecycle import own_pids
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import WITH_POST_TRADE, new_local_exchange, wait_for
 
 ORDER = {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": "90.00"}
 BUSY = TWO_GATEWAYS | {"web.burst": "100000"}
@@ -200,7 +200,7 @@ async def test_config_apply_makes_exchange_up_start_and_stop_gateways(tmp_path):
         each.unlink()
 
     async def run(*words):
-        line = [sys.executable, "-m", "exchange", *words, "--config", str(config.source)]
+        line = [sys.executable, "-m", "replicated_exchange", *words, "--config", str(config.source)]
         done = await asyncio.to_thread(
             subprocess.run, line, capture_output=True, text=True, timeout=scaled(120), check=False
         )

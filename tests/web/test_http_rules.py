@@ -14,10 +14,10 @@ import pytest
 from support.operations_lab import OperationsLab
 from support.web_lab import Site
 
-from cluster.settings import Address
-from gateway.http.errors import Code
-from harness.deadlines import scaled
-from harness.local import wait_for
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.http.errors import Code
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
 
 ORDER = {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": 90}
 TEXTS = (

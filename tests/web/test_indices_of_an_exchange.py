@@ -9,9 +9,9 @@ import pytest
 from support.browser_lab import expect, log_in, opened, overflowing
 from support.web_lab import OrderStream, web_lab
 
-from cluster.machine import system
-from harness.fix_subscriber import FixSubscriber, subscription
-from harness.local import WITH_FIX_MARKET_DATA, wait_for
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.fix_subscriber import FixSubscriber, subscription
+from replicated_exchange.harness.local import WITH_FIX_MARKET_DATA, wait_for
 
 pytestmark = pytest.mark.embedded
 

@@ -18,12 +18,17 @@ from standardwebhooks import Webhook
 from support.embedded import entered, verb
 from support.web_lab import TWO_GATEWAYS, Key, Reply, WebLab, web_lab
 
-from cluster.machine import system
-from exchange.cli import cli
-from exchange.personal_data import KEYS, RECORDS, PersonalData, PersonalDataError
-from gateway.http.errors import Code
-from gateway.web.v1.kyc import read_secrets
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.logs import log_path
+from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.personal_data import (
+    KEYS,
+    RECORDS,
+    PersonalData,
+    PersonalDataError,
+)
+from replicated_exchange.gateway.http.errors import Code
+from replicated_exchange.gateway.web.v1.kyc import read_secrets
 
 pytestmark = pytest.mark.embedded
 

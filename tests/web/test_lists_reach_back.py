@@ -5,9 +5,9 @@ import asyncio
 import pytest
 from support.web_lab import web_lab
 
-from harness.local import WITH_POST_TRADE, wait_for
-from oms.commands import CommandKind as Kind
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
+from replicated_exchange.oms.commands import CommandKind as Kind
 
 FEES = '[[fees]]\ntier = "standard"\nrates = { add = "0.0010", remove = "0.0030" }\n'
 

@@ -18,9 +18,9 @@ from support.embedded import entered
 from support.operations_lab import ADDRESS, OperationsLab
 from support.web_lab import TWO_GATEWAYS, web_lab
 
-from gateway.login.logins import LOGGED_OUT
-from harness.local import wait_for
-from oms.commands import CommandKind
+from replicated_exchange.gateway.login.logins import LOGGED_OUT
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.commands import CommandKind
 
 pytestmark = [
     pytest.mark.embedded(start=None),

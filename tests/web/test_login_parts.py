@@ -7,16 +7,27 @@ import tomllib
 
 import pytest
 
-from cluster.server.admission.password_checks import RIGHT, WRONG, PasswordChecks
-from cluster.server.http_library import web
-from exchange.config.file import parse
-from exchange.config.keys import ConfigError
-from exchange.config.text import default_text
-from gateway.login.codes import Codes, Proof, code_at, new_recovery_codes, step_of, uri_of
-from gateway.login.provider import Flow, Provider, Unavailable
-from gateway.login.sealing import Tickets
-from gateway.login.settings import LoginSettings
-from oms.state.users import User
+from replicated_exchange.cluster.server.admission.password_checks import (
+    RIGHT,
+    WRONG,
+    PasswordChecks,
+)
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.exchange.config.file import parse
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.text import default_text
+from replicated_exchange.gateway.login.codes import (
+    Codes,
+    Proof,
+    code_at,
+    new_recovery_codes,
+    step_of,
+    uri_of,
+)
+from replicated_exchange.gateway.login.provider import Flow, Provider, Unavailable
+from replicated_exchange.gateway.login.sealing import Tickets
+from replicated_exchange.gateway.login.settings import LoginSettings
+from replicated_exchange.oms.state.users import User
 
 SECRET = b"12345678901234567890"
 NOW_S = 1_111_111_109

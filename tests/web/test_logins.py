@@ -9,10 +9,10 @@ import pytest
 from support.operations_lab import OperationsLab
 from support.web_lab import Site, WebLab, close_code, log_in, page
 
-from cluster.server.http_library import aiohttp
-from gateway.http.errors import Code
-from harness.local import wait_for
-from oms.state.users import ENDED_LOGINS_MAX
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.gateway.http.errors import Code
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.state.users import ENDED_LOGINS_MAX
 
 ORDER = {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": 90}
 

@@ -23,7 +23,7 @@ async def test_a_cut_list_says_so(lab: OperationsLab, monkeypatch):
         assert (await lab.web.ask(key, "POST", "/v1/orders", order)).status == 201
     assert await signs() == (False, 2, False)
     for bound in ("NAMES_MAX", "ROWS_SHOWN"):
-        monkeypatch.setattr(f"gateway.operations.overview.{bound}", 1)
+        monkeypatch.setattr(f"replicated_exchange.gateway.operations.overview.{bound}", 1)
     assert await signs() == (True, 1, True)
 
 
@@ -36,9 +36,9 @@ async def test_the_risk_users_of_a_large_firm_share_its_totals(lab: OperationsLa
         await lab.web.verb("accounts", "add", name, "--firm", "BIG", "--cash", "100")
     rita, rolf = [await lab.web.add_user(name, "", "risk", "BIG") for name in ("rita", "rolf")]
     assert await totals(rita) == (300, None)
-    monkeypatch.setattr("oms.queries.firms.ACCOUNTS_ADDED_UP", 1)
+    monkeypatch.setattr("replicated_exchange.oms.queries.firms.ACCOUNTS_ADDED_UP", 1)
     with monkeypatch.context() as patch:
-        patch.setattr("gateway.web.v1.firm._PAUSE", 10**9)
+        patch.setattr("replicated_exchange.gateway.web.v1.firm._PAUSE", 10**9)
         cash, time = await totals(rita)
     await lab.web.verb("accounts", "deposit", "BIG3", "5.00")
     assert time is not None

@@ -7,16 +7,16 @@ import asyncio
 import pytest
 from order_lab import BID, in_lab, over_fix
 
-from exchange.service.replicated import ExchangeService
-from gateway.http import user_table
-from gateway.web import journal
-from gateway.web.journal_queries import OPEN, OrderFilter, Span
-from matching.types import SELL, TimeInForce
-from oms.commands import CommandKind as Kind
-from oms.events.users import ALL_WEB_SESSIONS, TO_WEB_GATEWAYS, UserRole
-from oms.queries import users as user_queries
-from oms.state.users import User
-from oms.version import CURRENT_RULES, RULES
+from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.gateway.http import user_table
+from replicated_exchange.gateway.web import journal
+from replicated_exchange.gateway.web.journal_queries import OPEN, OrderFilter, Span
+from replicated_exchange.matching.types import SELL, TimeInForce
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.users import ALL_WEB_SESSIONS, TO_WEB_GATEWAYS, UserRole
+from replicated_exchange.oms.queries import users as user_queries
+from replicated_exchange.oms.state.users import User
+from replicated_exchange.oms.version import CURRENT_RULES, RULES
 
 EVERY_GATEWAY = [TO_WEB_GATEWAYS, ALL_WEB_SESSIONS, "FIX1"]
 
@@ -123,7 +123,7 @@ def test_after_deleted_events_an_idle_account_is_compared_again(tmp_path):
 def test_without_a_majority_the_first_request_of_an_account_gets_a_stale_list(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("gateway.web.order_entry.DOUBT_S", 0.01)
+    monkeypatch.setattr("replicated_exchange.gateway.web.order_entry.DOUBT_S", 0.01)
 
     async def test(lab):
         add_customers(lab.nodes, range(1))

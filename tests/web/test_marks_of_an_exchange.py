@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from support.web_lab import web_lab
 
-from exchange.http_client import get_text
+from replicated_exchange.exchange.http_client import get_text
 
 
 @pytest.mark.embedded

@@ -7,9 +7,9 @@ import pytest
 from support.embedded import embedded_exchange
 from support.web_lab import WebLab
 
-from cluster.machine import system
-from exchange.config import settings
-from protocols.fix import FixDecoder, encode, format_utc_timestamp
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.protocols.fix import FixDecoder, encode, format_utc_timestamp
 
 pytestmark = pytest.mark.embedded
 

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from support.operations_lab import OperationsLab
 
-from gateway.http.errors import Code
-from harness.local import wait_for
-from oms.commands import BustTrade, CommandKind, EndDay
+from replicated_exchange.gateway.http.errors import Code
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.commands import BustTrade, CommandKind, EndDay
 
 HALT = {"action": "halt", "symbol": "AAPL", "reason": "news"}
 BUST = {"match": 999, "reason": "wrong"}
@@ -342,5 +342,5 @@ async def test_a_search_in_parts_gives_the_rows_of_one_search(lab: OperationsLab
 
     whole = await searches()
     assert whole[0]["found"] == len(whole[4]["accounts"]) == len(whole[1]["accounts"]) + 1 > 1
-    monkeypatch.setattr("oms.state.read_steps.SEARCHED_TOGETHER", 1)
+    monkeypatch.setattr("replicated_exchange.oms.state.read_steps.SEARCHED_TOGETHER", 1)
     assert await searches() == whole

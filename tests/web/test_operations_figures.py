@@ -6,14 +6,14 @@ import copy
 
 import pytest
 
-from cluster.errors import NoQuorum
-from cluster.machine.timings import Timings
-from cluster.reader import Position, ReadBatch
-from gateway.operations import sampler
-from gateway.operations.health import count_instruments, overall_state
-from gateway.operations.history import RANGES, History, Measurement
-from gateway.operations.sampler import Reading, Sampler
-from oms.events import EventKind
+from replicated_exchange.cluster.errors import NoQuorum
+from replicated_exchange.cluster.machine.timings import Timings
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.gateway.operations import sampler
+from replicated_exchange.gateway.operations.health import count_instruments, overall_state
+from replicated_exchange.gateway.operations.history import RANGES, History, Measurement
+from replicated_exchange.gateway.operations.sampler import Reading, Sampler
+from replicated_exchange.oms.events import EventKind
 
 START = 960_000.0
 

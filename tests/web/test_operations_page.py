@@ -12,7 +12,7 @@ import pytest
 from support.browser_lab import change_password, expect, log_in, moving_market, opened, overflowing
 from support.operations_lab import OperationsLab
 
-from harness.local import wait_for
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded(start=None)
 

@@ -8,10 +8,10 @@ import signal
 from support.old_exchange import delete_events, next_day
 from support.web_lab import Site
 
-from cluster.machine import system
-from exchange.http_client import is_ready
-from harness.deadlines import strict
-from harness.local import wait_for
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.http_client import is_ready
+from replicated_exchange.harness.deadlines import strict
+from replicated_exchange.harness.local import wait_for
 
 BID = {"symbol": "AAPL", "side": "BUY", "quantity": 10, "price": "95.00"}
 

@@ -4,12 +4,12 @@ from ipaddress import ip_network
 
 import pytest
 
-from gateway.http.proxy import client_address
-from gateway.outage import expire_stale
-from oms.commands import WHOLE_POSITION, CommandKind
-from oms.events.schema import as_json
-from oms.sources import Source, source_of
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.gateway.http.proxy import client_address
+from replicated_exchange.gateway.outage import expire_stale
+from replicated_exchange.oms.commands import WHOLE_POSITION, CommandKind
+from replicated_exchange.oms.events.schema import as_json
+from replicated_exchange.oms.sources import Source, source_of
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 PROXIES = (ip_network("10.0.0.0/24"),)
 ANN = Source("web-2", "203.0.113.7:40000", "ann")

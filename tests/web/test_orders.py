@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from support.web_lab import Site
 
-from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.harness.local import wait_for
 
 _names = itertools.count(1)
 

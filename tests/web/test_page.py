@@ -13,8 +13,8 @@ from support.browser_lab import change_password, expect, log_in, market_moves, o
 from support.embedded import entered
 from support.page_lab import Desk, a_desk
 
-from harness.local import wait_for
-from oms.commands import CommandKind
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.commands import CommandKind
 
 pytestmark = pytest.mark.embedded(start=None)
 

@@ -9,7 +9,7 @@ from support.embedded import entered
 from support.page_lab import a_desk
 from support.push_service import PushService, turn_on_push
 
-from harness.local import WITH_POST_TRADE
+from replicated_exchange.harness.local import WITH_POST_TRADE
 
 pytestmark = pytest.mark.embedded(start=None)
 

@@ -9,7 +9,7 @@ import pytest
 from support.browser_lab import expect, log_in, opened
 from support.web_lab import TWO_GATEWAYS, web_lab
 
-from harness.local import wait_for
+from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded(start=None)
 

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-import gateway.web.page
-from harness.deadlines import scaled
+from replicated_exchange.gateway.web.page import PAGE
+from replicated_exchange.harness.deadlines import scaled
 
-FOLDER = Path(gateway.web.page.__file__).parent
+FOLDER = PAGE.resolve()
 OPERATIONS = FOLDER.parents[1] / "operations" / "page"
 """The page for operators, which shares modules of the trading page."""
 IMPORTED = re.compile(r"""(?:from|import)\s+"([^"]+)"|(?:href=|src=|register\()"/?([^"#]+)\"""")
@@ -22,9 +22,9 @@ SERVE = """
 import asyncio, sys
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
-from gateway.operations.server import _PAGES
-from gateway.web.page import FOLDERS
-from gateway.http import site
+from replicated_exchange.gateway.operations.server import _PAGES
+from replicated_exchange.gateway.web.page import FOLDERS
+from replicated_exchange.gateway.http import site
 
 async def main():
     assert site.__file__.startswith(sys.argv[1]), site.__file__

@@ -13,9 +13,9 @@ from support.browser_lab import expect, log_in, market_moves, press
 from support.embedded import entered
 from support.page_lab import Desk, a_desk
 
-from gateway.http.authentication import Authentication
-from gateway.http.errors import Code
-from harness.users import add_user
+from replicated_exchange.gateway.http.authentication import Authentication
+from replicated_exchange.gateway.http.errors import Code
+from replicated_exchange.harness.users import add_user
 
 pytestmark = pytest.mark.embedded(start=None)
 

@@ -6,7 +6,7 @@ import pytest
 from support.browser_lab import expect, log_in, opened
 from support.web_lab import web_lab
 
-from exchange.config.settings import web_gateway_settings
+from replicated_exchange.exchange.config.settings import web_gateway_settings
 
 pytestmark = pytest.mark.embedded(start=None)
 

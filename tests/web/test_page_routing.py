@@ -7,8 +7,8 @@ from support.browser_lab import expect, press
 from support.page_lab import a_desk
 from support.router_stand_in import children_after
 
-from oms.commands import CommandKind as Kind
-from oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
 
 pytestmark = pytest.mark.embedded(start=None)
 

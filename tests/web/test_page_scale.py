@@ -18,8 +18,8 @@ from support.browser_lab import expect, log_in, market_moves, press
 from support.embedded import entered
 from support.page_lab import Desk, a_desk
 
-from harness.local import wait_for
-from harness.users import add_user
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.users import add_user
 
 pytestmark = pytest.mark.embedded(start=None)
 

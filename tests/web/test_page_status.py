@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from gateway.web.page import status
-from gateway.web.page.status import ExchangeStatus
+from replicated_exchange.gateway.web.page import status
+from replicated_exchange.gateway.web.page.status import ExchangeStatus
 
 
 class Nodes:

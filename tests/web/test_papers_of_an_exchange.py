@@ -11,10 +11,10 @@ from types import SimpleNamespace
 import pytest
 from support.web_lab import web_lab
 
-from cluster.machine import system
-from harness.local import WITH_POST_TRADE, wait_for
-from oms.commands import CommandKind as Kind
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
+from replicated_exchange.oms.commands import CommandKind as Kind
 
 pytestmark = pytest.mark.embedded
 

@@ -12,14 +12,14 @@ from support.embedded import entered
 from support.operations_lab import ADDRESS, OperationsLab
 from support.web_lab import TWO_GATEWAYS, web_lab
 
-from cluster.client import ClusterClient
-from cluster.machine import system
-from gateway.http.errors import Code
-from gateway.login.codes import code_at
-from gateway.login.settings import suits_passkeys
-from harness.local import wait_for
-from harness.software_passkey import PRESENT, SoftwarePasskey, text_of
-from oms.commands import CommandKind
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.http.errors import Code
+from replicated_exchange.gateway.login.codes import code_at
+from replicated_exchange.gateway.login.settings import suits_passkeys
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.software_passkey import PRESENT, SoftwarePasskey, text_of
+from replicated_exchange.oms.commands import CommandKind
 
 pytestmark = pytest.mark.embedded
 
@@ -151,7 +151,7 @@ async def test_every_refusal_is_the_same_and_delays_nobody(lab):
     late = await bob.signed()
     await asyncio.sleep(0.1)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("gateway.login.sealing.system", Later)
+        patch.setattr("replicated_exchange.gateway.login.sealing.system", Later)
         refusals.append(await bob.post("/v1/login/passkey", passkey=late))
     assert code_of(refusals[0]) == Code.WRONG_PASSKEY
     assert refusals == refusals[:1] * len(refusals)

@@ -4,10 +4,10 @@ import pytest
 from support.embedded import entered
 from support.operations_lab import operations_lab
 
-from cluster.machine import system
-from exchange.config.keys import PUBLIC_URL, ConfigError
-from exchange.supervision.announcements import as_sentences
-from gateway.login.provider import Provider
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.config.keys import PUBLIC_URL, ConfigError
+from replicated_exchange.exchange.supervision.announcements import as_sentences
+from replicated_exchange.gateway.login.provider import Provider
 
 pytestmark = pytest.mark.embedded
 

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 from support.web_lab import Key, WebLab, web_lab
 
-from exchange.certificates import make_certificates
-from exchange.http_client import is_ready
-from harness.deadlines import scaled
-from harness.local import wait_for
+from replicated_exchange.exchange.certificates import make_certificates
+from replicated_exchange.exchange.http_client import is_ready
+from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import wait_for
 
 
 async def restart(lab: WebLab) -> None:

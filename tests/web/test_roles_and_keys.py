@@ -9,11 +9,11 @@ import pytest
 from support.embedded import entered
 from support.web_lab import TWO_GATEWAYS, Key, close_code, log_in, page, web_lab
 
-from cluster.machine import system
-from exchange.config.warnings import exchange_warnings
-from exchange.new_folder import new_config
-from gateway.http.api_keys import new_key
-from oms.commands import CommandKind
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.config.warnings import exchange_warnings
+from replicated_exchange.exchange.new_folder import new_config
+from replicated_exchange.gateway.http.api_keys import new_key
+from replicated_exchange.oms.commands import CommandKind
 
 pytestmark = pytest.mark.embedded
 ORDER = {"symbol": "AAPL", "side": "BUY", "type": "LIMIT", "quantity": 1, "price": "99"}

@@ -10,18 +10,18 @@ import msgspec
 import pytest
 from order_lab import BID, in_lab, over_fix
 
-from gateway.web.alpaca import orders as alpaca
-from gateway.web.alpaca import positions
-from gateway.web.alpaca.ids import order_uuid
-from gateway.web.alpaca.models import NewOrder as AlpacaOrder
-from gateway.web.order_entry import Unanswered
-from gateway.web.trading import OrderChange
-from gateway.web.v1.models import NewOrder, answer_of
-from gateway.web.v1.orders import OrderHandlers, SymbolQuery, request_of
-from gateway.web.v1.stream import order_update
-from matching.types import SELL
-from oms.commands import CommandKind as Kind
-from oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.gateway.web.alpaca import orders as alpaca
+from replicated_exchange.gateway.web.alpaca import positions
+from replicated_exchange.gateway.web.alpaca.ids import order_uuid
+from replicated_exchange.gateway.web.alpaca.models import NewOrder as AlpacaOrder
+from replicated_exchange.gateway.web.order_entry import Unanswered
+from replicated_exchange.gateway.web.trading import OrderChange
+from replicated_exchange.gateway.web.v1.models import NewOrder, answer_of
+from replicated_exchange.gateway.web.v1.orders import OrderHandlers, SymbolQuery, request_of
+from replicated_exchange.gateway.web.v1.stream import order_update
+from replicated_exchange.matching.types import SELL
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
 
 BODY = b'{"symbol": "AAPL", "side": "BUY", "quantity": 100, "price": "100.01", "routable": true}'
 

@@ -12,11 +12,11 @@ from support.embedded import entered
 from support.operations_lab import ADDRESS, OperationsLab
 from support.web_lab import TWO_GATEWAYS, web_lab
 
-from cluster.machine import system
-from gateway.http.errors import Code
-from gateway.login.codes import code_at
-from harness.local import wait_for
-from oms.commands import CommandKind
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.http.errors import Code
+from replicated_exchange.gateway.login.codes import code_at
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.commands import CommandKind
 
 pytestmark = pytest.mark.embedded
 

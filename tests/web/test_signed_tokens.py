@@ -9,9 +9,9 @@ import pytest
 from joserfc import jws
 from joserfc.jwk import ECKey, OctKey, OKPKey, RSAKey
 
-from gateway.http import tokens
-from gateway.http.tokens import Claims, Tokens
-from gateway.login.id_tokens import Expected, Refused, subject_in
+from replicated_exchange.gateway.http import tokens
+from replicated_exchange.gateway.http.tokens import Claims, Tokens
+from replicated_exchange.gateway.login.id_tokens import Expected, Refused, subject_in
 
 OWN_KEY = bytes(range(32))
 HEAD = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9."

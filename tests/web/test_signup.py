@@ -12,18 +12,21 @@ from support.embedded import entered
 from support.signup_lab import PASSWORD, signup_lab
 from support.web_lab import TWO_GATEWAYS
 
-from cluster.machine import system
-from exchange.config.differences import differences
-from exchange.config.file import parse
-from exchange.config.keys import ConfigError
-from exchange.config.settings import node_settings
-from exchange.config.warnings import warnings
-from gateway.http.errors import Code
-from gateway.login.codes import code_at
-from harness.local import wait_for
-from oms.state.replicated_configuration import configuration_of_rules_5, replicated_configuration
-from oms.state_machine import ExchangeStateMachine
-from protocols.standard_webhooks import secret_of, signed_headers
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.config.differences import differences
+from replicated_exchange.exchange.config.file import parse
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import node_settings
+from replicated_exchange.exchange.config.warnings import warnings
+from replicated_exchange.gateway.http.errors import Code
+from replicated_exchange.gateway.login.codes import code_at
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.state.replicated_configuration import (
+    configuration_of_rules_5,
+    replicated_configuration,
+)
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.protocols.standard_webhooks import secret_of, signed_headers
 
 pytestmark = pytest.mark.embedded
 

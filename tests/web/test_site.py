@@ -9,8 +9,8 @@ from typing import Any
 
 from support.web_lab import Site
 
-from gateway.http.api_keys import digest_of
-from gateway.http.errors import TITLES, Code, status_of
+from replicated_exchange.gateway.http.api_keys import digest_of
+from replicated_exchange.gateway.http.errors import TITLES, Code, status_of
 
 ROOT = Path(__file__).resolve().parents[2]
 

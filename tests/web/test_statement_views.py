@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 from support.web_lab import web_lab
 
-from harness.local import wait_for
-from oms.commands import CommandKind as Kind
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.oms.commands import CommandKind as Kind
 
 FEES = """
 [[fees]]

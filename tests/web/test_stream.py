@@ -12,8 +12,8 @@ from typing import Any
 
 from support.web_lab import Key, Site, WebLab, next_answer
 
-from cluster.server.http_library import aiohttp
-from harness.deadlines import scaled, strict
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.harness.deadlines import scaled, strict
 
 
 @asynccontextmanager
@@ -266,7 +266,7 @@ async def test_each_reader_has_its_own_interval_and_gets_the_last_state(site: Si
 
 
 async def test_each_of_many_idle_readers_gets_its_heartbeats(site: Site, monkeypatch: Any) -> None:
-    monkeypatch.setattr("gateway.web.v1.stream._HEARTBEATS_PER_TURN", 2)
+    monkeypatch.setattr("replicated_exchange.gateway.web.v1.stream._HEARTBEATS_PER_TURN", 2)
     loop = asyncio.get_running_loop()
     async with AsyncExitStack() as stack:
         sockets = [

@@ -11,11 +11,11 @@ import pytest
 from support.embedded import entered
 from support.web_lab import TWO_GATEWAYS, close_code, log_in, next_answer, page, web_lab
 
-from cluster.machine import system
-from cluster.server.http_library import aiohttp
-from gateway.http.access_files import moment, read
-from gateway.login import logins
-from gateway.web.v1 import stream_orders
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.gateway.http.access_files import moment, read
+from replicated_exchange.gateway.login import logins
+from replicated_exchange.gateway.web.v1 import stream_orders
 
 pytestmark = pytest.mark.embedded
 ORDER = {"symbol": "AAPL", "side": "BUY", "quantity": 10, "price": "99.00"}

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 from support.web_lab import web_lab
 
-from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.harness.local import wait_for
 
 ORDERS = 1_000
 

@@ -9,16 +9,16 @@ import shutil
 import pytest
 from order_lab import BID, OPEN_ALL, in_lab, over_fix
 
-from cluster.client import ConnectionState
-from gateway.http.errors import ApiError, Code
-from gateway.web import order_entry
-from gateway.web.journal_queries import OPEN, OrderFilter, Span
-from gateway.web.order_entry import NotKnown, NotSent, Unanswered
-from gateway.web.orders import END_NOT_KEPT, FILL_BUSTED, PENDING
-from gateway.web.trading import Closed, OrderChange
-from gateway.web.v1.stream import order_update
-from matching.types import BUY, MARKET, SELL, OrderType, TimeInForce
-from oms.commands import (
+from replicated_exchange.cluster.client import ConnectionState
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web import order_entry
+from replicated_exchange.gateway.web.journal_queries import OPEN, OrderFilter, Span
+from replicated_exchange.gateway.web.order_entry import NotKnown, NotSent, Unanswered
+from replicated_exchange.gateway.web.orders import END_NOT_KEPT, FILL_BUSTED, PENDING
+from replicated_exchange.gateway.web.trading import Closed, OrderChange
+from replicated_exchange.gateway.web.v1.stream import order_update
+from replicated_exchange.matching.types import BUY, MARKET, SELL, OrderType, TimeInForce
+from replicated_exchange.oms.commands import (
     WHOLE_POSITION,
     AddReferenceData,
     AddUser,
@@ -26,10 +26,10 @@ from oms.commands import (
     CommandKind,
     ExecutedSide,
 )
-from oms.events import EventKind, OrdStatus, TradingState
-from oms.events.table import decode
-from oms.state import cancels
-from oms.terms import NO_TERMS, Instruction, as_terms
+from replicated_exchange.oms.events import EventKind, OrdStatus, TradingState
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.state import cancels
+from replicated_exchange.oms.terms import NO_TERMS, Instruction, as_terms
 
 ASK = BID._replace(side=SELL, price=101_0000)
 GTC = BID._replace(time_in_force=TimeInForce.GTC)

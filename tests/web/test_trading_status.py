@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from support.web_lab import Key, Site
 
-from cluster.machine import system
+from replicated_exchange.cluster.machine import system
 
 
 def ask(site: Site, user: Key, path: str) -> Any:

@@ -8,10 +8,10 @@ import msgspec
 import pytest
 from msgspec import Meta
 
-from gateway.http.decoding import json_decoder, parameters
-from gateway.http.errors import ApiError
-from gateway.web.alpaca.parameters import time_of
-from gateway.web.v1.models import ClientOrderId
+from replicated_exchange.gateway.http.decoding import json_decoder, parameters
+from replicated_exchange.gateway.http.errors import ApiError
+from replicated_exchange.gateway.web.alpaca.parameters import time_of
+from replicated_exchange.gateway.web.v1.models import ClientOrderId
 
 
 class Asked(msgspec.Struct, forbid_unknown_fields=True):

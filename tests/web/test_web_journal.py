@@ -12,18 +12,18 @@ import pytest
 from order_lab import BID, SYMBOLS, in_lab, over_fix
 from support.seeds import seeds
 
-from cluster.storage.database import DamagedDatabase
-from gateway.http.errors import ApiError
-from gateway.web import journal_queries as queries
-from gateway.web import journal_tables as tables
-from gateway.web.journal import Journal
-from gateway.web.journal_queries import ALL, CLOSED, OPEN, OrderFilter, Span
-from gateway.web.orders import ORDER_EVENTS
-from gateway.web.trading import OrderChange
-from matching.types import BUY, SELL, TimeInForce
-from oms.commands import ChangeOrder, CommandKind
-from oms.events import EventKind, OrdStatus
-from oms.events.table import decode
+from replicated_exchange.cluster.storage.database import DamagedDatabase
+from replicated_exchange.gateway.http.errors import ApiError
+from replicated_exchange.gateway.web import journal_queries as queries
+from replicated_exchange.gateway.web import journal_tables as tables
+from replicated_exchange.gateway.web.journal import Journal
+from replicated_exchange.gateway.web.journal_queries import ALL, CLOSED, OPEN, OrderFilter, Span
+from replicated_exchange.gateway.web.orders import ORDER_EVENTS
+from replicated_exchange.gateway.web.trading import OrderChange
+from replicated_exchange.matching.types import BUY, SELL, TimeInForce
+from replicated_exchange.oms.commands import ChangeOrder, CommandKind
+from replicated_exchange.oms.events import EventKind, OrdStatus
+from replicated_exchange.oms.events.table import decode
 
 DAY_NS = 86_400 * 10**9
 

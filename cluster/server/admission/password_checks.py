@@ -20,10 +20,14 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from cluster.machine import system
-from cluster.server.admission.addresses import origin
-from cluster.server.admission.delays import NS_PER_SECOND, Delays, bound
-from cluster.server.admission.passwords import MAX_PASSWORD_LENGTH, NOBODYS_HASH, PasswordHash
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.addresses import origin
+from replicated_exchange.cluster.server.admission.delays import NS_PER_SECOND, Delays, bound
+from replicated_exchange.cluster.server.admission.passwords import (
+    MAX_PASSWORD_LENGTH,
+    NOBODYS_HASH,
+    PasswordHash,
+)
 
 AT_ONCE: Final = 2
 """Each scrypt check occupies a core, so checks must not take all cores."""

@@ -11,7 +11,7 @@ import hashlib
 import hmac
 from typing import Final, NamedTuple
 
-from cluster.machine import system
+from replicated_exchange.cluster.machine import system
 
 MAX_PASSWORD_LENGTH: Final = 128
 MAX_CASELESS_LENGTH: Final = 10

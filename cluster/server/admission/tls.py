@@ -13,8 +13,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cluster.access import Names
-from cluster.server.tls import Listener, check_private, load_authority, load_pair
+from replicated_exchange.cluster.access import Names
+from replicated_exchange.cluster.server.tls import (
+    Listener,
+    check_private,
+    load_authority,
+    load_pair,
+)
 
 HANDSHAKES_MAX: Final = 256
 _TLS_1_2_CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"  # forward secrecy, authenticated

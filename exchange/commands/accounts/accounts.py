@@ -10,10 +10,10 @@ from typing import Any, Final, TypeAlias
 
 import click
 
-from exchange.commands import options
-from exchange.commands.amounts import amount_of
-from exchange.commands.breaches import reporting_calls
-from exchange.commands.nodes import (
+from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.commands.amounts import amount_of
+from replicated_exchange.exchange.commands.breaches import reporting_calls
+from replicated_exchange.exchange.commands.nodes import (
     act,
     act_in_parts,
     act_or_fail,
@@ -24,8 +24,15 @@ from exchange.commands.nodes import (
     held_configuration,
     proposals_in,
 )
-from exchange.commands.options import COUNT, FILE, Failed, acting_verb, cli, config_verb
-from exchange.commands.payments import (
+from replicated_exchange.exchange.commands.options import (
+    COUNT,
+    FILE,
+    Failed,
+    acting_verb,
+    cli,
+    config_verb,
+)
+from replicated_exchange.exchange.commands.payments import (
     ask_about,
     pay,
     payment_facts,
@@ -33,26 +40,26 @@ from exchange.commands.payments import (
     repetition_in,
     takes_force,
 )
-from exchange.config.csv_file import read_csv_members
-from exchange.config.differences import OLD_IN_FILE
-from exchange.config.file import Config, read_table
-from exchange.config.keys import ConfigError, keys_of
-from exchange.config.members import LARGEST_QUANTITY, AccountSection
-from exchange.config.risk import PositionRow
-from exchange.output import Table, counted, report, say, warn
-from oms import commands
-from oms.accounts.limits import AccountType, Scope
-from oms.commands import Command, CommandKind
-from oms.events import CashAdjusted, Event, EventKind
-from oms.handlers.accounts import HIGHEST_TRANSFER, NOT_COUNTED, no_such
-from oms.price import (
+from replicated_exchange.exchange.config.csv_file import read_csv_members
+from replicated_exchange.exchange.config.differences import OLD_IN_FILE
+from replicated_exchange.exchange.config.file import Config, read_table
+from replicated_exchange.exchange.config.keys import ConfigError, keys_of
+from replicated_exchange.exchange.config.members import LARGEST_QUANTITY, AccountSection
+from replicated_exchange.exchange.config.risk import PositionRow
+from replicated_exchange.exchange.output import Table, counted, report, say, warn
+from replicated_exchange.oms import commands
+from replicated_exchange.oms.accounts.limits import AccountType, Scope
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import CashAdjusted, Event, EventKind
+from replicated_exchange.oms.handlers.accounts import HIGHEST_TRANSFER, NOT_COUNTED, no_such
+from replicated_exchange.oms.price import (
     PAYMENT_DECIMALS,
     format_amount,
     format_cents,
     format_due,
     format_exactly,
 )
-from oms.trading.payments import DELIVERIES_TOGETHER, digest_of
+from replicated_exchange.oms.trading.payments import DELIVERIES_TOGETHER, digest_of
 
 Position: TypeAlias = tuple[str, str, int, int]
 """Account, symbol, quantity, cost."""

@@ -15,18 +15,31 @@ from typing import Any, Final, TypeAlias
 
 import click
 
-from cluster.machine import system
-from cluster.server.admission.passwords import hash_password
-from cluster.server.plain_text import no_formula
-from exchange.commands import options
-from exchange.commands.accounts.accounts import accounts, check_counted
-from exchange.commands.amounts import amount_of
-from exchange.commands.dates import local_calendar
-from exchange.commands.nodes import act, act_or_fail, ask, ask_all, end_if_waiting, proposals_in
-from exchange.commands.options import FILE, Failed, acting_verb, cli, config_verb
-from exchange.commands.users.users import user_rows
-from exchange.config.file import Config
-from exchange.output import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.cluster.server.plain_text import no_formula
+from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.commands.accounts.accounts import accounts, check_counted
+from replicated_exchange.exchange.commands.amounts import amount_of
+from replicated_exchange.exchange.commands.dates import local_calendar
+from replicated_exchange.exchange.commands.nodes import (
+    act,
+    act_or_fail,
+    ask,
+    ask_all,
+    end_if_waiting,
+    proposals_in,
+)
+from replicated_exchange.exchange.commands.options import (
+    FILE,
+    Failed,
+    acting_verb,
+    cli,
+    config_verb,
+)
+from replicated_exchange.exchange.commands.users.users import user_rows
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import (
     Table,
     counted,
     listed,
@@ -36,7 +49,7 @@ from exchange.output import (
     wants_json,
     warn,
 )
-from exchange.teams import (
+from replicated_exchange.exchange.teams import (
     Credentials,
     TeamRow,
     account_for,
@@ -47,20 +60,27 @@ from exchange.teams import (
     team_key,
     write_credentials,
 )
-from exchange.typed_numbers import ungrouped
-from gateway.http.api_keys import digest_of
-from oms.accounts.limits import AccountType
-from oms.commands import AddTeams, ChangeRound, CommandKind, RemoveTeam, SetMarkRules, SetRoundTimer
-from oms.operators.competition import (
+from replicated_exchange.exchange.typed_numbers import ungrouped
+from replicated_exchange.gateway.http.api_keys import digest_of
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import (
+    AddTeams,
+    ChangeRound,
+    CommandKind,
+    RemoveTeam,
+    SetMarkRules,
+    SetRoundTimer,
+)
+from replicated_exchange.oms.operators.competition import (
     LONGEST_ROUND_S,
     TEAMS_TOGETHER,
     TIME_UNITS,
     duration_text,
     start_text,
 )
-from oms.price import format_cents
-from oms.queries.competition import Ranked, ranked
-from oms.state.competition import ROUNDS_KEPT
+from replicated_exchange.oms.price import format_cents
+from replicated_exchange.oms.queries.competition import Ranked, ranked
+from replicated_exchange.oms.state.competition import ROUNDS_KEPT
 
 Shares: TypeAlias = tuple[tuple[str, int], ...]
 

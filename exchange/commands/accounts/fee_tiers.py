@@ -10,19 +10,19 @@ from typing import Final
 
 import click
 
-from exchange.commands.accounts.fees import fees
-from exchange.commands.dates import local_calendar, month_option
-from exchange.commands.nodes import ask, ask_all
-from exchange.commands.options import Failed, config_verb, named_partition
-from exchange.commands.records.report import Reading
-from exchange.config.file import FILE_NAME, Config
-from exchange.output import Table, config_words, program, report, warn
-from exchange.typed_numbers import ungrouped
-from oms.accounts.fee_rates import STANDARD
-from oms.settlement_dates import date_text
-from posttrade.reports import tiers
-from posttrade.reports.selection import Selection
-from posttrade.reports.sums import VOLUME_COLUMNS
+from replicated_exchange.exchange.commands.accounts.fees import fees
+from replicated_exchange.exchange.commands.dates import local_calendar, month_option
+from replicated_exchange.exchange.commands.nodes import ask, ask_all
+from replicated_exchange.exchange.commands.options import Failed, config_verb, named_partition
+from replicated_exchange.exchange.commands.records.report import Reading
+from replicated_exchange.exchange.config.file import FILE_NAME, Config
+from replicated_exchange.exchange.output import Table, config_words, program, report, warn
+from replicated_exchange.exchange.typed_numbers import ungrouped
+from replicated_exchange.oms.accounts.fee_rates import STANDARD
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.posttrade.reports import tiers
+from replicated_exchange.posttrade.reports.selection import Selection
+from replicated_exchange.posttrade.reports.sums import VOLUME_COLUMNS
 
 _EXAMPLE: Final = "--tier maker=1000000"
 

@@ -7,17 +7,23 @@ from typing import Any, Final
 
 import click
 
-from exchange.commands.nodes import act_or_fail, ask, ask_all
-from exchange.commands.options import Failed, Function, acting_verb, cli, config_verb
-from exchange.commands.parameters import selection_argument
-from exchange.config.fees import FeeSection, fees_command
-from exchange.config.file import FILE_NAME, Config
-from exchange.output import LONGEST_LIST, Table, report
-from oms.accounts.fee_rates import LIQUIDITIES, STANDARD, Rate, parse_rate
-from oms.commands import SetFees
-from oms.events import EventKind
-from oms.handlers.accounts import no_such
-from oms.price import decimal_text
+from replicated_exchange.exchange.commands.nodes import act_or_fail, ask, ask_all
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    Function,
+    acting_verb,
+    cli,
+    config_verb,
+)
+from replicated_exchange.exchange.commands.parameters import selection_argument
+from replicated_exchange.exchange.config.fees import FeeSection, fees_command
+from replicated_exchange.exchange.config.file import FILE_NAME, Config
+from replicated_exchange.exchange.output import LONGEST_LIST, Table, report
+from replicated_exchange.oms.accounts.fee_rates import LIQUIDITIES, STANDARD, Rate, parse_rate
+from replicated_exchange.oms.commands import SetFees
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.handlers.accounts import no_such
+from replicated_exchange.oms.price import decimal_text
 
 Facts = Mapping[str, Any]
 

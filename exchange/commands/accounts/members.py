@@ -8,24 +8,24 @@ from typing import Any, Final
 
 import click
 
-from cluster.machine import system
-from exchange.commands.accounts.accounts import accounts
-from exchange.commands.nodes import act, act_or_fail, proposals_in
-from exchange.commands.options import acting_verb
-from exchange.commands.users.sessions import reload_gateways, reload_lines
-from exchange.config.differences import sessions_left
-from exchange.config.file import Config, read_table
-from exchange.config.members import AccountSection
-from exchange.config.process_table import DROP_COPY, Process
-from exchange.http_client import CONNECT_ERRORS, get_json
-from exchange.output import listed, report, say, tell, wants_json
-from exchange.pairs import pair_of
-from oms.accounts.limits import Scope, Status
-from oms.commands import CommandKind, MoveAccount, RemoveSessions, as_tuples
-from oms.events import AccountMoved, Event, EventKind, SessionRemoved
-from oms.state.replicated_configuration import ReplicatedConfiguration
-from oms.state.users import web_session
-from oms.trading.limit_change_effects import move_lines
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands.accounts.accounts import accounts
+from replicated_exchange.exchange.commands.nodes import act, act_or_fail, proposals_in
+from replicated_exchange.exchange.commands.options import acting_verb
+from replicated_exchange.exchange.commands.users.sessions import reload_gateways, reload_lines
+from replicated_exchange.exchange.config.differences import sessions_left
+from replicated_exchange.exchange.config.file import Config, read_table
+from replicated_exchange.exchange.config.members import AccountSection
+from replicated_exchange.exchange.config.process_table import DROP_COPY, Process
+from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json
+from replicated_exchange.exchange.output import listed, report, say, tell, wants_json
+from replicated_exchange.exchange.pairs import pair_of
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import CommandKind, MoveAccount, RemoveSessions, as_tuples
+from replicated_exchange.oms.events import AccountMoved, Event, EventKind, SessionRemoved
+from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
+from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.trading.limit_change_effects import move_lines
 
 _REMOVED_TOGETHER: Final = 20
 """Sessions in one command: orders of others must not wait for thousands."""

@@ -10,28 +10,35 @@ from typing import Any, Final
 
 import click
 
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.machine import system
-from cluster.server.plain_text import no_formula
-from exchange.commands.accounts.accounts import accounts
-from exchange.commands.amounts import amount_of
-from exchange.commands.dates import DATE, LOCAL_DATE, local_calendar
-from exchange.commands.nodes import act_or_fail, concerned, partition_with
-from exchange.commands.options import COUNT, ExitWith, Failed, acting_verb, config_verb, reraised
-from exchange.commands.payments import pay, payment_options
-from exchange.commands.records.events import event_reader
-from exchange.config.file import Config
-from exchange.output import Table, report, say, time_text, wants_json, warn
-from exchange.records.statements import Excerpt, joined, read_excerpt
-from oms import commands
-from oms.accounts.statement import CASH, KINDS, UNEXPLAINED, Line, Statement
-from oms.commands import CommandKind
-from oms.events import AccountBooked, BookingReason, Event, EventKind
-from oms.handlers.accounts import NOT_COUNTED, no_such
-from oms.price import PAYMENT_DECIMALS, format_exactly, money_text
-from oms.settlement_dates import date_text
-from oms.trading.payments import note_problem
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.plain_text import no_formula
+from replicated_exchange.exchange.commands.accounts.accounts import accounts
+from replicated_exchange.exchange.commands.amounts import amount_of
+from replicated_exchange.exchange.commands.dates import DATE, LOCAL_DATE, local_calendar
+from replicated_exchange.exchange.commands.nodes import act_or_fail, concerned, partition_with
+from replicated_exchange.exchange.commands.options import (
+    COUNT,
+    ExitWith,
+    Failed,
+    acting_verb,
+    config_verb,
+    reraised,
+)
+from replicated_exchange.exchange.commands.payments import pay, payment_options
+from replicated_exchange.exchange.commands.records.events import event_reader
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import Table, report, say, time_text, wants_json, warn
+from replicated_exchange.exchange.records.statements import Excerpt, joined, read_excerpt
+from replicated_exchange.oms import commands
+from replicated_exchange.oms.accounts.statement import CASH, KINDS, UNEXPLAINED, Line, Statement
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import AccountBooked, BookingReason, Event, EventKind
+from replicated_exchange.oms.handlers.accounts import NOT_COUNTED, no_such
+from replicated_exchange.oms.price import PAYMENT_DECIMALS, format_exactly, money_text
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.oms.trading.payments import note_problem
+from replicated_exchange.posttrade.consumer import Unavailable
 
 TABLE_LINES: Final = 1_000
 """The table shows the last so many lines. --csv and --json have all."""
@@ -76,7 +83,10 @@ def statement(
     if (day is not None) + (month is not None) + bool(first or last) > 1:
         raise click.UsageError("choose --day, --month, or --from and --to")
     if day is not None or month is not None:
-        from exchange.commands.clearing.confirmations import period_named, print_period_statement
+        from replicated_exchange.exchange.commands.clearing.confirmations import (
+            period_named,
+            print_period_statement,
+        )
 
         period = period_named(config, day, month)
         print_period_statement(config, account, period, "html" * as_html + "csv" * as_csv)
@@ -128,7 +138,7 @@ def statement(
 
 
 def _of_all_parts(config: Config, account: str, period: range) -> Excerpt:
-    from exchange.commands.clearing_reader import ledgers_of
+    from replicated_exchange.exchange.commands.clearing_reader import ledgers_of
 
     parts = [_excerpt(each, account, period, is_part=True) for each in concerned(config)]
     excerpt, values = joined(parts), [each.total_value for each in parts]
@@ -161,7 +171,7 @@ def _excerpt(config: Config, account: str, period: range, *, is_part: bool = Fal
 
 
 async def _read(config: Config, excerpt: Excerpt, *, uses_store: bool) -> None:
-    from exchange.records.store_reader import StoreReader
+    from replicated_exchange.exchange.records.store_reader import StoreReader
 
     name, of_all = excerpt.statement.account, event_reader(config, None)
     end, balances = await of_all.ask("balances", name)

@@ -11,13 +11,13 @@ from typing import Any, Final
 
 import click
 
-from cluster.server.plain_text import no_formula
-from exchange.commands.audit.audit import audit
-from exchange.commands.dates import local_calendar, time_option
-from exchange.commands.options import Failed, config_verb
-from exchange.config.file import Config
-from exchange.output import Table, report, wants_json, warn
-from gateway.http import access_files
+from replicated_exchange.cluster.server.plain_text import no_formula
+from replicated_exchange.exchange.commands.audit.audit import audit
+from replicated_exchange.exchange.commands.dates import local_calendar, time_option
+from replicated_exchange.exchange.commands.options import Failed, config_verb
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import Table, report, wants_json, warn
+from replicated_exchange.gateway.http import access_files
 
 _SHOWN_MAX: Final = 100_000
 _CHANGES = ("POST", "PUT", "PATCH", "DELETE", "enter", "replace", "cancel")

@@ -11,17 +11,24 @@ from typing import Any, Final
 
 import click
 
-from cluster.machine import system
-from cluster.replica import ACTIONS_MAX, Action
-from cluster.server.plain_text import no_formula
-from exchange.commands.dates import local_calendar, time_option
-from exchange.commands.nodes import ask, concerned, of_those_there
-from exchange.commands.options import Failed, cli, config_verb, reraised
-from exchange.commands.records.archive import archive_key_option, opened
-from exchange.config.file import Config
-from exchange.output import Table, report, shown_zone, tell, time_text, wants_json
-from exchange.table_style import Styled, styled
-from gateway.operations.described import described, outcome_text
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.replica import ACTIONS_MAX, Action
+from replicated_exchange.cluster.server.plain_text import no_formula
+from replicated_exchange.exchange.commands.dates import local_calendar, time_option
+from replicated_exchange.exchange.commands.nodes import ask, concerned, of_those_there
+from replicated_exchange.exchange.commands.options import Failed, cli, config_verb, reraised
+from replicated_exchange.exchange.commands.records.archive import archive_key_option, opened
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import (
+    Table,
+    report,
+    shown_zone,
+    tell,
+    time_text,
+    wants_json,
+)
+from replicated_exchange.exchange.table_style import Styled, styled
+from replicated_exchange.gateway.operations.described import described, outcome_text
 
 _LAST: Final = 50
 _ALL: Final = 1 << 63
@@ -140,18 +147,18 @@ def paragraphs(table: Styled, width: int) -> list[str]:
 def _reaching_back(
     config: Config, selection: tuple[int, int, int], of_nodes: list[Action], options: dict[str, Any]
 ) -> list[Action]:
-    from cluster.errors import ClientRefused
-    from cluster.gaps import Gaps
-    from exchange.commands.records.events import event_reader
-    from exchange.records.audit_list import (
+    from replicated_exchange.cluster.errors import ClientRefused
+    from replicated_exchange.cluster.gaps import Gaps
+    from replicated_exchange.exchange.commands.records.events import event_reader
+    from replicated_exchange.exchange.records.audit_list import (
         KINDS,
         Selection,
         archived_actions,
         end_of,
         recent_actions,
     )
-    from exchange.records.own_records import confirm_archive
-    from posttrade.archive.actions import with_details
+    from replicated_exchange.exchange.records.own_records import confirm_archive
+    from replicated_exchange.posttrade.archive.actions import with_details
 
     wanted, location = Selection(*selection), options["archive"]
     if location:

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cluster.errors import NoQuorum, Unreachable
-from cluster.gaps import SHARD_NUMBERS
-from cluster.machine import system
-from exchange.commands.audit.audit import audit
-from exchange.commands.options import (
+from replicated_exchange.cluster.errors import NoQuorum, Unreachable
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands.audit.audit import audit
+from replicated_exchange.exchange.commands.options import (
     FILE,
     PATH,
     Failed,
@@ -24,18 +24,22 @@ from exchange.commands.options import (
     reraised,
     verb,
 )
-from exchange.commands.records.archive import archive_key_option, opened, signatures_option
-from exchange.config.file import Config
-from exchange.output import Table, report, say, time_text, wants_json, warn
-from matching.types import OrderType, Side, TimeInForce
-from oms.events import Event, EventKind, Liquidity, OrdStatus
-from oms.events.table import decode
-from oms.price import format_exactly
+from replicated_exchange.exchange.commands.records.archive import (
+    archive_key_option,
+    opened,
+    signatures_option,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import Table, report, say, time_text, wants_json, warn
+from replicated_exchange.matching.types import OrderType, Side, TimeInForce
+from replicated_exchange.oms.events import Event, EventKind, Liquidity, OrdStatus
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.price import format_exactly
 
 if TYPE_CHECKING:
-    from posttrade.audit.archived import ArchivedPart
-    from posttrade.audit.notes import Checkpoint, Key
-    from posttrade.audit.proofs import Consistency, Inclusion
+    from replicated_exchange.posttrade.audit.archived import ArchivedPart
+    from replicated_exchange.posttrade.audit.notes import Checkpoint, Key
+    from replicated_exchange.posttrade.audit.proofs import Consistency, Inclusion
 
 _NUMBER: Final = click.IntRange(1, 2**63 - 1)
 _MONEY: Final = frozenset(
@@ -64,7 +68,7 @@ def show_keys(config: Config) -> None:
 
     Give them to those who check proofs. A node makes its key when it first needs it.
     """
-    from exchange.records.audit_sources import witnesses
+    from replicated_exchange.exchange.records.audit_sources import witnesses
 
     with _refusals():
         keys, missing = witnesses(config).keys()
@@ -84,9 +88,9 @@ def checkpoint(config: Config, since: Path | None, key: Path | None, output: Pat
     It discloses only the number of events. Publish it: from then on nobody can change these events
     unnoticed, not even with all keys.
     """
-    from exchange.records.audit_sources import configured_parts, witnesses
-    from posttrade.audit.proofs import checkpoint_in
-    from posttrade.audit.prover import Prover
+    from replicated_exchange.exchange.records.audit_sources import configured_parts, witnesses
+    from replicated_exchange.posttrade.audit.proofs import checkpoint_in
+    from replicated_exchange.posttrade.audit.prover import Prover
 
     maker = Prover(witnesses(config), cache(partial(configured_parts, config, key)))
     with _refusals():
@@ -110,9 +114,13 @@ def prove(
     The proof has this one event, and nothing of any other. For an event that the nodes have deleted
     it is made from the archive.
     """
-    from exchange.records.audit_sources import all_parts, configured_parts, witnesses
-    from posttrade.audit.leaves import read_leaf
-    from posttrade.audit.prover import Prover
+    from replicated_exchange.exchange.records.audit_sources import (
+        all_parts,
+        configured_parts,
+        witnesses,
+    )
+    from replicated_exchange.posttrade.audit.leaves import read_leaf
+    from replicated_exchange.posttrade.audit.prover import Prover
 
     event, order, trade, side = (named[each] for each in ("event", "order", "trade", "side"))
     if [event, order, trade].count(None) != 2:
@@ -154,7 +162,7 @@ def _event_of(
     side: str,
 ) -> int:
     """Ask the exchange of `config`, if there is one, and then read the archive."""
-    from posttrade.audit.archived import find_event
+    from replicated_exchange.posttrade.audit.archived import find_event
 
     is_wanted = partial(_is_wanted, order_id, match_number, side)
     found = 0
@@ -181,11 +189,11 @@ def _is_wanted(order_id: int, match_number: int, side: str, event: Event) -> boo
 
 def _event_on_exchange(config: Config, order_id: int, match_number: int, side: str) -> int:
     """Look in the store, which reaches further back, and then in the nodes' events."""
-    from exchange.records.own_records import confirm_store
-    from exchange.records.store_location import store_location
-    from exchange.serving_records import of_serving
-    from posttrade.consumer import Unavailable
-    from posttrade.store.connect import read_store
+    from replicated_exchange.exchange.records.own_records import confirm_store
+    from replicated_exchange.exchange.records.store_location import store_location
+    from replicated_exchange.exchange.serving_records import of_serving
+    from replicated_exchange.posttrade.consumer import Unavailable
+    from replicated_exchange.posttrade.store.connect import read_store
 
     query = "SELECT event_seq FROM orders WHERE order_id = ? AND is_whole = 1"
     if match_number:
@@ -202,9 +210,9 @@ def _event_on_exchange(config: Config, order_id: int, match_number: int, side: s
 
 
 async def _search(config: Config, order_id: int, match_number: int, side: str) -> int:
-    from exchange.commands.records.events import event_reader
-    from gateway.records.log_search import LogSearch
-    from gateway.records.rows import Members, TradeQuery
+    from replicated_exchange.exchange.commands.records.events import event_reader
+    from replicated_exchange.gateway.records.log_search import LogSearch
+    from replicated_exchange.gateway.records.rows import Members, TradeQuery
 
     search = LogSearch(partial(event_reader, config, None))
     if match_number:
@@ -227,8 +235,8 @@ def _write(
     facts: dict[str, Any],
     what: str = "",
 ) -> None:
-    from cluster.server.small_files import write_file
-    from posttrade.audit.proofs import checkpoint_in
+    from replicated_exchange.cluster.server.small_files import write_file
+    from replicated_exchange.posttrade.audit.proofs import checkpoint_in
 
     signed, text = checkpoint_in(made), str(made)
     for remark in remarks:
@@ -259,8 +267,8 @@ def verify(file: Path, keys: Sequence[str], signatures: int | None) -> None:
 
     It needs neither the exchange nor a configuration. The exit code is 1 if the file is not valid.
     """
-    from exchange.records.audit_sources import read_keys
-    from posttrade.audit.proofs import Consistency, Inclusion, checkpoint_in
+    from replicated_exchange.exchange.records.audit_sources import read_keys
+    from replicated_exchange.posttrade.audit.proofs import Consistency, Inclusion, checkpoint_in
 
     trusted, found = read_keys(keys), _read(file)
     if isinstance(found, Consistency):
@@ -295,9 +303,9 @@ def consistency(old: Path, new: Path, keys: Sequence[str], signatures: int | Non
     OLD is a checkpoint or a proof, and NEW the result of `exchange audit checkpoint --since OLD`.
     It needs neither the exchange nor a configuration. The exit code is 1 if the check fails.
     """
-    from exchange.records.audit_sources import read_keys
-    from posttrade.audit.notes import Invalid
-    from posttrade.audit.proofs import Consistency, checkpoint_in
+    from replicated_exchange.exchange.records.audit_sources import read_keys
+    from replicated_exchange.posttrade.audit.notes import Invalid
+    from replicated_exchange.posttrade.audit.proofs import Consistency, checkpoint_in
 
     trusted, files = read_keys(keys), (_read(old), _read(new))
     before, after = map(checkpoint_in, files)
@@ -322,7 +330,7 @@ def consistency(old: Path, new: Path, keys: Sequence[str], signatures: int | Non
 
 
 def _read(path: Path) -> Inclusion | Consistency | Checkpoint:
-    from posttrade.audit import proofs
+    from replicated_exchange.posttrade.audit import proofs
 
     with _as_false(path), path.open("rb") as file:
         return proofs.parse(file.read(proofs.FILE_BYTES_MAX + 1))
@@ -332,7 +340,7 @@ def _signers(
     path: Path, found: Inclusion | Consistency | Checkpoint, keys: list[Key], needed: int | None
 ) -> list[str]:
     """Check the signatures of a file, and the path of an event."""
-    from posttrade.audit.proofs import Inclusion, checkpoint_in
+    from replicated_exchange.posttrade.audit.proofs import Inclusion, checkpoint_in
 
     signed = checkpoint_in(found)
     with _as_false(path):
@@ -349,16 +357,16 @@ def _signers(
 
 
 def _as_false(path: Path) -> Any:
-    from posttrade.audit.notes import Invalid
+    from replicated_exchange.posttrade.audit.notes import Invalid
 
     return reraised(Invalid, lambda why: Failed(f"NOT VALID: {path}: {why}"))
 
 
 @contextmanager
 def _refusals() -> Iterator[None]:
-    from posttrade.audit.notes import Invalid
-    from posttrade.audit.witnesses import Away
-    from posttrade.consumer import Unavailable
+    from replicated_exchange.posttrade.audit.notes import Invalid
+    from replicated_exchange.posttrade.audit.witnesses import Away
+    from replicated_exchange.posttrade.consumer import Unavailable
 
     with reraised(Invalid, Failed), reraised(Unavailable, Failed), reraised(Away, Unreachable):
         yield
@@ -383,8 +391,8 @@ def _checkpoint_facts(signed: Checkpoint, signers: Sequence[str]) -> dict[str, A
 
 
 def _event_facts(proof: Inclusion) -> dict[str, Any]:
-    from oms.events.schema import as_json
-    from posttrade.audit.leaves import read_leaf
+    from replicated_exchange.oms.events.schema import as_json
+    from replicated_exchange.posttrade.audit.leaves import read_leaf
 
     with reraised(ValueError, lambda why: Failed(f"the proof holds, but {why}")):
         event_seq, time_ns, event = read_leaf(proof.leaf)

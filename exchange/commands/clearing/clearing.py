@@ -10,19 +10,35 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cluster.machine import system
-from exchange.commands.clearing_reader import LedgerReader, ledgers_of
-from exchange.commands.dates import DATE, local_calendar
-from exchange.commands.nodes import concerned
-from exchange.commands.options import Failed, Function, cli, config_verb, confirm, reraised
-from exchange.commands.partition_turns import in_each_partition, in_turn
-from exchange.config.file import Config
-from exchange.output import Table, counted, first_lines, report, say, tell, wants_json, warn
-from oms.price import asset_text, format_exactly
-from posttrade.missed_events import Missed
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands.clearing_reader import LedgerReader, ledgers_of
+from replicated_exchange.exchange.commands.dates import DATE, local_calendar
+from replicated_exchange.exchange.commands.nodes import concerned
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    Function,
+    cli,
+    config_verb,
+    confirm,
+    reraised,
+)
+from replicated_exchange.exchange.commands.partition_turns import in_each_partition, in_turn
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import (
+    Table,
+    counted,
+    first_lines,
+    report,
+    say,
+    tell,
+    wants_json,
+    warn,
+)
+from replicated_exchange.oms.price import asset_text, format_exactly
+from replicated_exchange.posttrade.missed_events import Missed
 
 if TYPE_CHECKING:
-    from cluster.reader import EventReader
+    from replicated_exchange.cluster.reader import EventReader
 
 TABLE_ROWS: Final = 100
 ACCOUNTS_COMPARED_NOW: Final = 1_000
@@ -138,7 +154,7 @@ def _list_options(function: Function) -> Function:
 def _list(config: Config, name: str, columns: str, options: dict[str, Any], **values: Any) -> None:
     """Print a list. `columns` are words such as `price:money`, with a Kind of posttrade.tables. For
     people, a row's `amount` is split into `shares` and `cash` by its asset."""
-    from posttrade import tables
+    from replicated_exchange.posttrade import tables
 
     as_csv, limit = options["as_csv"], options["limit"]
     if as_csv and wants_json():
@@ -302,7 +318,7 @@ def check(config: Config, names: Sequence[str], quick: bool) -> int:
 
 
 def _check_ledger(config: Config, names: Sequence[str], quick: bool) -> int:
-    from cluster.errors import ClientRefused, NoQuorum, Unreachable
+    from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 
     reader, stated, known = LedgerReader(config), None, 0
     try:
@@ -389,12 +405,12 @@ def rebuild(config: Config, force: bool, yes: bool) -> None:
     Its rows move into tables named aside_..., and the rest of the store stays. Run it where the
     store is. Exit 1 if neither the archive nor the nodes have the ledger's first event.
     """
-    from exchange.commands.records.store import announce_loss
-    from exchange.records.store_location import store_location
-    from exchange.serving_records import of_serving
-    from posttrade.consumer import Unavailable
-    from posttrade.store.connect import read_store
-    from posttrade.store_aside import set_ledger_aside
+    from replicated_exchange.exchange.commands.records.store import announce_loss
+    from replicated_exchange.exchange.records.store_location import store_location
+    from replicated_exchange.exchange.serving_records import of_serving
+    from replicated_exchange.posttrade.consumer import Unavailable
+    from replicated_exchange.posttrade.store.connect import read_store
+    from replicated_exchange.posttrade.store_aside import set_ledger_aside
 
     LedgerReader(config)
     location = store_location(of_serving(config))

@@ -11,14 +11,14 @@ from zoneinfo import ZoneInfo
 
 import click
 
-from exchange.commands.clearing.clearing import TABLE_ROWS, clearing
-from exchange.commands.clearing_reader import ledgers_of
-from exchange.commands.dates import DATE, month_option, trade_calendar
-from exchange.commands.options import Failed, config_verb
-from exchange.config.file import Config
-from exchange.output import say, tell, wants_json, warn
-from oms.handlers.accounts import NOT_COUNTED
-from oms.settlement_dates import as_date, date_text
+from replicated_exchange.exchange.commands.clearing.clearing import TABLE_ROWS, clearing
+from replicated_exchange.exchange.commands.clearing_reader import ledgers_of
+from replicated_exchange.exchange.commands.dates import DATE, month_option, trade_calendar
+from replicated_exchange.exchange.commands.options import Failed, config_verb
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import say, tell, wants_json, warn
+from replicated_exchange.oms.handlers.accounts import NOT_COUNTED
+from replicated_exchange.oms.settlement_dates import as_date, date_text
 
 _STATUSES: Final = ("PENDING", "SETTLED", "PART", "FAILED", "BOUGHT_IN", "CANCELED")
 _COLUMNS: Final = (
@@ -57,8 +57,8 @@ def confirmations(
     The newest is first. Allocations have records too, and so have busts of trades that a run had
     netted. The account receives shares and money that are above 0.
     """
-    from posttrade import tables
-    from posttrade.missed_events import touching
+    from replicated_exchange.posttrade import tables
+    from replicated_exchange.posttrade.missed_events import touching
 
     if as_csv and wants_json():
         raise click.UsageError("choose --csv or --json")
@@ -123,7 +123,7 @@ def period_named(config: Config, day: int | None, month: str | None) -> str:
 
 def print_period_statement(config: Config, account: str, period: str, form: str) -> None:
     """`form` is html, csv, or "" for tables or JSON."""
-    from posttrade.confirmations import documents
+    from replicated_exchange.posttrade.confirmations import documents
 
     reader = ledgers_of(config)
     rows = reader.ask("period_statement", account=account, period=period)
@@ -141,8 +141,8 @@ def print_period_statement(config: Config, account: str, period: str, form: str)
 
 
 def _print_tables(head: dict[str, Any], rows: Iterable[dict[str, Any]]) -> None:
-    from posttrade import tables
-    from posttrade.confirmations.documents import COLUMNS, SECTIONS
+    from replicated_exchange.posttrade import tables
+    from replicated_exchange.posttrade.confirmations.documents import COLUMNS, SECTIONS
 
     zone = ZoneInfo(head["time_zone"])
     tell(f"statement of {head['account']}, {head['period']}; times in {zone}")

@@ -13,12 +13,17 @@ from typing import Any, Final
 
 import click
 
-from cluster.machine import system
-from exchange.commands.clearing.clearing import clearing
-from exchange.commands.clearing_reader import LedgerReader, ledgers_of
-from exchange.commands.dates import DATE
-from exchange.commands.nodes import act, act_or_fail, operator_name, proposals_in
-from exchange.commands.options import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands.clearing.clearing import clearing
+from replicated_exchange.exchange.commands.clearing_reader import LedgerReader, ledgers_of
+from replicated_exchange.exchange.commands.dates import DATE
+from replicated_exchange.exchange.commands.nodes import (
+    act,
+    act_or_fail,
+    operator_name,
+    proposals_in,
+)
+from replicated_exchange.exchange.commands.options import (
     EXIT_USAGE,
     FILE,
     ExitWith,
@@ -30,20 +35,32 @@ from exchange.commands.options import (
     named_partition,
     reraised,
 )
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.output import Table, counted, listed, report, say, wants_json, warn
-from exchange.records.custodian_file import read_account_names, read_asset_names, read_statement
-from oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
-from oms.commands import CommandKind, NoteClearing
-from oms.events import Event, EventKind
-from oms.price import asset_text
-from oms.settlement_dates import Calendar, date_text
-from oms.state.identifiers import Identifiers
-from posttrade import tables
-from posttrade.clearing.ledger import CASH
-from posttrade.reconciliation.breaks import Break, Breaks, Compared, describer
-from posttrade.reconciliation.comparison import (
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.output import (
+    Table,
+    counted,
+    listed,
+    report,
+    say,
+    wants_json,
+    warn,
+)
+from replicated_exchange.exchange.records.custodian_file import (
+    read_account_names,
+    read_asset_names,
+    read_statement,
+)
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
+from replicated_exchange.oms.commands import CommandKind, NoteClearing
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.price import asset_text
+from replicated_exchange.oms.settlement_dates import Calendar, date_text
+from replicated_exchange.oms.state.identifiers import Identifiers
+from replicated_exchange.posttrade import tables
+from replicated_exchange.posttrade.clearing.ledger import CASH
+from replicated_exchange.posttrade.reconciliation.breaks import Break, Breaks, Compared, describer
+from replicated_exchange.posttrade.reconciliation.comparison import (
     Difference,
     Holding,
     Key,
@@ -51,7 +68,11 @@ from posttrade.reconciliation.comparison import (
     as_kept_there,
     compare,
 )
-from posttrade.reconciliation.notes import break_text, digest_of, statement_texts
+from replicated_exchange.posttrade.reconciliation.notes import (
+    break_text,
+    digest_of,
+    statement_texts,
+)
 
 LONGEST_TEXT: Final = 200
 MOST_DIFFERENCES: Final = 20_000

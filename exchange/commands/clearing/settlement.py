@@ -8,13 +8,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cluster.errors import ClientRefused
-from cluster.machine import system
-from exchange.commands import options
-from exchange.commands.clearing.clearing import clearing
-from exchange.commands.clearing_reader import LedgerReader, refusal_by_the_ledger
-from exchange.commands.dates import DATE_OF_RULES, local_calendar
-from exchange.commands.nodes import (
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.commands.clearing.clearing import clearing
+from replicated_exchange.exchange.commands.clearing_reader import (
+    LedgerReader,
+    refusal_by_the_ledger,
+)
+from replicated_exchange.exchange.commands.dates import DATE_OF_RULES, local_calendar
+from replicated_exchange.exchange.commands.nodes import (
     act_in_parts,
     act_or_fail,
     ask,
@@ -23,23 +26,27 @@ from exchange.commands.nodes import (
     end_if_waiting,
     partition_with,
 )
-from exchange.commands.options import ExitWith, Failed, Function, acting_verb
-from exchange.commands.parameters import plain_price
-from exchange.commands.partition_scope import current_scope
-from exchange.commands.payments import ask_about, await_confirmation, is_terminal
-from exchange.config.file import Config
-from exchange.config.keys import Kind
-from exchange.output import Table, counted, report, say, warn
-from oms import commands
-from oms.commands import CommandKind
-from oms.events import EventKind, SettlementOrdered
-from oms.price import HIGHEST_PRICE, format_exactly, format_price, parse_price
-from oms.settlement_dates import date_text
-from oms.trading.dividends import PLAUSIBLE_DAYS, doubts_about_dates
-from oms.trading.payments import note_problem
+from replicated_exchange.exchange.commands.options import ExitWith, Failed, Function, acting_verb
+from replicated_exchange.exchange.commands.parameters import plain_price
+from replicated_exchange.exchange.commands.partition_scope import current_scope
+from replicated_exchange.exchange.commands.payments import (
+    ask_about,
+    await_confirmation,
+    is_terminal,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import Kind
+from replicated_exchange.exchange.output import Table, counted, report, say, warn
+from replicated_exchange.oms import commands
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind, SettlementOrdered
+from replicated_exchange.oms.price import HIGHEST_PRICE, format_exactly, format_price, parse_price
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.oms.trading.dividends import PLAUSIBLE_DAYS, doubts_about_dates
+from replicated_exchange.oms.trading.payments import note_problem
 
 if TYPE_CHECKING:
-    from posttrade.clearing.inputs import CloseOut, Input
+    from replicated_exchange.posttrade.clearing.inputs import CloseOut, Input
 
 _SHARES: Final = click.IntRange(1, 10**12)
 _ACCOUNTS_TOGETHER: Final = 200
@@ -179,9 +186,9 @@ def accept_gap(config: Config, yes: bool) -> None:
     lists these first. With four-eyes approval, it waits for a second operator. Read "The ledger
     lacks events" in docs/operate/runbooks.md.
     """
-    from oms.operators.clearing import GAP_WAITS_SINCE
-    from posttrade.ledger.fail_statements import releases, withheld
-    from posttrade.ledger.gaps import acceptance
+    from replicated_exchange.oms.operators.clearing import GAP_WAITS_SINCE
+    from replicated_exchange.posttrade.ledger.fail_statements import releases, withheld
+    from replicated_exchange.posttrade.ledger.gaps import acceptance
 
     reader = LedgerReader(config)
     if not reader.catch_up():
@@ -266,7 +273,7 @@ def buy_in(config: Config, force: bool, reference: str, **terms: Any) -> None:
     The account gets the shares and pays the price, and the ledger delivers them at once.
     `exchange clearing fails` shows how many it lacks, and how many it has bought itself.
     """
-    from posttrade.clearing import inputs
+    from replicated_exchange.posttrade.clearing import inputs
 
     _close_out(config, inputs.BuyIn(**terms), CommandKind.BUY_IN, force, reference)
 
@@ -279,7 +286,7 @@ def sell_out(config: Config, force: bool, reference: str, **terms: Any) -> None:
     Its sellers deliver the shares at once and get the proceeds. The account bears the loss.
     `exchange clearing fails` shows how many it cannot pay for, and how many it has sold itself.
     """
-    from posttrade.clearing import inputs
+    from replicated_exchange.posttrade.clearing import inputs
 
     _close_out(config, inputs.SellOut(**terms), CommandKind.SELL_OUT, force, reference)
 
@@ -304,7 +311,7 @@ def lend(
 
     Neither position changes. A loan in the other direction returns the shares.
     """
-    from posttrade.clearing import inputs
+    from replicated_exchange.posttrade.clearing import inputs
 
     loan, config = (lender, borrower, symbol, quantity), partition_with(config, symbol)
     reader = _ask_ledger_first(config, inputs.Lend(*loan), force)

@@ -9,13 +9,13 @@ from typing import Any, Final
 
 import click
 
-from exchange.commands.amounts import amount_of
-from exchange.commands.clearing.clearing import clearing
-from exchange.commands.clearing.settlement import read_as
-from exchange.commands.dates import DATE_OF_RULES
-from exchange.commands.nodes import act_in_parts, ask, ask_all, end_if_waiting
-from exchange.commands.options import Function, acting_verb, config_verb
-from exchange.config.clearing import (
+from replicated_exchange.exchange.commands.amounts import amount_of
+from replicated_exchange.exchange.commands.clearing.clearing import clearing
+from replicated_exchange.exchange.commands.clearing.settlement import read_as
+from replicated_exchange.exchange.commands.dates import DATE_OF_RULES
+from replicated_exchange.exchange.commands.nodes import act_in_parts, ask, ask_all, end_if_waiting
+from replicated_exchange.exchange.commands.options import Function, acting_verb, config_verb
+from replicated_exchange.exchange.config.clearing import (
     CYCLE,
     DATE,
     PENALTY,
@@ -26,13 +26,19 @@ from exchange.config.clearing import (
     penalty_text,
     rules_in_parts,
 )
-from exchange.config.csv_file import read_csv_members
-from exchange.config.file import Config, read_table
-from exchange.config.keys import ConfigError
-from exchange.output import Table, listed, report, warn
-from oms.commands import Command, CommandKind, ExpectLedger, SetClearingMember, SetClearingRules
-from oms.price import format_exactly
-from oms.settlement_dates import FIRST_DATE, WEEKDAYS, date_text
+from replicated_exchange.exchange.config.csv_file import read_csv_members
+from replicated_exchange.exchange.config.file import Config, read_table
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.output import Table, listed, report, warn
+from replicated_exchange.oms.commands import (
+    Command,
+    CommandKind,
+    ExpectLedger,
+    SetClearingMember,
+    SetClearingRules,
+)
+from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.settlement_dates import FIRST_DATE, WEEKDAYS, date_text
 
 _rules: Final = partial(SetClearingRules, CommandKind.SET_CLEARING_RULES)
 _FILE: Final = click.Path(dir_okay=False, path_type=Path)

@@ -9,24 +9,24 @@ from typing import Any, Final
 
 import click
 
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from exchange.commands.clearing.clearing import clearing
-from exchange.commands.dates import DATE
-from exchange.commands.nodes import ask_all
-from exchange.commands.options import Failed, column_option, config_verb
-from exchange.commands.rates import BasisPoints
-from exchange.commands.records.report import TABLE_ROWS, Reading
-from exchange.config.file import Config
-from exchange.output import counted, listed, say, tell, wants_json, warn
-from exchange.records.price_files import Prices, read_prices
-from oms.accounts.margin import HIGHEST_RATE_BPS
-from oms.handlers.accounts import NOT_COUNTED
-from oms.settlement_dates import as_date, date_text
-from posttrade import tables
-from posttrade.exposure.report import STRESS_BPS, WINDOW, Backtest, Level
-from posttrade.exposure.returns import LONGEST_GAP
-from posttrade.reports.selection import Selection
-from posttrade.tables import Column, Kind
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.exchange.commands.clearing.clearing import clearing
+from replicated_exchange.exchange.commands.dates import DATE
+from replicated_exchange.exchange.commands.nodes import ask_all
+from replicated_exchange.exchange.commands.options import Failed, column_option, config_verb
+from replicated_exchange.exchange.commands.rates import BasisPoints
+from replicated_exchange.exchange.commands.records.report import TABLE_ROWS, Reading
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import counted, listed, say, tell, wants_json, warn
+from replicated_exchange.exchange.records.price_files import Prices, read_prices
+from replicated_exchange.oms.accounts.margin import HIGHEST_RATE_BPS
+from replicated_exchange.oms.handlers.accounts import NOT_COUNTED
+from replicated_exchange.oms.settlement_dates import as_date, date_text
+from replicated_exchange.posttrade import tables
+from replicated_exchange.posttrade.exposure.report import STRESS_BPS, WINDOW, Backtest, Level
+from replicated_exchange.posttrade.exposure.returns import LONGEST_GAP
+from replicated_exchange.posttrade.reports.selection import Selection
+from replicated_exchange.posttrade.tables import Column, Kind
 
 _AMOUNTS: Final = ("equity", "long", "short", "net", "gross", "var", "worst_loss")
 _COLUMNS: Final = (

@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
-from cluster.guarded_clock import jump_text
-from cluster.tools import admin
-from exchange.commands.nodes import concerned, on_nodes
-from exchange.commands.options import Failed, changing_verb, cli, confirm, yes_option
-from exchange.config.file import Config
-from exchange.output import report, say
+from replicated_exchange.cluster.guarded_clock import jump_text
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands.nodes import concerned, on_nodes
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    changing_verb,
+    cli,
+    confirm,
+    yes_option,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import report, say
 
 _ASK_S = 4.0
 

@@ -8,15 +8,27 @@ from typing import Any
 
 import click
 
-from cluster.access import EVERYBODY, Grant, Role, narrowed
-from cluster.codec import GRANT
-from cluster.server.tls import client_name
-from cluster.tools import admin
-from exchange.commands.nodes import act, act_or_fail, end_if_waiting, on_nodes, proposals_in
-from exchange.commands.options import Failed, acting_verb, cli, config_verb, reraised
-from exchange.config.file import Config
-from exchange.config.settings import first_grants
-from exchange.output import Table, listed, program, report, say
+from replicated_exchange.cluster.access import EVERYBODY, Grant, Role, narrowed
+from replicated_exchange.cluster.codec import GRANT
+from replicated_exchange.cluster.server.tls import client_name
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands.nodes import (
+    act,
+    act_or_fail,
+    end_if_waiting,
+    on_nodes,
+    proposals_in,
+)
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    acting_verb,
+    cli,
+    config_verb,
+    reraised,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.settings import first_grants
+from replicated_exchange.exchange.output import Table, listed, program, report, say
 
 ROLES = [str(role) for role in Role if role is not Role.NOBODY]
 
@@ -51,7 +63,7 @@ def add(config: Config, name: str) -> None:
     The new folder operators/NAME, beside exchange.toml, has everything needed to run these commands
     and no passwords of members. Give it only to that person.
     """
-    from exchange.operators import check_name, make_operator_folder
+    from replicated_exchange.exchange.operators import check_name, make_operator_folder
 
     if config.tls.authority is None:
         problem = "without tls.authority there are no certificates, and every client is an operator"
@@ -117,7 +129,7 @@ def grant(
     if role != Role.OPERATOR:
         _check_operator_left(on_nodes(config, admin.grants), name)
     if certificate:
-        from exchange.certificates import add_certificate
+        from replicated_exchange.exchange.certificates import add_certificate
 
         with _making_certificate(name):
             path = add_certificate(config.tls.certificates, client_name(name))

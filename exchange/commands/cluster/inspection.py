@@ -7,9 +7,9 @@ from typing import Any
 
 import click
 
-from cluster.tools.admin import state_hash
-from exchange.commands.nodes import on_nodes
-from exchange.commands.options import (
+from replicated_exchange.cluster.tools.admin import state_hash
+from replicated_exchange.exchange.commands.nodes import on_nodes
+from replicated_exchange.exchange.commands.options import (
     EXIT_OK,
     EXIT_PROBLEM,
     FOLDER,
@@ -21,11 +21,16 @@ from exchange.commands.options import (
     reraised,
     verb,
 )
-from exchange.commands.records.archive import archive_key_option, is_archive, opened, replayed
-from exchange.commands.recovery.backup import EXISTING, key_option, keys_in
-from exchange.config.file import Config, load
-from exchange.output import Table, joined, report, time_text, warn
-from oms.price import format_price
+from replicated_exchange.exchange.commands.records.archive import (
+    archive_key_option,
+    is_archive,
+    opened,
+    replayed,
+)
+from replicated_exchange.exchange.commands.recovery.backup import EXISTING, key_option, keys_in
+from replicated_exchange.exchange.config.file import Config, load
+from replicated_exchange.exchange.output import Table, joined, report, time_text, warn
+from replicated_exchange.oms.price import format_price
 
 SHORT_HASH = 16
 
@@ -65,7 +70,7 @@ def verify_folders(folders: tuple[Path, ...], key: Path | None) -> int:
     newest snapshot are applied, and one that fails is named. Stop the nodes first.
     DIR is a backup, a folder such as data/node-1, or data for all. Exit 1 on any problem.
     """
-    from exchange.backups.contents import verify_all
+    from replicated_exchange.exchange.backups.contents import verify_all
 
     found = verify_all(folders, keys_in(key))
     report(found.as_dict(), *found.lines())
@@ -118,13 +123,13 @@ def replay(folder: str, at: int | None, moment: str | None, **options: Path | No
 
 
 def _replay_node(folder: Path, at: int | None, moment: str | None) -> dict[str, Any]:
-    from cluster.failed_entry import Rehearsal
-    from cluster.snapshots.rebuild import rebuild
-    from cluster.snapshots.store import SnapshotStore
-    from cluster.storage.disk import RealDisk
-    from cluster.storage.segment import JournalError
-    from exchange.journals import describe
-    from exchange.service.replicated import ExchangeService
+    from replicated_exchange.cluster.failed_entry import Rehearsal
+    from replicated_exchange.cluster.snapshots.rebuild import rebuild
+    from replicated_exchange.cluster.snapshots.store import SnapshotStore
+    from replicated_exchange.cluster.storage.disk import RealDisk
+    from replicated_exchange.cluster.storage.segment import JournalError
+    from replicated_exchange.exchange.journals import describe
+    from replicated_exchange.exchange.service.replicated import ExchangeService
 
     disk, wal = RealDisk(), folder / "wal"
     if not wal.is_dir():

@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from cluster.errors import NO_NODE_ANSWERS, no_node_answers
-from cluster.gaps import SHARD_NUMBERS, distance
-from cluster.machine import system
-from cluster.tools import admin
-from exchange.backups.destinations import announce_takeover
-from exchange.backups.undone import undone_facts, undone_warning
-from exchange.commands.nodes import on_nodes
-from exchange.commands.options import (
+from replicated_exchange.cluster.errors import NO_NODE_ANSWERS, no_node_answers
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS, distance
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.backups.destinations import announce_takeover
+from replicated_exchange.exchange.backups.undone import undone_facts, undone_warning
+from replicated_exchange.exchange.commands.nodes import on_nodes
+from replicated_exchange.exchange.commands.options import (
     EXIT_NO_QUORUM,
     EXIT_PROBLEM,
     EXIT_UNREACHABLE,
@@ -36,16 +36,16 @@ from exchange.commands.options import (
     reraised,
     yes_option,
 )
-from exchange.config.file import Config
-from exchange.config.process_table import FIX
-from exchange.config.settings import client_tls, node_addresses
-from exchange.http_client import leader_of, node_statuses
-from exchange.output import config_words, joined, program, report, wants_json
-from exchange.processes import embedding_pid, running_pid
-from exchange.supervision.lifecycle import supervisor_pid
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import FIX
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.http_client import leader_of, node_statuses
+from replicated_exchange.exchange.output import config_words, joined, program, report, wants_json
+from replicated_exchange.exchange.processes import embedding_pid, running_pid
+from replicated_exchange.exchange.supervision.lifecycle import supervisor_pid
 
 if TYPE_CHECKING:
-    from cluster.tools.rescue import Survivor
+    from replicated_exchange.cluster.tools.rescue import Survivor
 
 _UNDONE = "the survivor's last entry", "Quorum lost permanently"
 
@@ -174,10 +174,16 @@ def rescue(
     is overwritten. Data that existed only on destroyed disks is lost. Read "Quorum lost
     permanently" in docs/operate/runbooks.md first.
     """
-    from cluster.tools.rescue import RescueError, check_target, inspect, make_member, stopped
-    from exchange.backups.later_history import better_than, told_by_witness
-    from exchange.backups.process_folders import folders_ahead, is_rescued
-    from exchange.service.replicated import ExchangeService
+    from replicated_exchange.cluster.tools.rescue import (
+        RescueError,
+        check_target,
+        inspect,
+        make_member,
+        stopped,
+    )
+    from replicated_exchange.exchange.backups.later_history import better_than, told_by_witness
+    from replicated_exchange.exchange.backups.process_folders import folders_ahead, is_rescued
+    from replicated_exchange.exchange.service.replicated import ExchangeService
 
     check_nodes(config, "--as", node_id)
     target = to or config.data_dir / f"node-{node_id}"
@@ -259,7 +265,7 @@ def _advice_on_gateway(survivor: Survivor, passed: int | None) -> str:
 def _last_events(folder: Path) -> Iterator[int]:
     """The last event in each file of a FIX gateway. Reads copies, because opening a store truncates
     a torn record."""
-    from gateway.fix.session_layer.store import ProgressFile, SessionStore
+    from replicated_exchange.gateway.fix.session_layer.store import ProgressFile, SessionStore
 
     if not (folder / "progress").exists():
         return

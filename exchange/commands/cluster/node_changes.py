@@ -11,14 +11,14 @@ from typing import Any, Final
 
 import click
 
-from cluster.directory import FILE_NAME, Learned, keep_learned
-from cluster.machine import system
-from cluster.membership import NOT_LEADING, Member, Membership, membership_of
-from cluster.node_plans import added_member, added_row
-from cluster.server.tls import node_name
-from cluster.tools import admin
-from exchange.commands.nodes import act_or_fail, on_nodes
-from exchange.commands.options import (
+from replicated_exchange.cluster.directory import FILE_NAME, Learned, keep_learned
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.membership import NOT_LEADING, Member, Membership, membership_of
+from replicated_exchange.cluster.node_plans import added_member, added_row
+from replicated_exchange.cluster.server.tls import node_name
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands.nodes import act_or_fail, on_nodes
+from replicated_exchange.exchange.commands.options import (
     Failed,
     acting_verb,
     cli,
@@ -27,10 +27,10 @@ from exchange.commands.options import (
     reraised,
     yes_option,
 )
-from exchange.config.exposure import check_exposure
-from exchange.config.file import Config, tcp_addresses
-from exchange.output import Table, joined, program, report, say
-from oms.commands import ChangeNodes, CommandKind
+from replicated_exchange.exchange.config.exposure import check_exposure
+from replicated_exchange.exchange.config.file import Config, tcp_addresses
+from replicated_exchange.exchange.output import Table, joined, program, report, say
+from replicated_exchange.oms.commands import ChangeNodes, CommandKind
 
 _POLL_S: Final = 0.05
 _PROGRESS_S: Final = 3.0
@@ -243,7 +243,7 @@ def _prepare(config: Config, planned: Membership, added: Sequence[Member]) -> No
         )
     if config.tls.authority is None:
         return
-    from exchange.certificates import add_certificate
+    from replicated_exchange.exchange.certificates import add_certificate
 
     for name in (node_name(member.id) for member in added):
         if not (config.tls.certificates / f"{name}.pem").exists():

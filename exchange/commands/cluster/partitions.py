@@ -6,9 +6,9 @@ from typing import Any, Final
 
 import click
 
-from exchange.commands.amounts import amount_of
-from exchange.commands.nodes import act_or_fail, ask, on_partitions
-from exchange.commands.options import (
+from replicated_exchange.exchange.commands.amounts import amount_of
+from replicated_exchange.exchange.commands.nodes import act_or_fail, ask, on_partitions
+from replicated_exchange.exchange.commands.options import (
     EXIT_OK,
     EXIT_PROBLEM,
     Failed,
@@ -19,13 +19,19 @@ from exchange.commands.options import (
     named_partition,
     yes_option,
 )
-from exchange.commands.partition_scope import current_scope
-from exchange.config.file import Config
-from exchange.output import Table, counted, joined, listed, report
-from oms.accounts.partition_limit_shares import HIGHEST_WEIGHT, Share
-from oms.commands import HOME, CommandKind, KeepCash, ReleasePartition, SetLimitShares
-from oms.handlers.accounts import no_such
-from oms.price import BASIS_POINTS, format_exactly
+from replicated_exchange.exchange.commands.partition_scope import current_scope
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import Table, counted, joined, listed, report
+from replicated_exchange.oms.accounts.partition_limit_shares import HIGHEST_WEIGHT, Share
+from replicated_exchange.oms.commands import (
+    HOME,
+    CommandKind,
+    KeepCash,
+    ReleasePartition,
+    SetLimitShares,
+)
+from replicated_exchange.oms.handlers.accounts import no_such
+from replicated_exchange.oms.price import BASIS_POINTS, format_exactly
 
 _ROWS_SHOWN: Final = 100
 
@@ -41,7 +47,7 @@ def list_partitions(config: Config) -> None:
 
     `new symbols` is the range in exchange.toml, which places instruments when they are added.
     """
-    from gateway.all_partitions.comparison import listed_in
+    from replicated_exchange.gateway.all_partitions.comparison import listed_in
 
     tables = {each.number: each for each in config.partitions}
     rows: list[dict[str, Any]] = [
@@ -72,7 +78,7 @@ def check(config: Config) -> int:
     It also lists the cash in transit, and finds an instrument that two partitions list. Trading
     continues meanwhile. Exit 1 if there is a difference, or if a partition does not answer.
     """
-    from gateway.all_partitions.comparison import compare
+    from replicated_exchange.gateway.all_partitions.comparison import compare
 
     _check_partitioned(config)
     if named_partition() is not None:

@@ -8,20 +8,32 @@ from typing import Final
 
 import click
 
-from cluster.codec import GRANT
-from cluster.server.small_files import write_file
-from cluster.server.tls import client_name
-from cluster.tools import admin
-from exchange.commands.nodes import act, ask, end_if_waiting, on_nodes, proposals_in
-from exchange.commands.options import Failed, acting_verb, cli, confirm, yes_option
-from exchange.config.file import FILE_NAME, Config
-from exchange.config.growth import with_new_partition
-from exchange.config.partitions import SYMBOLS
-from exchange.config.process_table import RELAY
-from exchange.config.settings import AUTHORITY, certificate_names, first_grants
-from exchange.output import config_words, counted, joined, program, report, say
-from exchange.service.partitions import FIRST_RULES
-from oms.commands.partitions import HOME, PARTITIONS_MAX
+from replicated_exchange.cluster.codec import GRANT
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.server.tls import client_name
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands.nodes import (
+    act,
+    ask,
+    end_if_waiting,
+    on_nodes,
+    proposals_in,
+)
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    acting_verb,
+    cli,
+    confirm,
+    yes_option,
+)
+from replicated_exchange.exchange.config.file import FILE_NAME, Config
+from replicated_exchange.exchange.config.growth import with_new_partition
+from replicated_exchange.exchange.config.partitions import SYMBOLS
+from replicated_exchange.exchange.config.process_table import RELAY
+from replicated_exchange.exchange.config.settings import AUTHORITY, certificate_names, first_grants
+from replicated_exchange.exchange.output import config_words, counted, joined, program, report, say
+from replicated_exchange.exchange.service.partitions import FIRST_RULES
+from replicated_exchange.oms.commands.partitions import HOME, PARTITIONS_MAX
 
 _GUIDE: Final = "docs/operate/partitions.md"
 
@@ -111,7 +123,7 @@ def _listed(config: Config) -> list[str]:
 
 def _is_free(config: Config) -> bool:
     """Of home, only the relay is new."""
-    from exchange.doctor.ports import taken_ports
+    from replicated_exchange.exchange.doctor.ports import taken_ports
 
     return not any(config.partition or port.key == "relay" for port in taken_ports(config))
 
@@ -130,7 +142,7 @@ def _make_certificates(new: Config) -> None:
             "and NAME.key, and repeat this command"
         )
     for name in missing:
-        from exchange.certificates import add_certificate
+        from replicated_exchange.exchange.certificates import add_certificate
 
         try:
             say(f"made {add_certificate(folder, name)}")

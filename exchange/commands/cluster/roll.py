@@ -9,7 +9,7 @@ from pathlib import Path
 
 import click
 
-from exchange.commands.options import (
+from replicated_exchange.exchange.commands.options import (
     FILE,
     ExitWith,
     Failed,
@@ -19,16 +19,16 @@ from exchange.commands.options import (
     named_partition,
     reraised,
 )
-from exchange.commands.parameters import selection_argument
-from exchange.commands.partition_turns import home_last
-from exchange.config.file import Config
-from exchange.output import joined, report, tell, wants_json
-from exchange.roll.compose import Compose
-from exchange.roll.hosts import Commanded, Supervised, Systemd
-from exchange.roll.kubernetes import Kubernetes
-from exchange.roll.partitions import InTurn, plan_in_turn
-from exchange.roll.platform import Platform, RollInterrupted, RollStopped, roll
-from exchange.roll.steps import Steps
+from replicated_exchange.exchange.commands.parameters import selection_argument
+from replicated_exchange.exchange.commands.partition_turns import home_last
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import joined, report, tell, wants_json
+from replicated_exchange.exchange.roll.compose import Compose
+from replicated_exchange.exchange.roll.hosts import Commanded, Supervised, Systemd
+from replicated_exchange.exchange.roll.kubernetes import Kubernetes
+from replicated_exchange.exchange.roll.partitions import InTurn, plan_in_turn
+from replicated_exchange.exchange.roll.platform import Platform, RollInterrupted, RollStopped, roll
+from replicated_exchange.exchange.roll.steps import Steps
 
 
 def _words(ctx: click.Context, param: click.Parameter, text: str | None) -> list[str]:

@@ -10,22 +10,22 @@ from typing import Any, Final, NamedTuple
 
 import click
 
-from cluster.errors import no_node_answers
-from cluster.machine import system
-from cluster.membership import NOT_LEADING, Safety
-from cluster.settings import Address, WaitForDisk
-from cluster.sites import safety
-from cluster.sites.fence import FORMER_WITNESS, WITNESS
-from cluster.sites.later_history import later_site
-from cluster.sites.link import Answer, Links
-from cluster.sites.messages import Facts, Look, Question, SetSafety
-from cluster.tools.admin import NoQuorum, Unreachable
-from exchange.commands.nodes import operator_name, reason
-from exchange.commands.options import Failed, acting_verb, cli, config_verb
-from exchange.config.file import Config
-from exchange.config.keys import HIGHEST_PORT, ConfigError
-from exchange.config.settings import client_tls, node_addresses
-from exchange.output import joined, report, say, warn
+from replicated_exchange.cluster.errors import no_node_answers
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.membership import NOT_LEADING, Safety
+from replicated_exchange.cluster.settings import Address, WaitForDisk
+from replicated_exchange.cluster.sites import safety
+from replicated_exchange.cluster.sites.fence import FORMER_WITNESS, WITNESS
+from replicated_exchange.cluster.sites.later_history import later_site
+from replicated_exchange.cluster.sites.link import Answer, Links
+from replicated_exchange.cluster.sites.messages import Facts, Look, Question, SetSafety
+from replicated_exchange.cluster.tools.admin import NoQuorum, Unreachable
+from replicated_exchange.exchange.commands.nodes import operator_name, reason
+from replicated_exchange.exchange.commands.options import Failed, acting_verb, cli, config_verb
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import HIGHEST_PORT, ConfigError
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.output import joined, report, say, warn
 
 _POLL_S: Final = 0.2
 _ELECTION_S: Final = 5.0

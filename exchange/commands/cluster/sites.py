@@ -14,16 +14,16 @@ from typing import Any, Final
 
 import click
 
-from cluster.directory import FILE_NAME as NODES_FILE
-from cluster.gaps import Gaps
-from cluster.identity import listed
-from cluster.machine import system
-from cluster.membership import Promotion
-from cluster.settings import Address, WaitForDisk
-from cluster.sites import promotion
-from cluster.sites.fence import WITNESS, Fence, write_fence
-from cluster.sites.link import Links, name_of
-from cluster.sites.losses import (
+from replicated_exchange.cluster.directory import FILE_NAME as NODES_FILE
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.identity import listed
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.membership import Promotion
+from replicated_exchange.cluster.settings import Address, WaitForDisk
+from replicated_exchange.cluster.sites import promotion
+from replicated_exchange.cluster.sites.fence import WITNESS, Fence, write_fence
+from replicated_exchange.cluster.sites.link import Links, name_of
+from replicated_exchange.cluster.sites.losses import (
     Loss,
     LostEvent,
     is_complete,
@@ -31,12 +31,12 @@ from cluster.sites.losses import (
     most_complete,
     read_loss,
 )
-from cluster.sites.messages import Facts, Look, Question
-from cluster.storage.disk import RealDisk
-from cluster.storage.segment import JournalError
-from exchange.commands.cluster.site_settings import settings_at
-from exchange.commands.nodes import operator_name, reason
-from exchange.commands.options import (
+from replicated_exchange.cluster.sites.messages import Facts, Look, Question
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.exchange.commands.cluster.site_settings import settings_at
+from replicated_exchange.exchange.commands.nodes import operator_name, reason
+from replicated_exchange.exchange.commands.options import (
     FOLDER,
     Failed,
     acting_verb,
@@ -49,21 +49,21 @@ from exchange.commands.options import (
     verb,
     yes_option,
 )
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import NODE
-from exchange.config.settings import any_client_tls, client_tls, node_addresses
-from exchange.config.sites import check_here
-from exchange.output import counted, joined, report, say, shown_zone, time_text
-from exchange.processes import running_pid
-from exchange.site_files import compare_sites
-from gateway.operations.described import described, outcome_text
-from matching.types import Side
-from oms.events import EventKind
-from oms.events.schema import as_json as json_of
-from oms.events.table import decode
-from oms.price import format_price
-from posttrade.archive.actions import Actions
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import NODE
+from replicated_exchange.exchange.config.settings import any_client_tls, client_tls, node_addresses
+from replicated_exchange.exchange.config.sites import check_here
+from replicated_exchange.exchange.output import counted, joined, report, say, shown_zone, time_text
+from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.exchange.site_files import compare_sites
+from replicated_exchange.gateway.operations.described import described, outcome_text
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.schema import as_json as json_of
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.posttrade.archive.actions import Actions
 
 _DISK: Final = RealDisk()
 _ASK_S: Final = 4.0
@@ -205,8 +205,8 @@ def promote(
 def _warn_of_records(config: Config) -> list[str]:
     """Name and return the parts whose records at this site are incomplete. That stops no
     promotion, because trading does not depend on them."""
-    from exchange.exchange_ids import has_own_archive
-    from exchange.records.posttrade_status import post_trade_status
+    from replicated_exchange.exchange.exchange_ids import has_own_archive
+    from replicated_exchange.exchange.records.posttrade_status import post_trade_status
 
     if config.addresses.posttrade is None:
         return []
@@ -224,7 +224,7 @@ def _warn_of_records(config: Config) -> list[str]:
 
 def _left_behind(config: Config, site: str, leader_id: int) -> dict[str, str]:
     """What has not followed a planned hand-over, each with a sentence."""
-    from exchange.wiring.site_copies import left_behind
+    from replicated_exchange.exchange.wiring.site_copies import left_behind
 
     remedy = "They are copied when the post-trade processes of both sites run"
     if config.addresses.posttrade is None:
@@ -323,7 +323,7 @@ def _kept_now(config: Config, loss: Loss) -> int:
     """The last event of the old history in the present log of the promoted site, which a restore or
     the loss of disks may have shortened since the file was written. If no node of that site
     answers, the file counts."""
-    from exchange.backups.holdings import answering_nodes
+    from replicated_exchange.exchange.backups.holdings import answering_nodes
 
     by = loss.by
     return max(
@@ -493,8 +493,8 @@ def rejoin(config: Config, force: bool, yes: bool) -> None:
     start the nodes copy the log. Nothing is deleted, and the gateways of the active site keep
     their folders.
     """
-    from exchange.backups.process_folders import set_aside
-    from exchange.data_files import KINDS, Rescue, is_top_name
+    from replicated_exchange.exchange.backups.process_folders import set_aside
+    from replicated_exchange.exchange.data_files import KINDS, Rescue, is_top_name
 
     site = _own_site(config)
     data, found = config.data_dir, _losses(_node_folders(config))

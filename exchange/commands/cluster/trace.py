@@ -12,11 +12,15 @@ from urllib.parse import urlsplit
 
 import click
 
-from cluster.errors import Unreachable
-from cluster.machine import system
-from cluster.machine.extras import missing_extra
-from exchange.commands.dates import local_calendar, time_range, time_range_options
-from exchange.commands.options import (
+from replicated_exchange.cluster.errors import Unreachable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.extras import missing_extra
+from replicated_exchange.exchange.commands.dates import (
+    local_calendar,
+    time_range,
+    time_range_options,
+)
+from replicated_exchange.exchange.commands.options import (
     EXIT_OK,
     EXIT_USAGE,
     ExitWith,
@@ -25,8 +29,8 @@ from exchange.commands.options import (
     config_verb,
     named_partition,
 )
-from exchange.config.file import Config
-from exchange.output import (
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import (
     Table,
     counted,
     print_json,
@@ -37,9 +41,9 @@ from exchange.output import (
     wants_json,
     warn,
 )
-from exchange.supervision.lifecycle import chosen_partitions
-from exchange.tracing.collector import Collector
-from exchange.tracing.spans import BESIDE, STAGES, Trace, summary
+from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
+from replicated_exchange.exchange.tracing.collector import Collector
+from replicated_exchange.exchange.tracing.spans import BESIDE, STAGES, Trace, summary
 
 _FOLLOW_S: Final = 2.0
 _UNSENT_MAX: Final = 10_000
@@ -161,7 +165,7 @@ def _receiver(config: Config, protocol: str, url: str) -> _Receiver:
         raise click.UsageError(f"--{protocol} needs an address such as http://127.0.0.1:4318")
     parts = parts._replace(path=parts.path.rstrip("/") or _PATHS[protocol])
     try:
-        from exchange.tracing import export
+        from replicated_exchange.exchange.tracing import export
 
         exporter = export.exporter_for(protocol, parts.geturl())
     except ImportError as error:

@@ -7,18 +7,25 @@ from typing import Any, Final
 
 import click
 
-from cluster.identity import rules_text
-from cluster.machine import system
-from cluster.tools import admin
-from exchange.commands.nodes import operator_name, reason
-from exchange.commands.options import Failed, acting_verb, cli, confirm, named_partition, yes_option
-from exchange.commands.partition_turns import home_last
-from exchange.config.file import Config
-from exchange.config.process_table import NODE, Process
-from exchange.config.settings import client_tls, has_https, node_addresses
-from exchange.http_client import build_of
-from exchange.output import Table, joined, report, warn
-from exchange.roll.steps import active_rules, statuses_of
+from replicated_exchange.cluster.identity import rules_text
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands.nodes import operator_name, reason
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    acting_verb,
+    cli,
+    confirm,
+    named_partition,
+    yes_option,
+)
+from replicated_exchange.exchange.commands.partition_turns import home_last
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import NODE, Process
+from replicated_exchange.exchange.config.settings import client_tls, has_https, node_addresses
+from replicated_exchange.exchange.http_client import build_of
+from replicated_exchange.exchange.output import Table, joined, report, warn
+from replicated_exchange.exchange.roll.steps import active_rules, statuses_of
 
 _FINISH_S: Final = 10.0
 _POLL_S: Final = 0.05

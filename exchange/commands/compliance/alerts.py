@@ -14,19 +14,25 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.gaps import distance
-from cluster.machine import system
-from cluster.reader import EventReader
-from cluster.tools.admin import tool_name
-from exchange.commands.dates import (
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.gaps import distance
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.tools.admin import tool_name
+from replicated_exchange.exchange.commands.dates import (
     LOCAL_DATE,
     time_range,
     time_range_options,
     trade_calendar,
 )
-from exchange.commands.nodes import act, concerned, end_if_waiting, partition_with, proposals_in
-from exchange.commands.options import (
+from replicated_exchange.exchange.commands.nodes import (
+    act,
+    concerned,
+    end_if_waiting,
+    partition_with,
+    proposals_in,
+)
+from replicated_exchange.exchange.commands.options import (
     PATH,
     Failed,
     acting_verb,
@@ -34,23 +40,27 @@ from exchange.commands.options import (
     config_verb,
     reraised,
 )
-from exchange.commands.records.archive import archive_key_option, location_argument, opened
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.exchange_ids import configured_exchange
-from exchange.output import Table, counted, report, say, time_text, warn
-from exchange.records.alert_reader import AlertReader
-from exchange.typed_numbers import ungrouped
-from oms.commands import Command
-from oms.operators.cases import NO_OUTCOME, OUTCOMES
-from oms.price import format_amount, format_price
-from oms.settlement_dates import as_date
-from posttrade.consumer import Unavailable
-from posttrade.missed_events import Missed
-from posttrade.surveillance import notes
-from posttrade.surveillance.alerts import shown_metrics
-from posttrade.surveillance.parameters import RULES, Parameters
+from replicated_exchange.exchange.commands.records.archive import (
+    archive_key_option,
+    location_argument,
+    opened,
+)
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.output import Table, counted, report, say, time_text, warn
+from replicated_exchange.exchange.records.alert_reader import AlertReader
+from replicated_exchange.exchange.typed_numbers import ungrouped
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.operators.cases import NO_OUTCOME, OUTCOMES
+from replicated_exchange.oms.price import format_amount, format_price
+from replicated_exchange.oms.settlement_dates import as_date
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.missed_events import Missed
+from replicated_exchange.posttrade.surveillance import notes
+from replicated_exchange.posttrade.surveillance.alerts import shown_metrics
+from replicated_exchange.posttrade.surveillance.parameters import RULES, Parameters
 
 RUN_ROWS_MAX: Final = 1_000
 """The alerts that a run prints. Its file has all."""
@@ -105,7 +115,7 @@ def refuse_unknown(config: Config, selected: Mapping[str, Any]) -> None:
 
 def ask_alerts(config: Config, question: str, **values: Any) -> dict[str, Any]:
     """The answer includes all that has happened before the call, or comes with a warning."""
-    from posttrade.surveillance.merging import merged
+    from replicated_exchange.posttrade.surveillance.merging import merged
 
     parts = [partial(_ask_one, each) for each in concerned(config)]
     with as_usage():
@@ -113,7 +123,7 @@ def ask_alerts(config: Config, question: str, **values: Any) -> dict[str, Any]:
 
 
 def _ask_one(config: Config, question: str, values: Mapping[str, Any]) -> dict[str, Any]:
-    from exchange.records.all_stores import naming
+    from replicated_exchange.exchange.records.all_stores import naming
 
     end = _log_end(config) if config.has_surveillance else 0
     with reraised(Unavailable, Failed), naming(config):
@@ -294,7 +304,7 @@ def _book(name: str, book: Mapping[str, Any], zone: tzinfo) -> Table:
 
 def submit(config: Config, commands: Sequence[Command]) -> None:
     """A step of a case goes to the partition of its alert, and a setting to each one."""
-    from posttrade.surveillance.merging import partitions_of_command
+    from replicated_exchange.posttrade.surveillance.merging import partitions_of_command
 
     waiting, places = list[int](), [each.partition for each in concerned(config)]
     for number in places:
@@ -439,7 +449,7 @@ def run(
     in the exchange. ARCHIVE is a folder or s3://BUCKET/PREFIX; the default is that of
     exchange.toml.
     """
-    from exchange.records import alert_runs
+    from replicated_exchange.exchange.records import alert_runs
 
     days = as_date(start), as_date(end or start)
     if days[1] < days[0]:

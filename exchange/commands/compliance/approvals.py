@@ -6,20 +6,26 @@ from typing import Any
 
 import click
 
-from cluster.access import Role
-from cluster.tools import admin
-from exchange.commands.clearing_reader import refusal_by_the_ledger
-from exchange.commands.dates import local_calendar
-from exchange.commands.nodes import act, act_or_fail, ask, change_name, on_nodes
-from exchange.commands.options import Failed, acting_verb, cli, config_verb, yes_option
-from exchange.commands.parameters import selection_argument
-from exchange.commands.payments import ask_about
-from exchange.config.file import Config
-from exchange.output import Table, listed, report, say, time_text
-from gateway.all_partitions.nodes import unique_number
-from oms.commands import ApproveChange, CommandKind, SetApprovals
-from oms.operators.declaration import WARNING
-from oms.operators.outcomes import Outcome, result_of
+from replicated_exchange.cluster.access import Role
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands.clearing_reader import refusal_by_the_ledger
+from replicated_exchange.exchange.commands.dates import local_calendar
+from replicated_exchange.exchange.commands.nodes import act, act_or_fail, ask, change_name, on_nodes
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    acting_verb,
+    cli,
+    config_verb,
+    yes_option,
+)
+from replicated_exchange.exchange.commands.parameters import selection_argument
+from replicated_exchange.exchange.commands.payments import ask_about
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import Table, listed, report, say, time_text
+from replicated_exchange.gateway.all_partitions.nodes import unique_number
+from replicated_exchange.oms.commands import ApproveChange, CommandKind, SetApprovals
+from replicated_exchange.oms.operators.declaration import WARNING
+from replicated_exchange.oms.operators.outcomes import Outcome, result_of
 
 _NUMBER = click.IntRange(1, 2**63 - 1)
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import click
 
-from cluster.server.small_files import PRIVATE, write_file
-from exchange.commands.compliance.alerts import (
+from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
+from replicated_exchange.exchange.commands.compliance.alerts import (
     alerts,
     as_usage,
     ask_alerts,
@@ -22,14 +22,14 @@ from exchange.commands.compliance.alerts import (
     submit,
     warn_of_gaps,
 )
-from exchange.commands.dates import trade_calendar
-from exchange.commands.nodes import operator_name, reason
-from exchange.commands.options import PATH, Failed, acting_verb, reraised
-from exchange.commands.users.notifications import record_destination
-from exchange.config.file import Config
-from exchange.output import counted, report
-from exchange.records.alert_reader import AlertReader
-from oms.operators.cases import (
+from replicated_exchange.exchange.commands.dates import trade_calendar
+from replicated_exchange.exchange.commands.nodes import operator_name, reason
+from replicated_exchange.exchange.commands.options import PATH, Failed, acting_verb, reraised
+from replicated_exchange.exchange.commands.users.notifications import record_destination
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import counted, report
+from replicated_exchange.exchange.records.alert_reader import AlertReader
+from replicated_exchange.oms.operators.cases import (
     FORMATS,
     OUTCOMES,
     UNCONFIRMED,
@@ -37,7 +37,7 @@ from oms.operators.cases import (
     case_command,
     selection_text,
 )
-from posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.consumer import Unavailable
 
 _alerts_argument = click.argument("alert_ids", metavar="ALERT...", nargs=-1, required=True)
 

@@ -8,20 +8,36 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from exchange.commands.compliance.kyc import erase_record
-from exchange.commands.compliance.short_codes import note_identities, register_option
-from exchange.commands.nodes import act, act_or_fail, ask, end_if_waiting, proposals_in
-from exchange.commands.options import Failed, acting_verb, cli, confirm, reraised, yes_option
-from exchange.config.file import Config
-from exchange.output import Table, counted, joined, report
-from oms.commands import CommandKind, RevokeUser
-from oms.events.users import UserRole
-from oms.state.users import STAFF_ROLES, SUBJECT_DIGEST
-from posttrade.consumer import Unavailable
+from replicated_exchange.exchange.commands.compliance.kyc import erase_record
+from replicated_exchange.exchange.commands.compliance.short_codes import (
+    note_identities,
+    register_option,
+)
+from replicated_exchange.exchange.commands.nodes import (
+    act,
+    act_or_fail,
+    ask,
+    end_if_waiting,
+    proposals_in,
+)
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    acting_verb,
+    cli,
+    confirm,
+    reraised,
+    yes_option,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import Table, counted, joined, report
+from replicated_exchange.oms.commands import CommandKind, RevokeUser
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.state.users import STAFF_ROLES, SUBJECT_DIGEST
+from replicated_exchange.posttrade.consumer import Unavailable
 
 if TYPE_CHECKING:
-    from exchange.commands.compliance.person_search import Search
-    from exchange.erasure import Erasure
+    from replicated_exchange.exchange.commands.compliance.person_search import Search
+    from replicated_exchange.exchange.erasure import Erasure
 
 _REMAINS: Final = "", "remaining: {what}", "  where: {where}", "  why: {why}", "  how long: {until}"
 _STAFF: Final = [each.name.lower() for each in STAFF_ROLES]
@@ -91,8 +107,8 @@ def erase_person(
     orders or obligations. Run it on each machine that has KYC records, short codes or
     notifications. It can be repeated, also after an interruption.
     """
-    from exchange import erasure as files
-    from exchange.commands.compliance.person_search import Search
+    from replicated_exchange.exchange import erasure as files
+    from replicated_exchange.exchange.commands.compliance.person_search import Search
 
     if config.partition:
         raise click.UsageError("an erasure concerns all partitions: leave out --partition")
@@ -151,7 +167,7 @@ def _propose_revocations(config: Config, names: Sequence[str]) -> None:
 
 def _erase(config: Config, search: Search, paths: Sequence[Path]) -> None:
     """Each step can be repeated. The KYC records go last, because they lead to the short codes."""
-    from exchange import erasure as files
+    from replicated_exchange.exchange import erasure as files
 
     others = (each["name"] for each in search.users if each["account"] not in search.accounts)
     names = files.as_options("--account", search.accounts) + files.as_options("--user", others)
@@ -206,7 +222,7 @@ def _counts_text(counts: dict[str, int]) -> str:
 
 def _elsewhere(config: Config, search: Search, in_use: Sequence[Path]) -> Iterator[str]:
     """The kinds of files that this machine lacks."""
-    from exchange.erasure import is_register
+    from replicated_exchange.exchange.erasure import is_register
 
     again = "if another machine has one, run this command there too"
     if not any(map(is_register, in_use)):
@@ -231,8 +247,8 @@ def _elsewhere(config: Config, search: Search, in_use: Sequence[Path]) -> Iterat
 def _in_backups(
     config: Config, folders: Sequence[Path], erasure: Erasure, search: Search
 ) -> Iterator[str]:
-    from exchange import erasure as files
-    from exchange.backups.manifest import is_backup
+    from replicated_exchange.exchange import erasure as files
+    from replicated_exchange.exchange.backups.manifest import is_backup
 
     for earlier in search.marks:  # the identities of an earlier run are known only by their entries
         if set(earlier.accounts) & set(erasure.accounts) or set(earlier.names) & set(erasure.names):

@@ -13,21 +13,29 @@ from typing import IO, Any, Final
 
 import click
 
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.machine import system
-from exchange.commands.compliance.reference import identifiers_of_nodes
-from exchange.commands.compliance.short_codes import opened_register, register_option
-from exchange.commands.dates import local_calendar
-from exchange.commands.options import Failed, Function, cli, config_verb
-from exchange.commands.records.report import Reading, filter_options, opened, selection_of
-from exchange.config.file import Config
-from exchange.output import counted, joined, report, warn
-from oms.state.identifiers import Identifiers
-from posttrade.exports.cat import Cat
-from posttrade.exports.gaps import Gaps
-from posttrade.exports.parties import Directory
-from posttrade.exports.records import Record
-from posttrade.exports.rts24 import NO_ISIN, NO_MIC, Rts24
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands.compliance.reference import identifiers_of_nodes
+from replicated_exchange.exchange.commands.compliance.short_codes import (
+    opened_register,
+    register_option,
+)
+from replicated_exchange.exchange.commands.dates import local_calendar
+from replicated_exchange.exchange.commands.options import Failed, Function, cli, config_verb
+from replicated_exchange.exchange.commands.records.report import (
+    Reading,
+    filter_options,
+    opened,
+    selection_of,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import counted, joined, report, warn
+from replicated_exchange.oms.state.identifiers import Identifiers
+from replicated_exchange.posttrade.exports.cat import Cat
+from replicated_exchange.posttrade.exports.gaps import Gaps
+from replicated_exchange.posttrade.exports.parties import Directory
+from replicated_exchange.posttrade.exports.records import Record
+from replicated_exchange.posttrade.exports.rts24 import NO_ISIN, NO_MIC, Rts24
 
 _PIECE_BYTES: Final = 1 << 20
 _REMEDIES: Final = {

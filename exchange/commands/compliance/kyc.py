@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 import click
 
-from cluster.machine import system
-from cluster.server.small_files import PRIVATE, write_file
-from exchange.commands.dates import local_calendar
-from exchange.commands.nodes import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
+from replicated_exchange.exchange.commands.dates import local_calendar
+from replicated_exchange.exchange.commands.nodes import (
     act,
     act_or_fail,
     ask,
@@ -25,7 +25,7 @@ from exchange.commands.nodes import (
     operator_name,
     proposals_in,
 )
-from exchange.commands.options import (
+from replicated_exchange.exchange.commands.options import (
     PATH,
     Failed,
     acting_verb,
@@ -37,15 +37,21 @@ from exchange.commands.options import (
     verb,
     yes_option,
 )
-from exchange.config.file import Config
-from exchange.output import Table, counted, listed, report, time_text, warn
-from oms.commands import CommandKind, NotePersonalData, SetKycStates
-from oms.events import EventKind
-from oms.events.kyc import ROWS_MAX, STATE_NAMES, DataChange, KycState, KycStateSet
-from protocols.standard_webhooks import secret_of
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import Table, counted, listed, report, time_text, warn
+from replicated_exchange.oms.commands import CommandKind, NotePersonalData, SetKycStates
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.kyc import (
+    ROWS_MAX,
+    STATE_NAMES,
+    DataChange,
+    KycState,
+    KycStateSet,
+)
+from replicated_exchange.protocols.standard_webhooks import secret_of
 
 if TYPE_CHECKING:
-    from exchange.personal_data import PersonalData
+    from replicated_exchange.exchange.personal_data import PersonalData
 
 _STATES: Final = {name: number for number, name in STATE_NAMES.items()}
 _FIELD: Final = re.compile("[a-z][a-z0-9_]{0,63}")
@@ -165,7 +171,7 @@ def make_secret(file: Path) -> None:
 
 @contextmanager
 def _personal_data(config: Config) -> Iterator[PersonalData]:
-    from exchange.personal_data import PersonalData, PersonalDataError
+    from replicated_exchange.exchange.personal_data import PersonalData, PersonalDataError
 
     with reraised(PersonalDataError, Failed):
         yield PersonalData(config.data_dir, config.kyc.mirrors)
@@ -242,7 +248,7 @@ def erase(config: Config, account: str, yes: bool) -> None:
     This cannot be undone. It is refused while the account has assets, orders or obligations.
     Users, mail addresses and short codes stay: `exchange compliance erase-person` erases them too.
     """
-    from exchange.commands.compliance.retention_checks import owner_must_stay
+    from replicated_exchange.exchange.commands.compliance.retention_checks import owner_must_stay
 
     facts = ask(config, "kyc_of", account) if account.isascii() else None
     if facts is not None and (reasons := owner_must_stay(config, facts)):

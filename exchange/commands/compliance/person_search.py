@@ -11,23 +11,27 @@ from typing import Any, Final
 
 import click
 
-from cluster.machine import system
-from cluster.replica import Action
-from exchange.commands.compliance.reference import identifiers_of_nodes
-from exchange.commands.compliance.retention_checks import ENDED, evidence_held, owner_must_stay
-from exchange.commands.compliance.short_codes import opened_register
-from exchange.commands.dates import today, trade_calendar
-from exchange.commands.nodes import ask
-from exchange.commands.options import Failed
-from exchange.commands.users.users import named_rows, user_rows
-from exchange.config.file import Config
-from exchange.erasure import Erasure, read_marks
-from exchange.personal_data import PersonalData, PersonalDataError
-from gateway.operations.described import described
-from oms.operators.outcomes import Outcome
-from posttrade.exports.records import ROLES
-from posttrade.exports.short_codes import ERASED, KINDS_OF_PERSONS, Entry
-from posttrade.notifications.erasure import ErasedUser
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.replica import Action
+from replicated_exchange.exchange.commands.compliance.reference import identifiers_of_nodes
+from replicated_exchange.exchange.commands.compliance.retention_checks import (
+    ENDED,
+    evidence_held,
+    owner_must_stay,
+)
+from replicated_exchange.exchange.commands.compliance.short_codes import opened_register
+from replicated_exchange.exchange.commands.dates import today, trade_calendar
+from replicated_exchange.exchange.commands.nodes import ask
+from replicated_exchange.exchange.commands.options import Failed
+from replicated_exchange.exchange.commands.users.users import named_rows, user_rows
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.erasure import Erasure, read_marks
+from replicated_exchange.exchange.personal_data import PersonalData, PersonalDataError
+from replicated_exchange.gateway.operations.described import described
+from replicated_exchange.oms.operators.outcomes import Outcome
+from replicated_exchange.posttrade.exports.records import ROLES
+from replicated_exchange.posttrade.exports.short_codes import ERASED, KINDS_OF_PERSONS, Entry
+from replicated_exchange.posttrade.notifications.erasure import ErasedUser
 
 _SHORTEST_ID: Final = 6
 """A shorter field of a KYC record, such as a postal code, could equal an identity by chance."""

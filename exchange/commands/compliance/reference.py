@@ -10,20 +10,32 @@ from typing import Annotated, Any, Final, TypeAlias
 
 import click
 
-from exchange.commands import options
-from exchange.commands.dates import DATE_OF_RULES, today, trade_calendar
-from exchange.commands.nodes import act_in_parts, ask_all, end_if_waiting
-from exchange.commands.options import FILE, Function, acting_verb, cli, config_verb
-from exchange.commands.parameters import emptiable_option
-from exchange.config.csv_file import read_csv_members
-from exchange.config.file import Config, read_table
-from exchange.config.instrument_names import FROM_THE_START, name_rows, names_in
-from exchange.config.keys import LABEL, SYMBOL, ConfigError
-from exchange.output import Table, counted, joined, listed, report, warn
-from oms.commands import CommandKind, SetIdentifiers
-from oms.identifiers import CAPACITIES, FIELDS, INSTRUMENT_KINDS, ROWS_MAX, value_problem
-from oms.settlement_dates import date_text
-from oms.state.identifiers import Identifiers
+from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.commands.dates import DATE_OF_RULES, today, trade_calendar
+from replicated_exchange.exchange.commands.nodes import act_in_parts, ask_all, end_if_waiting
+from replicated_exchange.exchange.commands.options import (
+    FILE,
+    Function,
+    acting_verb,
+    cli,
+    config_verb,
+)
+from replicated_exchange.exchange.commands.parameters import emptiable_option
+from replicated_exchange.exchange.config.csv_file import read_csv_members
+from replicated_exchange.exchange.config.file import Config, read_table
+from replicated_exchange.exchange.config.instrument_names import FROM_THE_START, name_rows, names_in
+from replicated_exchange.exchange.config.keys import LABEL, SYMBOL, ConfigError
+from replicated_exchange.exchange.output import Table, counted, joined, listed, report, warn
+from replicated_exchange.oms.commands import CommandKind, SetIdentifiers
+from replicated_exchange.oms.identifiers import (
+    CAPACITIES,
+    FIELDS,
+    INSTRUMENT_KINDS,
+    ROWS_MAX,
+    value_problem,
+)
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.oms.state.identifiers import Identifiers
 
 Row: TypeAlias = tuple[str, str, str, str]
 
@@ -235,7 +247,7 @@ def import_instruments(config: Config, file: Path, start: int, columns: tuple[st
     FILE is CSV with the column symbol and any of name, kind and isin. An empty cell leaves a value
     as it is. One wrong line refuses the whole file.
     """
-    from exchange.commands.accounts.accounts import check_known
+    from replicated_exchange.exchange.commands.accounts.accounts import check_known
 
     date, lines = start, dict[str, list[Row]]()
     symbols = {row["symbol"]: row for row in ask_all(config, "instruments")["instruments"]}

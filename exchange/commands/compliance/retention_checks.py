@@ -6,17 +6,17 @@ from typing import Any, Final
 
 import click
 
-from cluster.machine import system
-from exchange.commands.clearing_reader import LedgerReader, ledgers_of
-from exchange.commands.nodes import ask
-from exchange.commands.options import ExitWith, named_partition
-from exchange.config.file import Config
-from exchange.output import counted
-from exchange.records.alert_reader import AlertReader
-from exchange.records.all_stores import naming
-from oms.events.kyc import KycState
-from oms.price import format_price
-from posttrade.consumer import Unavailable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands.clearing_reader import LedgerReader, ledgers_of
+from replicated_exchange.exchange.commands.nodes import ask
+from replicated_exchange.exchange.commands.options import ExitWith, named_partition
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import counted
+from replicated_exchange.exchange.records.alert_reader import AlertReader
+from replicated_exchange.exchange.records.all_stores import naming
+from replicated_exchange.oms.events.kyc import KycState
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.posttrade.consumer import Unavailable
 
 ENDED: Final = (KycState.REJECTED.name, KycState.ACCOUNT_CLOSED.name)
 

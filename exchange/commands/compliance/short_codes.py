@@ -10,14 +10,18 @@ from typing import Annotated, Any, Final
 
 import click
 
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.machine import system
-from cluster.settings import Text
-from exchange.commands import options
-from exchange.commands.compliance.reference import identifiers_of_nodes
-from exchange.commands.dates import DATE_OF_RULES, local_calendar, trade_calendar
-from exchange.commands.nodes import act_or_fail
-from exchange.commands.options import (
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Text
+from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.commands.compliance.reference import identifiers_of_nodes
+from replicated_exchange.exchange.commands.dates import (
+    DATE_OF_RULES,
+    local_calendar,
+    trade_calendar,
+)
+from replicated_exchange.exchange.commands.nodes import act_or_fail
+from replicated_exchange.exchange.commands.options import (
     FILE,
     ExitWith,
     Failed,
@@ -28,20 +32,25 @@ from exchange.commands.options import (
     confirm,
     reraised,
 )
-from exchange.commands.parameters import selection_argument
-from exchange.commands.records.report import Reading
-from exchange.config.csv_file import read_csv_members
-from exchange.config.file import Config, read_table
-from exchange.config.keys import LABEL, ConfigError
-from exchange.config.process_table import POST_TRADE
-from exchange.output import Table, counted, listed, report, time_text, warn
-from oms.commands import CommandKind, NoteIdentities
-from oms.settlement_dates import date_text
-from oms.state.identifiers import Identifiers
-from posttrade.consumer import Unavailable
-from posttrade.exports.code_changes import Change, Intent, change_for, used_codes
-from posttrade.exports.national_ids import fails_check
-from posttrade.exports.short_codes import (
+from replicated_exchange.exchange.commands.parameters import selection_argument
+from replicated_exchange.exchange.commands.records.report import Reading
+from replicated_exchange.exchange.config.csv_file import read_csv_members
+from replicated_exchange.exchange.config.file import Config, read_table
+from replicated_exchange.exchange.config.keys import LABEL, ConfigError
+from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.output import Table, counted, listed, report, time_text, warn
+from replicated_exchange.oms.commands import CommandKind, NoteIdentities
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.oms.state.identifiers import Identifiers
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.exports.code_changes import (
+    Change,
+    Intent,
+    change_for,
+    used_codes,
+)
+from replicated_exchange.posttrade.exports.national_ids import fails_check
+from replicated_exchange.posttrade.exports.short_codes import (
     ERASED,
     FILE_NAME,
     KINDS,
@@ -49,7 +58,7 @@ from posttrade.exports.short_codes import (
     ShortCodes,
     open_short_codes,
 )
-from posttrade.reports.selection import Selection
+from replicated_exchange.posttrade.reports.selection import Selection
 
 _NAMES_IN_A_NOTE: Final = 8
 """A note has at most 1,024 characters."""
@@ -287,7 +296,7 @@ def erase(config: Config, firm: str, code: str, register: Path | None, yes: bool
     Exports then lack this party. Backups and earlier exports still have it. To erase a person, use
     `exchange compliance erase-person`.
     """
-    from exchange.erasure import Erasure, leave_mark
+    from replicated_exchange.exchange.erasure import Erasure, leave_mark
 
     with opened_register(config, register, writes=False) as codes:
         keys = tuple(each.key for each in codes.entries(firm, code) if each.kind != ERASED)

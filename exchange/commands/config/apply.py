@@ -10,14 +10,14 @@ from typing import Any, Final
 
 import click
 
-from cluster.access import EVERYBODY, Role
-from cluster.codec import GRANT
-from cluster.machine import system
-from cluster.tools import admin
-from exchange.commands.accounts.members import move_accounts, remove_clients
-from exchange.commands.compliance.approvals import rule_text, warn_of_one_person
-from exchange.commands.compliance.reference import apply_names
-from exchange.commands.nodes import (
+from replicated_exchange.cluster.access import EVERYBODY, Role
+from replicated_exchange.cluster.codec import GRANT
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands.accounts.members import move_accounts, remove_clients
+from replicated_exchange.exchange.commands.compliance.approvals import rule_text, warn_of_one_person
+from replicated_exchange.exchange.commands.compliance.reference import apply_names
+from replicated_exchange.exchange.commands.nodes import (
     act,
     act_in_parts,
     act_or_fail,
@@ -27,26 +27,30 @@ from exchange.commands.nodes import (
     on_nodes,
     proposals_in,
 )
-from exchange.commands.options import Failed, acting_verb, cli, named_partition
-from exchange.commands.users.sessions import (
+from replicated_exchange.exchange.commands.options import Failed, acting_verb, cli, named_partition
+from replicated_exchange.exchange.commands.users.sessions import (
     check_reloaded,
     gateways_of,
     reload_gateways,
     reload_lines,
     waiting_here,
 )
-from exchange.commands.users.signup import apply_signup
-from exchange.config.differences import INSTRUMENT_RULES, ORDER_LIMITS, has_other_routing
-from exchange.config.fair_access import other_rules
-from exchange.config.file import Config, reference_data
-from exchange.config.process_table import WEB
-from exchange.config.risk import ledger_command
-from exchange.config.routing import routing_command
-from exchange.config.settings import AUTHORITY, first_grants
-from exchange.output import listed, report, say, warn
-from exchange.roll.control import SupervisorLink
-from gateway.control import Refused
-from oms.commands import (
+from replicated_exchange.exchange.commands.users.signup import apply_signup
+from replicated_exchange.exchange.config.differences import (
+    INSTRUMENT_RULES,
+    ORDER_LIMITS,
+    has_other_routing,
+)
+from replicated_exchange.exchange.config.fair_access import other_rules
+from replicated_exchange.exchange.config.file import Config, reference_data
+from replicated_exchange.exchange.config.process_table import WEB
+from replicated_exchange.exchange.config.risk import ledger_command
+from replicated_exchange.exchange.config.routing import routing_command
+from replicated_exchange.exchange.config.settings import AUTHORITY, first_grants
+from replicated_exchange.exchange.output import listed, report, say, warn
+from replicated_exchange.exchange.roll.control import SupervisorLink
+from replicated_exchange.gateway.control import Refused
+from replicated_exchange.oms.commands import (
     AddReferenceData,
     ChangeAccounts,
     ChangeInstruments,
@@ -55,7 +59,7 @@ from oms.commands import (
     SetApprovals,
     SetKycRules,
 )
-from oms.state.replicated_configuration import ReplicatedConfiguration
+from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
 
 _TOGETHER: Final = 20
 """Instruments in one command: orders of others must not wait for 8,000 of them."""
@@ -277,7 +281,7 @@ def make_certificates(config: Config) -> None:
         return
     for name in (each.name_in_certificate for each in config.processes(WEB)):
         if not (folder / f"{name}.pem").exists():
-            from exchange.certificates import add_certificate
+            from replicated_exchange.exchange.certificates import add_certificate
 
             try:
                 say(f"made {add_certificate(folder, name)}")

@@ -10,19 +10,31 @@ from typing import Any
 
 import click
 
-from cluster.machine import system
-from cluster.server.admission.passwords import hash_password
-from exchange.commands import options
-from exchange.commands.options import PATH, cli, config_verb, report_option, reraised, verb
-from exchange.commands.parameters import selection_argument
-from exchange.config.differences import DIFFERS, INSTRUMENT_RULES, differences
-from exchange.config.file import FILE_NAME, LISTS, TABLES, Config, load
-from exchange.config.keys import keys_of, toml_text
-from exchange.config.members import InstrumentSection
-from exchange.config.settings import AUTHORITY, certificate_names, trading_days
-from exchange.config.warnings import exchange_warnings, port_warnings, warnings
-from exchange.new_folder import PASSWORDS, SPARES, WITH_ARCHIVE, write_exchange_folder
-from exchange.output import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.commands.options import (
+    PATH,
+    cli,
+    config_verb,
+    report_option,
+    reraised,
+    verb,
+)
+from replicated_exchange.exchange.commands.parameters import selection_argument
+from replicated_exchange.exchange.config.differences import DIFFERS, INSTRUMENT_RULES, differences
+from replicated_exchange.exchange.config.file import FILE_NAME, LISTS, TABLES, Config, load
+from replicated_exchange.exchange.config.keys import keys_of, toml_text
+from replicated_exchange.exchange.config.members import InstrumentSection
+from replicated_exchange.exchange.config.settings import AUTHORITY, certificate_names, trading_days
+from replicated_exchange.exchange.config.warnings import exchange_warnings, port_warnings, warnings
+from replicated_exchange.exchange.new_folder import (
+    PASSWORDS,
+    SPARES,
+    WITH_ARCHIVE,
+    write_exchange_folder,
+)
+from replicated_exchange.exchange.output import (
     LONGEST_LIST,
     Table,
     config_rows,
@@ -33,10 +45,10 @@ from exchange.output import (
     say,
     wants_json,
 )
-from exchange.supervision.lifecycle import chosen_partitions
-from oms.commands.partitions import PARTITIONS_MAX
-from oms.events import TradingState
-from protocols.fix import NS_PER_SECOND
+from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
+from replicated_exchange.oms.commands.partitions import PARTITIONS_MAX
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.protocols.fix import NS_PER_SECOND
 
 
 @verb(cli, "init", "exchange init my-exchange --base-port 10000")
@@ -102,7 +114,7 @@ def init(
     changes |= {key: toml_text(value) for key, value in WITH_ARCHIVE.items() if archive}
     changes |= {key: toml_text(value) for key, value in SPARES.items() if spares}
     if tls:
-        from exchange.operators import check_name, login_name
+        from replicated_exchange.exchange.operators import check_name, login_name
 
         operator = login_name() if operator is None else operator
         with reraised(ValueError, lambda problem: click.UsageError(f"--operator {problem}")):
@@ -182,8 +194,8 @@ def check_config(config: Config, processes: tuple[str, ...]) -> None:
     settings that are unsafe on a network. Warnings go to stderr, including differences from the
     configuration in a local cluster, which does not follow edits of the file.
     """
-    from exchange.certificates import certificates_of
-    from exchange.stored_configuration import check_feed_session
+    from replicated_exchange.exchange.certificates import certificates_of
+    from replicated_exchange.exchange.stored_configuration import check_feed_session
 
     partitions = chosen_partitions(config, options.named_partition())
     names = {e.full_name(name): (e, name) for e in partitions for name in certificate_names(e)}
@@ -216,8 +228,8 @@ def check_config(config: Config, processes: tuple[str, ...]) -> None:
 
 def _differences(config: Config) -> list[str]:
     """The differences between the file and the cluster on this machine."""
-    from cluster.storage.segment import JournalError
-    from exchange.stored_configuration import held_on_this_machine
+    from replicated_exchange.cluster.storage.segment import JournalError
+    from replicated_exchange.exchange.stored_configuration import held_on_this_machine
 
     try:
         held = held_on_this_machine(config)
@@ -230,7 +242,7 @@ def _differences(config: Config) -> list[str]:
 @selection_argument("table", type=click.Choice([*TABLES, *LISTS]), required=False)
 def settings(table: str | None) -> None:
     """Describe the keys of exchange.toml: all, or those of TABLE."""
-    from exchange.config.reference import part_on, reference_page
+    from replicated_exchange.exchange.config.reference import part_on, reference_page
 
     click.echo(part_on(table) if table else reference_page(), nl=False)
 

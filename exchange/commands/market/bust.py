@@ -8,19 +8,32 @@ from typing import Any
 
 import click
 
-from cluster.gaps import SHARD_NUMBERS
-from cluster.tools import admin
-from exchange.commands.breaches import breach_lines, breaches
-from exchange.commands.nodes import act, ask, end_if_waiting, on_nodes, proposals_in, reason
-from exchange.commands.options import Failed, acting_verb, cli
-from exchange.config.file import Config
-from exchange.node_queries import read_events
-from exchange.output import LONGEST_LIST, first_lines, report
-from gateway.records.trade_history import KINDS, WHY_NOT, TradeHistory
-from oms.commands import BustTrade, Command, CommandKind
-from oms.events import BookingReason, BustRefusal, BustRefused, EventKind, TradeBusted
-from oms.events.table import decode
-from oms.price import format_exactly, format_price
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands.breaches import breach_lines, breaches
+from replicated_exchange.exchange.commands.nodes import (
+    act,
+    ask,
+    end_if_waiting,
+    on_nodes,
+    proposals_in,
+    reason,
+)
+from replicated_exchange.exchange.commands.options import Failed, acting_verb, cli
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.node_queries import read_events
+from replicated_exchange.exchange.output import LONGEST_LIST, first_lines, report
+from replicated_exchange.gateway.records.trade_history import KINDS, WHY_NOT, TradeHistory
+from replicated_exchange.oms.commands import BustTrade, Command, CommandKind
+from replicated_exchange.oms.events import (
+    BookingReason,
+    BustRefusal,
+    BustRefused,
+    EventKind,
+    TradeBusted,
+)
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.price import format_exactly, format_price
 
 
 def _match_numbers(text: str) -> range:

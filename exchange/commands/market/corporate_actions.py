@@ -8,23 +8,35 @@ from typing import Any, Final
 
 import click
 
-from exchange.commands.breaches import breach_lines, breaches
-from exchange.commands.dates import DATE_OF_RULES
-from exchange.commands.market.instruments import instruments
-from exchange.commands.market.market import market
-from exchange.commands.nodes import act_or_fail, ask, ask_all
-from exchange.commands.options import COUNT, Failed, Function, acting_verb, config_verb, second_name
-from exchange.commands.parameters import plain_price, selection_argument
-from exchange.config.file import Config
-from exchange.output import Table, counted, first_lines, report, wants_json
-from oms.accounts.corporate_action_entitlements import (
+from replicated_exchange.exchange.commands.breaches import breach_lines, breaches
+from replicated_exchange.exchange.commands.dates import DATE_OF_RULES
+from replicated_exchange.exchange.commands.market.instruments import instruments
+from replicated_exchange.exchange.commands.market.market import market
+from replicated_exchange.exchange.commands.nodes import act_or_fail, ask, ask_all
+from replicated_exchange.exchange.commands.options import (
+    COUNT,
+    Failed,
+    Function,
+    acting_verb,
+    config_verb,
+    second_name,
+)
+from replicated_exchange.exchange.commands.parameters import plain_price, selection_argument
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import Table, counted, first_lines, report, wants_json
+from replicated_exchange.oms.accounts.corporate_action_entitlements import (
     CASH_DECIMALS,
     CASH_PER_UNIT,
     ActionKind,
     ActionTerms,
 )
-from oms.commands import ApplyCorporateAction, CommandKind, CorrectDividend, ExerciseRights
-from oms.events import (
+from replicated_exchange.oms.commands import (
+    ApplyCorporateAction,
+    CommandKind,
+    CorrectDividend,
+    ExerciseRights,
+)
+from replicated_exchange.oms.events import (
     AccountBooked,
     BookingReason,
     CorporateActionApplied,
@@ -32,10 +44,10 @@ from oms.events import (
     EventKind,
     RightsExercised,
 )
-from oms.events.table import decode
-from oms.price import HIGHEST_PRICE, decimal_text, format_exactly, format_price
-from oms.settlement_dates import date_text
-from oms.trading.corporate_action_checks import HIGHEST_RATIO_TERM
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.price import HIGHEST_PRICE, decimal_text, format_exactly, format_price
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.oms.trading.corporate_action_checks import HIGHEST_RATIO_TERM
 
 _NUMBER: Final = re.compile(r"[0-9]{1,13}(\.[0-9]{1,30})?")
 _SHARE_DECIMALS: Final = 9

@@ -6,21 +6,31 @@ from typing import Any, Final
 
 import click
 
-from cluster.errors import ClientRefused
-from cluster.gaps import SHARD_NUMBERS
-from cluster.machine import system
-from cluster.reader import EventReader, Position
-from exchange.commands.dates import local_calendar, time_range, time_range_options
-from exchange.commands.nodes import act_or_fail, ask, concerned, partition_with
-from exchange.commands.options import Failed, acting_verb, cli, config_verb, reraised
-from exchange.commands.records.events import event_reader
-from exchange.config.fair_access import rule_text
-from exchange.config.file import Config
-from exchange.output import Table, report
-from oms.commands import CommandKind, SetAccessRules
-from oms.events import EventKind, HaltLocked, OrderReleased
-from oms.state.fair_access import LONGEST_WAIT_MS, AccessRule
-from posttrade.reports.races import Races
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.exchange.commands.dates import (
+    local_calendar,
+    time_range,
+    time_range_options,
+)
+from replicated_exchange.exchange.commands.nodes import act_or_fail, ask, concerned, partition_with
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    acting_verb,
+    cli,
+    config_verb,
+    reraised,
+)
+from replicated_exchange.exchange.commands.records.events import event_reader
+from replicated_exchange.exchange.config.fair_access import rule_text
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import Table, report
+from replicated_exchange.oms.commands import CommandKind, SetAccessRules
+from replicated_exchange.oms.events import EventKind, HaltLocked, OrderReleased
+from replicated_exchange.oms.state.fair_access import LONGEST_WAIT_MS, AccessRule
+from replicated_exchange.posttrade.reports.races import Races
 
 _TIME: Final = click.IntRange(1, LONGEST_WAIT_MS)
 _SYMBOLS_MAX: Final = 200

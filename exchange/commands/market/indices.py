@@ -9,21 +9,37 @@ from typing import Any, Final
 
 import click
 
-from exchange.commands import options
-from exchange.commands.nodes import act_or_fail, ask, ask_all
-from exchange.commands.options import FILE, Failed, acting_verb, cli, config_verb
-from exchange.commands.parameters import emptiable_option, plain_price, selection_argument
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.index_members import Row, row_of_word, rows_of_file
-from exchange.output import Table, counted, report
-from oms.commands import AddIndex, ChangeIndex, Command, CommandKind, RemoveIndex
-from oms.events import EventKind, IndexSet
-from oms.events.indices import Weighting
-from oms.operators.indices import LONGEST_TITLE, percent_text
-from oms.price import format_price, parse_price
-from oms.queries.indices import IndexFacts, MemberFacts
-from oms.state.indices import MEMBERS_MAX
+from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.commands.nodes import act_or_fail, ask, ask_all
+from replicated_exchange.exchange.commands.options import (
+    FILE,
+    Failed,
+    acting_verb,
+    cli,
+    config_verb,
+)
+from replicated_exchange.exchange.commands.parameters import (
+    emptiable_option,
+    plain_price,
+    selection_argument,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.index_members import Row, row_of_word, rows_of_file
+from replicated_exchange.exchange.output import Table, counted, report
+from replicated_exchange.oms.commands import (
+    AddIndex,
+    ChangeIndex,
+    Command,
+    CommandKind,
+    RemoveIndex,
+)
+from replicated_exchange.oms.events import EventKind, IndexSet
+from replicated_exchange.oms.events.indices import Weighting
+from replicated_exchange.oms.operators.indices import LONGEST_TITLE, percent_text
+from replicated_exchange.oms.price import format_price, parse_price
+from replicated_exchange.oms.queries.indices import IndexFacts, MemberFacts
+from replicated_exchange.oms.state.indices import MEMBERS_MAX
 
 _members_argument: Final = click.argument("members", nargs=-1, metavar="[MEMBER]...")
 _file_option: Final = click.option(
@@ -67,7 +83,7 @@ def _rows(
             raise click.UsageError("--column names a column of --file, which is missing")
         rows = tuple(map(row_of_word, words))
     else:
-        from exchange.commands.accounts.accounts import check_known
+        from replicated_exchange.exchange.commands.accounts.accounts import check_known
 
         placed = rows_of_file(file, columns, by_value=needs_shares)
         listed = {row["symbol"]: row for row in ask_all(config, "instruments")["instruments"]}

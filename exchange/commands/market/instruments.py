@@ -10,18 +10,18 @@ from typing import Any, Final
 
 import click
 
-from exchange.commands import options
-from exchange.commands.accounts.accounts import check_counted, check_known
-from exchange.commands.amounts import price_of
-from exchange.commands.breaches import breach_lines, breaches, reporting_calls
-from exchange.commands.compliance.reference import (
+from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.commands.accounts.accounts import check_counted, check_known
+from replicated_exchange.exchange.commands.amounts import price_of
+from replicated_exchange.exchange.commands.breaches import breach_lines, breaches, reporting_calls
+from replicated_exchange.exchange.commands.compliance.reference import (
     field_options,
     names_of_nodes,
     set_rows,
     take_rows,
 )
-from exchange.commands.dates import today, trade_calendar
-from exchange.commands.nodes import (
+from replicated_exchange.exchange.commands.dates import today, trade_calendar
+from replicated_exchange.exchange.commands.nodes import (
     act,
     act_in_parts,
     act_or_fail,
@@ -29,26 +29,38 @@ from exchange.commands.nodes import (
     end_if_waiting,
     proposals_in,
 )
-from exchange.commands.options import COUNT, FILE, Failed, Function, acting_verb, check_symbol, cli
-from exchange.commands.parameters import emptiable_option
-from exchange.commands.rates import BasisPoints, ask_about_rates
-from exchange.commands.risk.limits import check_restrictable, set_restricted
-from exchange.config.csv_file import read_csv_members
-from exchange.config.differences import INSTRUMENT_RULES, OLD_IN_FILE, not_routed
-from exchange.config.file import Config, read_table
-from exchange.config.instrument_names import names_in
-from exchange.config.keys import ConfigError
-from exchange.config.members import LARGEST_QUANTITY, InstrumentSection
-from exchange.config.risk import SecurityRow
-from exchange.output import Table, counted, joined, report, warn
-from oms import commands
-from oms.accounts.limits import Scope, Status
-from oms.commands import CommandKind, SetStatus, SetTradingState
-from oms.events import TradingState
-from oms.events.codes import DELISTING_REASON
-from oms.events.table import decode
-from oms.price import format_price
-from oms.state.reference_data import HIGHEST_STOCK_LOCATE
+from replicated_exchange.exchange.commands.options import (
+    COUNT,
+    FILE,
+    Failed,
+    Function,
+    acting_verb,
+    check_symbol,
+    cli,
+)
+from replicated_exchange.exchange.commands.parameters import emptiable_option
+from replicated_exchange.exchange.commands.rates import BasisPoints, ask_about_rates
+from replicated_exchange.exchange.commands.risk.limits import check_restrictable, set_restricted
+from replicated_exchange.exchange.config.csv_file import read_csv_members
+from replicated_exchange.exchange.config.differences import (
+    INSTRUMENT_RULES,
+    OLD_IN_FILE,
+    not_routed,
+)
+from replicated_exchange.exchange.config.file import Config, read_table
+from replicated_exchange.exchange.config.instrument_names import names_in
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.members import LARGEST_QUANTITY, InstrumentSection
+from replicated_exchange.exchange.config.risk import SecurityRow
+from replicated_exchange.exchange.output import Table, counted, joined, report, warn
+from replicated_exchange.oms import commands
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import CommandKind, SetStatus, SetTradingState
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.events.codes import DELISTING_REASON
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.state.reference_data import HIGHEST_STOCK_LOCATE
 
 _TOGETHER: Final = 100
 """Rows in one command: orders of others must not wait for 8,000 instruments."""

@@ -9,10 +9,10 @@ from typing import Any, Final
 
 import click
 
-from cluster.machine import system
-from cluster.tools import admin
-from exchange.commands.dates import local_calendar
-from exchange.commands.nodes import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands.dates import local_calendar
+from replicated_exchange.exchange.commands.nodes import (
     act,
     act_or_fail,
     ask,
@@ -20,7 +20,7 @@ from exchange.commands.nodes import (
     held_configuration,
     proposals_in,
 )
-from exchange.commands.options import (
+from replicated_exchange.exchange.commands.options import (
     Failed,
     acting_verb,
     check_symbol,
@@ -30,10 +30,10 @@ from exchange.commands.options import (
     named_partition,
     yes_option,
 )
-from exchange.commands.parameters import selection_argument
-from exchange.config.file import Config
-from exchange.config.protection import protection_command
-from exchange.output import (
+from replicated_exchange.exchange.commands.parameters import selection_argument
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.protection import protection_command
+from replicated_exchange.exchange.output import (
     Table,
     counted,
     first_lines,
@@ -44,10 +44,10 @@ from exchange.output import (
     time_text,
     wants_json,
 )
-from matching.types import TimeInForce
-from oms import commands
-from oms.commands import CommandKind
-from oms.events import (
+from replicated_exchange.matching.types import TimeInForce
+from replicated_exchange.oms import commands
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import (
     CancelReason,
     Event,
     EventKind,
@@ -60,9 +60,9 @@ from oms.events import (
     TradingAction,
     TradingState,
 )
-from oms.operators.market import state_change
-from oms.price import format_price
-from oms.settlement_dates import date_text
+from replicated_exchange.oms.operators.market import state_change
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.settlement_dates import date_text
 
 _SECOND_NS: Final = 1_000_000_000
 _POLL_S: Final = 0.05

@@ -6,16 +6,16 @@ from typing import Any
 
 import click
 
-from exchange.commands.nodes import act_or_fail, ask
-from exchange.commands.options import acting_verb, cli, config_verb
-from exchange.commands.parameters import plain_price
-from exchange.config.file import Config
-from exchange.output import Table, report
-from matching.types import Side
-from oms.commands import CommandKind, CorrectFill, ResolveChild
-from oms.events.routing import OF_THE_ROUTER
-from oms.price import format_price, parse_price
-from protocols.fix_validation import printable
+from replicated_exchange.exchange.commands.nodes import act_or_fail, ask
+from replicated_exchange.exchange.commands.options import acting_verb, cli, config_verb
+from replicated_exchange.exchange.commands.parameters import plain_price
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import Table, report
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.commands import CommandKind, CorrectFill, ResolveChild
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.price import format_price, parse_price
+from replicated_exchange.protocols.fix_validation import printable
 
 
 @cli.group("market routes", epilog="Example: exchange market routes show", default_command="show")

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import click
 
-from cluster.gaps import Gap
-from cluster.machine import system
-from cluster.settings import Address
-from exchange.commands.options import (
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.commands.options import (
     EXIT_OK,
     EXIT_PROBLEM,
     PATH,
@@ -25,15 +25,26 @@ from exchange.commands.options import (
     config_verb,
     read_password,
 )
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError, several
-from exchange.config.settings import line_settings
-from exchange.http_client import CONNECT_ERRORS, get_json, node_statuses, one_ready
-from exchange.output import print_json, print_table, say, wants_json
-from marketdata.settings import ITCH
-from marketdata.stream_client import StreamError, read_stream
-from marketdata.tools.tape import CaptureWriter, Tape, format_line, live, read_capture
-from marketdata.tools.validator import Finding, StreamValidator
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError, several
+from replicated_exchange.exchange.config.settings import line_settings
+from replicated_exchange.exchange.http_client import (
+    CONNECT_ERRORS,
+    get_json,
+    node_statuses,
+    one_ready,
+)
+from replicated_exchange.exchange.output import print_json, print_table, say, wants_json
+from replicated_exchange.marketdata.settings import ITCH
+from replicated_exchange.marketdata.stream_client import StreamError, read_stream
+from replicated_exchange.marketdata.tools.tape import (
+    CaptureWriter,
+    Tape,
+    format_line,
+    live,
+    read_capture,
+)
+from replicated_exchange.marketdata.tools.validator import Finding, StreamValidator
 
 Show = Callable[[int, bytes], None]
 Messages = AsyncGenerator[tuple[int, bytes], None]

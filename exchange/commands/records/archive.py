@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cluster.machine import system
-from exchange.commands.dates import LOCAL_DATE, is_date_alone, time_option
-from exchange.commands.options import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands.dates import LOCAL_DATE, is_date_alone, time_option
+from replicated_exchange.exchange.commands.options import (
     EXIT_OK,
     EXIT_PROBLEM,
     PATH,
@@ -25,18 +25,26 @@ from exchange.commands.options import (
     config_verb,
     reraised,
 )
-from exchange.commands.partition_turns import in_each_partition
-from exchange.config.file import Config
-from exchange.output import Table, counted, first_lines, report, say, time_text, warn
-from oms.calendar import Calendar, zone_named
-from oms.settlement_dates import date_text
+from replicated_exchange.exchange.commands.partition_turns import in_each_partition
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import (
+    Table,
+    counted,
+    first_lines,
+    report,
+    say,
+    time_text,
+    warn,
+)
+from replicated_exchange.oms.calendar import Calendar, zone_named
+from replicated_exchange.oms.settlement_dates import date_text
 
 if TYPE_CHECKING:
-    from posttrade.archive.history import Day
-    from posttrade.archive.manifest import Manifest
-    from posttrade.archive.reading import Archive
-    from posttrade.archive.verify import Verifier
-    from posttrade.audit.notes import Key
+    from replicated_exchange.posttrade.archive.history import Day
+    from replicated_exchange.posttrade.archive.manifest import Manifest
+    from replicated_exchange.posttrade.archive.reading import Archive
+    from replicated_exchange.posttrade.archive.verify import Verifier
+    from replicated_exchange.posttrade.audit.notes import Key
 
 _LOOK_EVERY_S: Final = 0.1
 _FLUSH_S: Final = 120
@@ -61,8 +69,8 @@ signatures_option = click.option(
 @contextmanager
 def opened(config: Config | None, location: str, key: Path | None) -> Iterator[Archive]:
     """Yield the archive of an argument, or else the configured one. Its errors end the verb."""
-    from exchange.records.archive_location import open_archive
-    from posttrade.consumer import Unavailable
+    from replicated_exchange.exchange.records.archive_location import open_archive
+    from replicated_exchange.posttrade.consumer import Unavailable
 
     if location and not location.startswith("s3://") and not is_archive(Path(location)):
         raise click.UsageError(f"{location}: not an archive: it has no folder manifests/")
@@ -101,7 +109,7 @@ def list_days(config: Config, location: str, day: int | None) -> None:
     ARCHIVE is a folder or s3://BUCKET/PREFIX; the default is that of exchange.toml. The command
     reads only the manifests, and needs neither a key nor a running exchange.
     """
-    from posttrade.archive.history import counting, days_of
+    from replicated_exchange.posttrade.archive.history import counting, days_of
 
     with opened(config, location, None) as found:
         parts = found.parts()
@@ -213,9 +221,9 @@ def verify(config: Config, location: str, key: Path | None, **options: Any) -> i
     rewritten or cut short as a whole. The events are hashed again and compared with the checkpoints
     that the nodes have signed. Exit code 1 means a problem, and 3 a bucket that cannot be read.
     """
-    from exchange.records.audit_sources import read_keys
-    from exchange.service.replicated import ExchangeService
-    from posttrade.archive.verify import Verifier
+    from replicated_exchange.exchange.records.audit_sources import read_keys
+    from replicated_exchange.exchange.service.replicated import ExchangeService
+    from replicated_exchange.posttrade.archive.verify import Verifier
 
     first, last = options["first"], options["last"]
     node_keys = [read_keys([each]) for each in options["node_keys"]]
@@ -257,8 +265,8 @@ def verify(config: Config, location: str, key: Path | None, **options: Any) -> i
 def _check_signed(found: Archive, verifier: Verifier, lists: list[list[Key]], needed: int) -> int:
     """Add the findings about the trees, and return the number of checkpoints that hold. With
     keys, a part without a checkpoint is a problem: anybody can remove all of them."""
-    from exchange.records.audit_sources import archived_parts
-    from posttrade.audit.archive_check import check_parts
+    from replicated_exchange.exchange.records.audit_sources import archived_parts
+    from replicated_exchange.posttrade.audit.archive_check import check_parts
 
     findings, keys = verifier.findings, [key for one in lists for key in one]
     parts = archived_parts(found, verifier.readable)
@@ -290,8 +298,8 @@ def flush(config: Config, timeout: int | None) -> None:
 
     Run it before a reset, or before the exchange stops for good.
     """
-    from cluster.errors import ClientRefused
-    from cluster.retention.client import NodeFailure
+    from replicated_exchange.cluster.errors import ClientRefused
+    from replicated_exchange.cluster.retention.client import NodeFailure
 
     if not config.archive.is_configured:
         raise click.UsageError("no archive is configured: add [archive] to exchange.toml")
@@ -301,8 +309,11 @@ def flush(config: Config, timeout: int | None) -> None:
 
 
 async def _flush(config: Config, timeout_s: int | None) -> int:
-    from exchange.records.archive_location import archive_client
-    from exchange.records.posttrade_status import post_trade_status, why_it_waits
+    from replicated_exchange.exchange.records.archive_location import archive_client
+    from replicated_exchange.exchange.records.posttrade_status import (
+        post_trade_status,
+        why_it_waits,
+    )
 
     # The process of the active site writes the archive, and this file lacks its address.
     watched = None if timeout_s or await why_it_waits(config) else config.addresses.posttrade
@@ -342,10 +353,10 @@ async def _flush(config: Config, timeout_s: int | None) -> int:
 def replayed(found: Archive, at: int | None, moment: str | None) -> dict[str, Any]:
     """The facts of `exchange recovery replay` at an event, at a time, or else at the archive's
     end."""
-    from exchange.journals import describe
-    from exchange.service.replicated import ExchangeService
-    from posttrade.archive.history import counting
-    from posttrade.archive.replay import NEVER, replay
+    from replicated_exchange.exchange.journals import describe
+    from replicated_exchange.exchange.service.replicated import ExchangeService
+    from replicated_exchange.posttrade.archive.history import counting
+    from replicated_exchange.posttrade.archive.replay import NEVER, replay
 
     if not (parts := found.parts()):
         raise Failed(f"{found.location} has no day yet")

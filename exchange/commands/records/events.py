@@ -9,20 +9,27 @@ from dataclasses import replace
 
 import click
 
-from cluster.errors import ClientRefused
-from cluster.gaps import SHARD_NUMBERS
-from cluster.machine import system
-from cluster.reader import EventReader, Position, ReadBatch
-from cluster.tools import admin
-from exchange.commands.options import Failed, cli, config_option, config_verb, reraised, verb
-from exchange.commands.parameters import emptiable_option
-from exchange.config.file import Config
-from exchange.config.settings import client_tls, node_addresses
-from exchange.exchange_ids import configured_exchange
-from exchange.output import report
-from oms.events.reference import reference_page
-from oms.events.schema import as_json, json_schema
-from oms.events.table import RECORDED, Category
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader, Position, ReadBatch
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    cli,
+    config_option,
+    config_verb,
+    reraised,
+    verb,
+)
+from replicated_exchange.exchange.commands.parameters import emptiable_option
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.output import report
+from replicated_exchange.oms.events.reference import reference_page
+from replicated_exchange.oms.events.schema import as_json, json_schema
+from replicated_exchange.oms.events.table import RECORDED, Category
 
 _CATEGORIES = [str(category) for category in Category if category != Category.SECRET]
 _encode = json.JSONEncoder(separators=(",", ":")).encode
@@ -137,7 +144,7 @@ def show_range(config: Config, name: str | None) -> None:
 )
 def schema(topic: str | None) -> None:
     """Print the JSON Schema of the events."""
-    from posttrade.bus import formats
+    from replicated_exchange.posttrade.bus import formats
 
     found = formats.json_schema(formats.Topic(topic)) if topic else json_schema()
     click.echo(json.dumps(found, indent=2))

@@ -18,10 +18,10 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from cluster.machine import system
-from cluster.settings import Address
-from exchange.commands.dates import LOCAL_DATE, clock_option
-from exchange.commands.options import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.commands.dates import LOCAL_DATE, clock_option
+from replicated_exchange.exchange.commands.options import (
     EXIT_OK,
     EXIT_UNREACHABLE,
     ExitWith,
@@ -30,15 +30,15 @@ from exchange.commands.options import (
     config_verb,
     reraised,
 )
-from exchange.config.file import Config, unicast_addresses
-from exchange.config.keys import ConfigError
-from exchange.config.settings import line_settings
-from exchange.output import Table, report, say, warn
-from exchange.records.posttrade_status import why_it_waits
-from exchange.serving_records import serving_process
-from marketdata.settings import LineSettings
-from marketdata.tools import replay as replays
-from oms.settlement_dates import date_text
+from replicated_exchange.exchange.config.file import Config, unicast_addresses
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.settings import line_settings
+from replicated_exchange.exchange.output import Table, report, say, warn
+from replicated_exchange.exchange.records.posttrade_status import why_it_waits
+from replicated_exchange.exchange.serving_records import serving_process
+from replicated_exchange.marketdata.settings import LineSettings
+from replicated_exchange.marketdata.tools import replay as replays
+from replicated_exchange.oms.settlement_dates import date_text
 
 REPLAY_LINE_A: Final = Address("239.10.11.1", 5011)
 REPLAY_LINE_B: Final = Address("239.10.11.2", 5012)
@@ -65,8 +65,8 @@ def _address(config: Config) -> Address:
 
 
 def _run(config: Config, work: Coroutine[None, None, _Result]) -> _Result:
-    from cluster.server.http_library import aiohttp
-    from exchange.records.history_client import HistoryError
+    from replicated_exchange.cluster.server.http_library import aiohttp
+    from replicated_exchange.exchange.records.history_client import HistoryError
 
     try:
         return system.run(work)
@@ -99,7 +99,7 @@ def list_verb(config: Config, first: int | None, last: int | None) -> int:
 
     --json adds the name, size and SHA-256 of each file.
     """
-    from exchange.records.history_client import list_days
+    from replicated_exchange.exchange.records.history_client import list_days
 
     query = {name: date_text(day) for name, day in (("from", first), ("to", last)) if day}
     found = _run(config, list_days(_address(config), query | {"limit": "100000"}))
@@ -154,7 +154,7 @@ def download_verb(
     Each file is checked against its SHA-256, which is written to NAME.sha256. Older files of the
     same names are replaced, and an interrupted download continues.
     """
-    from exchange.records.history_client import download, list_days
+    from replicated_exchange.exchange.records.history_client import download, list_days
 
     address, date = _address(config), date_text(day)
     with reraised(OSError, Failed):
@@ -290,7 +290,7 @@ def replay(
 
 
 def _file_of(config: Config, source: str, folder: Path) -> Path:
-    from exchange.records.history_client import download
+    from replicated_exchange.exchange.records.history_client import download
 
     is_word = source in ("today", "yesterday") and not Path(source).is_file()
     if is_word or re.fullmatch(r"\d{4}-\d\d-\d\d", source):

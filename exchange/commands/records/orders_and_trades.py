@@ -12,26 +12,40 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from cluster.access import OPERATOR
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.gaps import SHARD_NUMBERS
-from cluster.machine import system
-from cluster.server.plain_text import no_formula
-from exchange.commands.dates import local_calendar, time_range, time_range_options
-from exchange.commands.nodes import concerned, partition_with
-from exchange.commands.options import Failed, Function, cli, config_verb, reraised
-from exchange.commands.partition_scope import current_scope
-from exchange.commands.records.events import event_reader
-from exchange.config.file import Config
-from exchange.output import Table, report, say, time_text, wants_json, warn
-from gateway.http.amounts import average_text
-from gateway.records.log_search import LogSearch
-from gateway.records.open_orders import open_orders
-from gateway.records.partition_searches import TradePages, joined_orders, newest_trades
-from gateway.records.rows import NEVER_NS, Found, Members, Row, TradeQuery
-from gateway.records.store_search import new_search
-from oms.price import money_text
-from oms.terms import Instruction
+from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.plain_text import no_formula
+from replicated_exchange.exchange.commands.dates import (
+    local_calendar,
+    time_range,
+    time_range_options,
+)
+from replicated_exchange.exchange.commands.nodes import concerned, partition_with
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    Function,
+    cli,
+    config_verb,
+    reraised,
+)
+from replicated_exchange.exchange.commands.partition_scope import current_scope
+from replicated_exchange.exchange.commands.records.events import event_reader
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import Table, report, say, time_text, wants_json, warn
+from replicated_exchange.gateway.http.amounts import average_text
+from replicated_exchange.gateway.records.log_search import LogSearch
+from replicated_exchange.gateway.records.open_orders import open_orders
+from replicated_exchange.gateway.records.partition_searches import (
+    TradePages,
+    joined_orders,
+    newest_trades,
+)
+from replicated_exchange.gateway.records.rows import NEVER_NS, Found, Members, Row, TradeQuery
+from replicated_exchange.gateway.records.store_search import new_search
+from replicated_exchange.oms.price import money_text
+from replicated_exchange.oms.terms import Instruction
 
 T = TypeVar("T")
 LIMIT: Final = 100
@@ -173,7 +187,7 @@ def _run(work: Coroutine[Any, Any, Any]) -> Any:
 
 
 def _search(config: Config) -> LogSearch:
-    from exchange.records.store_reader import store_asker
+    from replicated_exchange.exchange.records.store_reader import store_asker
 
     def on_away(sentence: str) -> None:
         warn(f"only the events of the nodes are searched: {sentence}")

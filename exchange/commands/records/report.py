@@ -13,10 +13,10 @@ from typing import Any, BinaryIO, Final
 
 import click
 
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.machine import system
-from cluster.reader import EventReader
-from exchange.commands.dates import (
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.exchange.commands.dates import (
     LOCAL_DATE,
     local_calendar,
     month_option,
@@ -25,8 +25,8 @@ from exchange.commands.dates import (
     time_range_options,
     today,
 )
-from exchange.commands.nodes import concerned
-from exchange.commands.options import (
+from replicated_exchange.exchange.commands.nodes import concerned
+from replicated_exchange.exchange.commands.options import (
     EXIT_USAGE,
     ExitWith,
     Failed,
@@ -35,20 +35,20 @@ from exchange.commands.options import (
     config_verb,
     reraised,
 )
-from exchange.commands.records.events import event_reader
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.output import counted, say, tell, time_text, wants_json, warn
-from exchange.records.all_stores import naming
-from exchange.records.store_reader import StoreReader
-from oms.calendar import Calendar
-from oms.settlement_dates import date_text
-from posttrade import tables
-from posttrade.consumer import Unavailable
-from posttrade.missed_events import touching
-from posttrade.reports import lists, sums
-from posttrade.reports.selection import NEVER_NS, SIDES, Selection
-from posttrade.tables import Column, Kind
+from replicated_exchange.exchange.commands.records.events import event_reader
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.output import counted, say, tell, time_text, wants_json, warn
+from replicated_exchange.exchange.records.all_stores import naming
+from replicated_exchange.exchange.records.store_reader import StoreReader
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.posttrade import tables
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.missed_events import touching
+from replicated_exchange.posttrade.reports import lists, sums
+from replicated_exchange.posttrade.reports.selection import NEVER_NS, SIDES, Selection
+from replicated_exchange.posttrade.tables import Column, Kind
 
 TABLE_ROWS: Final = 100
 _SUFFIXES: Final = (".csv", ".json", ".parquet", ".txt")
@@ -98,7 +98,7 @@ class Reading:
         return chain(list(islice(items, 1)), items)  # every store has then given its state
 
     def _merged(self, question: str, values: dict[str, Any]) -> Iterator[Any]:
-        from posttrade.merged.answers import merged
+        from replicated_exchange.posttrade.merged.answers import merged
 
         with reraised(Unavailable, Failed):
             yield from merged([each.open for each in self._parts], question, **values)
@@ -528,6 +528,6 @@ def quality(config: Config, by: list[str], **options: Any) -> None:
     The report counts the orders that were entered in the period. Spreads compare each trade of an
     arriving order with the best displayed prices before its arrival.
     """
-    from posttrade.exports.quality import COLUMNS
+    from replicated_exchange.posttrade.exports.quality import COLUMNS
 
     _write(config, "execution_quality", (*sums.group_columns(by), *COLUMNS), options, by=by)

@@ -8,18 +8,32 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cluster.machine import system
-from exchange.commands.dates import DATE
-from exchange.commands.options import ExitWith, Failed, cli, config_verb, confirm, reraised
-from exchange.commands.partition_turns import in_each_partition
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import POST_TRADE
-from exchange.output import Table, counted, report, time_text, warn, warning_if_slow
-from oms.settlement_dates import date_text
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands.dates import DATE
+from replicated_exchange.exchange.commands.options import (
+    ExitWith,
+    Failed,
+    cli,
+    config_verb,
+    confirm,
+    reraised,
+)
+from replicated_exchange.exchange.commands.partition_turns import in_each_partition
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.output import (
+    Table,
+    counted,
+    report,
+    time_text,
+    warn,
+    warning_if_slow,
+)
+from replicated_exchange.oms.settlement_dates import date_text
 
 if TYPE_CHECKING:
-    from posttrade.store.database import Location
+    from replicated_exchange.posttrade.store.database import Location
 
 _PATIENCE_S = 10.0
 _CAUSES_SHOWN = 5
@@ -32,8 +46,8 @@ def store() -> None:
 
 
 def _location(config: Config) -> Location:
-    from exchange.records.store_location import store_location
-    from exchange.serving_records import of_serving
+    from replicated_exchange.exchange.records.store_location import store_location
+    from replicated_exchange.exchange.serving_records import of_serving
 
     if not config.store.enabled:
         raise ConfigError("store.enabled", "is false, so this exchange has no store", "true")
@@ -47,9 +61,9 @@ def status(config: Config) -> None:
 
     `exchange status` shows how far it is behind the nodes.
     """
-    from posttrade.consumer import Unavailable
-    from posttrade.reports.selection import Store
-    from posttrade.store.connect import read_store
+    from replicated_exchange.posttrade.consumer import Unavailable
+    from replicated_exchange.posttrade.reports.selection import Store
+    from replicated_exchange.posttrade.store.connect import read_store
 
     location = _location(config)
     with reraised(Unavailable, Failed), read_store(location) as database:
@@ -88,10 +102,10 @@ def rebuild(config: Config, force: bool, yes: bool) -> None:
     The post-trade process notices it within five seconds or at its next start, and reads the events
     from the archive and the nodes. Exit 1 if the oldest events of the store can no longer be read.
     """
-    from exchange.backups.process_folders import set_aside
-    from exchange.records.store_location import store_zone
-    from posttrade.consumer import Unavailable
-    from posttrade.store_aside import set_store_aside
+    from replicated_exchange.exchange.backups.process_folders import set_aside
+    from replicated_exchange.exchange.records.store_location import store_zone
+    from replicated_exchange.posttrade.consumer import Unavailable
+    from replicated_exchange.posttrade.store_aside import set_store_aside
 
     location = _location(config)
     with reraised(Unavailable, Failed), reraised(OSError, Failed):
@@ -112,10 +126,10 @@ def rebuild(config: Config, force: bool, yes: bool) -> None:
 
 def announce_loss(config: Config, location: Location, *, force: bool, of_ledger: bool) -> None:
     """Say which rows a rebuild cannot write again. Without `force`, raise if there are any."""
-    from cluster.tools.admin import Unreachable
-    from posttrade.consumer import Unavailable
-    from posttrade.ledger import reading
-    from posttrade.store.connect import read_store
+    from replicated_exchange.cluster.tools.admin import Unreachable
+    from replicated_exchange.posttrade.consumer import Unavailable
+    from replicated_exchange.posttrade.ledger import reading
+    from replicated_exchange.posttrade.store.connect import read_store
 
     what = "the ledger" if of_ledger else "the store"
     try:
@@ -143,13 +157,13 @@ def announce_loss(config: Config, location: Location, *, force: bool, of_ledger:
 
 def _loss(config: Config, location: Location, *, of_ledger: bool) -> str:
     """The rows from before the oldest event of the nodes, or all if they do not answer."""
-    from cluster.errors import ClientRefused, NoQuorum, Unreachable
-    from exchange.records.archive_location import archive_client
-    from posttrade.ledger import reading
-    from posttrade.ledger.schema import TRANSFERS
-    from posttrade.reports.selection import NEVER_NS, Store
-    from posttrade.store.connect import read_store
-    from posttrade.store.schema import BOOKINGS, ORDERS, TRADES
+    from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+    from replicated_exchange.exchange.records.archive_location import archive_client
+    from replicated_exchange.posttrade.ledger import reading
+    from replicated_exchange.posttrade.ledger.schema import TRANSFERS
+    from replicated_exchange.posttrade.reports.selection import NEVER_NS, Store
+    from replicated_exchange.posttrade.store.connect import read_store
+    from replicated_exchange.posttrade.store.schema import BOOKINGS, ORDERS, TRADES
 
     oldest = NEVER_NS
     with suppress(ClientRefused, NoQuorum, Unreachable):
@@ -170,10 +184,10 @@ def _loss(config: Config, location: Location, *, of_ledger: bool) -> str:
 
 async def _check_readable(config: Config, first_seq: int, what: str) -> None:
     """Raise unless the event with which `what` starts can be read again."""
-    from cluster.errors import ClientRefused
-    from cluster.reader import Position
-    from cluster.tools.admin import Unreachable
-    from exchange.wiring.posttrade_parts import event_source, store_writer
+    from replicated_exchange.cluster.errors import ClientRefused
+    from replicated_exchange.cluster.reader import Position
+    from replicated_exchange.cluster.tools.admin import Unreachable
+    from replicated_exchange.exchange.wiring.posttrade_parts import event_source, store_writer
 
     source = event_source(config, config.process(POST_TRADE), store_writer(config))
     try:
@@ -205,12 +219,12 @@ def prune(config: Config, before: int, yes: bool) -> None:
     Open orders, unsettled trades, busts, bookings, balances and positions stay, and so does the
     store's last day. With store.kept_days, the post-trade process does this by itself.
     """
-    from posttrade import retention
-    from posttrade.consumer import Unavailable
-    from posttrade.reports.selection import Store
-    from posttrade.reports.unsettled import unsettled
-    from posttrade.store import months
-    from posttrade.store.connect import connect, read_store
+    from replicated_exchange.posttrade import retention
+    from replicated_exchange.posttrade.consumer import Unavailable
+    from replicated_exchange.posttrade.reports.selection import Store
+    from replicated_exchange.posttrade.reports.unsettled import unsettled
+    from replicated_exchange.posttrade.store import months
+    from replicated_exchange.posttrade.store.connect import connect, read_store
 
     location = _location(config)
     with reraised(Unavailable, Failed), reraised(OSError, Failed):
@@ -245,8 +259,8 @@ def prune(config: Config, before: int, yes: bool) -> None:
 
 def _archived_seq(config: Config) -> int:
     """The last event of the archive. Without one, nothing waits for it."""
-    from exchange.records.archive_location import open_archive
-    from posttrade.reports.entries import NEVER_SEQ
+    from replicated_exchange.exchange.records.archive_location import open_archive
+    from replicated_exchange.posttrade.reports.entries import NEVER_SEQ
 
     if (archive := open_archive(config)) is None:
         return NEVER_SEQ

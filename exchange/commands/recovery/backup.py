@@ -9,26 +9,37 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
 
-from cluster.machine import system
-from exchange.backups.destinations import announce_takeover
-from exchange.backups.undone import undone_facts, undone_warning, warnings_of
-from exchange.commands import options
-from exchange.commands.options import PATH, Failed, check_nodes, cli, confirm, reraised
-from exchange.commands.partition_turns import check_one_partition, facts_of_each, home_last
-from exchange.commands.recovery.point_in_time import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.backups.destinations import announce_takeover
+from replicated_exchange.exchange.backups.undone import undone_facts, undone_warning, warnings_of
+from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.commands.options import (
+    PATH,
+    Failed,
+    check_nodes,
+    cli,
+    confirm,
+    reraised,
+)
+from replicated_exchange.exchange.commands.partition_turns import (
+    check_one_partition,
+    facts_of_each,
+    home_last,
+)
+from replicated_exchange.exchange.commands.recovery.point_in_time import (
     Source,
     Wish,
     recovery_options,
     source_of,
     wish_of,
 )
-from exchange.config.file import Config
-from exchange.config.process_table import NODE
-from exchange.output import first_lines, joined, report, say, wants_json, warn
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import NODE
+from replicated_exchange.exchange.output import first_lines, joined, report, say, wants_json, warn
 
 if TYPE_CHECKING:
-    from exchange.backups.encryption import Keys
-    from exchange.backups.manifest import Manifest
+    from replicated_exchange.exchange.backups.encryption import Keys
+    from replicated_exchange.exchange.backups.manifest import Manifest
 
 _NICENESS = 5
 EXISTING: Final = click.Path(path_type=Path, exists=True)
@@ -44,8 +55,8 @@ key_option = click.option(
 
 def keys_in(path: Path | None) -> Keys | None:
     """The content of the file that --key names. Raises UsageError."""
-    from exchange.backups.encryption import read_keys
-    from exchange.backups.manifest import BackupError
+    from replicated_exchange.exchange.backups.encryption import read_keys
+    from replicated_exchange.exchange.backups.manifest import BackupError
 
     with reraised(BackupError, click.UsageError):
         return None if path is None else read_keys(path)
@@ -87,8 +98,8 @@ def backup(
     restores it. Exit 1 if a database was left out or cannot catch up. See
     docs/reference/backups.md.
     """
-    from exchange.backups.make import make_backup
-    from exchange.backups.manifest import BackupError
+    from replicated_exchange.exchange.backups.make import make_backup
+    from replicated_exchange.exchange.backups.manifest import BackupError
 
     check_one_partition(config, {"--node": node})
     check_nodes(config, "--node", node)
@@ -142,8 +153,8 @@ def backup_key(path: Path) -> None:
     Writes the secret key to FILE and the public key to FILE.pub, in the format of age. A backup
     needs only the public key. Keep the secret key elsewhere: without it no backup can be read.
     """
-    from exchange.backups.encryption import make_keys
-    from exchange.backups.manifest import BackupError
+    from replicated_exchange.exchange.backups.encryption import make_keys
+    from replicated_exchange.exchange.backups.manifest import BackupError
 
     with reraised(BackupError, Failed):
         public = make_keys(path)
@@ -206,10 +217,10 @@ def restore_backup(
     With --time or --at, the archived commands continue the backup up to that moment, and only what
     follows it is lost. `--time latest` is the end of the archive.
     """
-    from exchange.backups.containers import as_folder
-    from exchange.backups.manifest import BackupError
-    from exchange.backups.partitions import backups_for, restoring_together
-    from exchange.backups.process_folders import warn_without_ledger
+    from replicated_exchange.exchange.backups.containers import as_folder
+    from replicated_exchange.exchange.backups.manifest import BackupError
+    from replicated_exchange.exchange.backups.partitions import backups_for, restoring_together
+    from replicated_exchange.exchange.backups.process_folders import warn_without_ledger
 
     moments = {f"--{name.replace('_', '-')}": value for name, value in moment.items()}
     check_one_partition(config, {"--node": node, "--process": process, **moments})
@@ -257,10 +268,14 @@ class _Restore:
     """The restore of one partition. The constructor checks it. All methods raise BackupError."""
 
     def __init__(self, running: Config, folder: Path, manifest: Manifest, order: _Order) -> None:
-        from exchange.backups.manifest import BackupError
-        from exchange.backups.process_folders import restored_folders
-        from exchange.backups.restore import check_files, check_target, restored_identity
-        from exchange.records.outside_records import archive_owner
+        from replicated_exchange.exchange.backups.manifest import BackupError
+        from replicated_exchange.exchange.backups.process_folders import restored_folders
+        from replicated_exchange.exchange.backups.restore import (
+            check_files,
+            check_target,
+            restored_identity,
+        )
+        from replicated_exchange.exchange.records.outside_records import archive_owner
 
         self.config = config = running.as_written()  # the file names the restored nodes
         self._order, as_copy = order, order.as_copy
@@ -285,7 +300,7 @@ class _Restore:
 
     def announce(self, stack: ExitStack) -> str:
         """Print what is lost, and return what would be created. `stack` keeps a later moment."""
-        from exchange.erasure import restore_warnings
+        from replicated_exchange.exchange.erasure import restore_warnings
 
         config, order, (folder, manifest, *_) = self.config, self._order, self._source
         self._source = source = stack.enter_context(
@@ -309,7 +324,7 @@ class _Restore:
 
     def carry_out(self) -> tuple[dict[str, Any], list[str]]:
         """Create the folders, and return the facts and the lines of the result."""
-        from exchange.backups.restore import restore
+        from replicated_exchange.exchange.backups.restore import restore
 
         config, identity, source = self.config, self._identity, self._source
         term = restore(config, *source[:2], identity, self._nodes, self._gateways)
@@ -333,8 +348,8 @@ def _steps_of_sites(config: Config) -> list[str]:
 
 
 def _announce_loss(config: Config, manifest: Manifest, *, reads_archive: bool, force: bool) -> None:
-    from exchange.backups.later_history import lost_by_restore, told_by_witness
-    from exchange.records.archive_location import open_archive
+    from replicated_exchange.exchange.backups.later_history import lost_by_restore, told_by_witness
+    from replicated_exchange.exchange.records.archive_location import open_archive
 
     told, is_running = told_by_witness(config, manifest.exchange_id, manifest.event_seq)
     lost = lost_by_restore(
@@ -353,14 +368,18 @@ def _announce_loss(config: Config, manifest: Manifest, *, reads_archive: bool, f
 def _restore_processes(
     config: Config, folder: Path, manifest: Manifest, names: list[str], as_copy: bool, yes: bool
 ) -> None:
-    from exchange.backups.process_folders import (
+    from replicated_exchange.exchange.backups.process_folders import (
         check_processes,
         folders_of_processes,
         follows_the_log,
         restore_processes,
         sources,
     )
-    from exchange.backups.restore import check_files, restored_identity, running_processes
+    from replicated_exchange.exchange.backups.restore import (
+        check_files,
+        restored_identity,
+        running_processes,
+    )
 
     exchange_id = restored_identity(config, manifest, as_copy=as_copy).cluster_id
     names = folders_of_processes(config, manifest, names, as_copy=as_copy)
@@ -397,9 +416,9 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
     below DATA/aside. An archive beside exchange.toml gets a new name. Nothing is deleted. Read
     "Reset the exchange" in docs/operate/runbooks.md first.
     """
-    from exchange.backups.later_history import extent_of_reset
-    from exchange.backups.process_folders import own_archive, to_be_reset
-    from exchange.backups.restore import running_processes
+    from replicated_exchange.exchange.backups.later_history import extent_of_reset
+    from replicated_exchange.exchange.backups.process_folders import own_archive, to_be_reset
+    from replicated_exchange.exchange.backups.restore import running_processes
 
     chosen = home_last(config)
     if running := [
@@ -446,8 +465,8 @@ def _reset(
     config: Config, paths: list[Path], archive: Path | None, *, for_restore: bool
 ) -> tuple[str | None, str | None, list[str]]:
     """Return the new places of the folders and of the archive, and the lines of the result."""
-    from exchange.backups.process_folders import set_archive_aside, set_aside
-    from exchange.exchange_ids import has_own_archive
+    from replicated_exchange.exchange.backups.process_folders import set_archive_aside, set_aside
+    from replicated_exchange.exchange.exchange_ids import has_own_archive
 
     names = [path.name for path in paths]
     try:
@@ -473,7 +492,7 @@ def _reset(
 
 def _without_active_site(config: Config, running: list[str]) -> list[str]:
     """The waiting site may be reset while the other one takes orders: it copies the log again."""
-    from exchange.backups.holdings import answering_nodes
+    from replicated_exchange.exchange.backups.holdings import answering_nodes
 
     here = config.sites.here
     others = {node for node, site in config.node_sites.items() if here and site != here}

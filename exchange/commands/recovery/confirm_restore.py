@@ -6,18 +6,25 @@ from typing import Any, Final
 
 import click
 
-from cluster.confirmed_losses import confirming_reason
-from cluster.errors import ClientRefused
-from cluster.gaps import SHARD_NUMBERS, Gap
-from cluster.machine import system
-from exchange.commands.nodes import act_or_fail, reason
-from exchange.commands.options import Failed, acting_verb, cli, confirm, reraised, yes_option
-from exchange.commands.partition_turns import facts_of_each, home_last
-from exchange.commands.records.events import event_reader
-from exchange.config.file import Config
-from exchange.output import joined, report, say, wants_json, warn
-from exchange.records.posttrade_status import post_trade_status
-from oms.operators.confirmations import CONFIRMING
+from replicated_exchange.cluster.confirmed_losses import confirming_reason
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands.nodes import act_or_fail, reason
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    acting_verb,
+    cli,
+    confirm,
+    reraised,
+    yes_option,
+)
+from replicated_exchange.exchange.commands.partition_turns import facts_of_each, home_last
+from replicated_exchange.exchange.commands.records.events import event_reader
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import joined, report, say, wants_json, warn
+from replicated_exchange.exchange.records.posttrade_status import post_trade_status
+from replicated_exchange.oms.operators.confirmations import CONFIRMING
 
 _LOOK_EVERY_S: Final = 0.2
 _PATIENCE_S: Final = 20.0
@@ -96,7 +103,7 @@ def _confirm(config: Config, own_reason: str, *, yes: bool) -> tuple[dict[str, A
 
 def _check_site(config: Config) -> None:
     """Only the post-trade process of the active site writes to the destinations."""
-    from exchange.backups.holdings import answering_nodes
+    from replicated_exchange.exchange.backups.holdings import answering_nodes
 
     here = config.sites.here
     nodes = answering_nodes(config, config.cluster.id).values() if here else ()
@@ -117,7 +124,7 @@ def _parts(config: Config) -> Parts | None:
         return None
     parts = {name: part for name, part in status["parts"].items() if name in _OUTSIDE}
     if config.partition and (home := config.of_partition(0)).notifications.is_enabled:
-        from posttrade.notifications.watcher import watcher_name
+        from replicated_exchange.posttrade.notifications.watcher import watcher_name
 
         name, of_home = watcher_name(config.partition), system.run(post_trade_status(home, 0))
         away = {"event_seq": 0, "problem": "the post-trade process of partition 0 does not answer"}

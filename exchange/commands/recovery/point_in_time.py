@@ -10,16 +10,16 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
 
-from cluster.gaps import ORIGIN_NS, PER_MS, Gap, base_of
-from exchange.commands.options import PATH
-from exchange.config.file import Config
-from exchange.output import counted, listed, say, time_text, warn
+from replicated_exchange.cluster.gaps import ORIGIN_NS, PER_MS, Gap, base_of
+from replicated_exchange.exchange.commands.options import PATH
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import counted, listed, say, time_text, warn
 
 if TYPE_CHECKING:
-    from exchange.backups.archived_moments import ArchivedMoments
-    from exchange.backups.manifest import Manifest
-    from exchange.backups.recovery import Recovered
-    from posttrade.archive.history import Span
+    from replicated_exchange.exchange.backups.archived_moments import ArchivedMoments
+    from replicated_exchange.exchange.backups.manifest import Manifest
+    from replicated_exchange.exchange.backups.recovery import Recovered
+    from replicated_exchange.posttrade.archive.history import Span
 
 _LATEST: Final = "latest"
 _NOT_IN_COMMANDS: Final = (
@@ -116,10 +116,10 @@ def source_of(
         lost = "LOST, even if acknowledged: everything after this event."
         yield Source(backup, manifest, "the backup", [lost], [], {})
         return
-    from exchange.backups.archived_moments import ArchivedMoments
-    from exchange.backups.manifest import BackupError
-    from exchange.backups.recovery import recovered
-    from exchange.commands.records.archive import opened
+    from replicated_exchange.exchange.backups.archived_moments import ArchivedMoments
+    from replicated_exchange.exchange.backups.manifest import BackupError
+    from replicated_exchange.exchange.backups.recovery import recovered
+    from replicated_exchange.exchange.commands.records.archive import opened
 
     with ExitStack() as stack:
         with opened(config, wish.archive or "", _archive_key(config, wish, key)) as archive:
@@ -146,7 +146,7 @@ def source_of(
 
 
 def _archive_key(config: Config, wish: Wish, key: Path | None) -> Path | None:
-    from exchange.backups.encryption import read_keys
+    from replicated_exchange.exchange.backups.encryption import read_keys
 
     own = config.archive.key
     return wish.archive_key or (own if own and own.is_file() and read_keys(own).secret else key)
@@ -154,8 +154,8 @@ def _archive_key(config: Config, wish: Wish, key: Path | None) -> Path | None:
 
 def _moment(moments: ArchivedMoments, wish: Wish, backup: Manifest) -> Span:
     """Only `latest` can be before the backup, which then is the latest moment itself."""
-    from exchange.backups.manifest import BackupError, in_zone
-    from exchange.commands.records.archive import moment_ns
+    from replicated_exchange.exchange.backups.manifest import BackupError, in_zone
+    from replicated_exchange.exchange.commands.records.archive import moment_ns
 
     if wish.time == _LATEST:
         return moments.latest()
@@ -194,7 +194,7 @@ def _crossing(gap: Gap, state: str, zone: tzinfo) -> str:
 
 
 def _described(config: Config, result: Recovered, moments: ArchivedMoments) -> Source:
-    from exchange.backups.lost_secrets import lost_secrets
+    from replicated_exchange.exchange.backups.lost_secrets import lost_secrets
 
     manifest, place, zone = result.manifest, moments.archive.location, moments.zone
     changes = moments.changes(result.gaps, manifest.event_seq)

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from exchange.commands.nodes import act_or_fail
-from exchange.commands.options import (
+from replicated_exchange.exchange.commands.nodes import act_or_fail
+from replicated_exchange.exchange.commands.options import (
     Failed,
     acting_verb,
     cli,
@@ -18,13 +18,13 @@ from exchange.commands.options import (
     reraised,
     yes_option,
 )
-from exchange.config.file import Config
-from exchange.output import joined, report, wants_json
-from oms.commands import CommandKind, EndQuarantine
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import joined, report, wants_json
+from replicated_exchange.oms.commands import CommandKind, EndQuarantine
 
 if TYPE_CHECKING:
-    from cluster.storage.replay import Entry
-    from exchange.quarantine import Plan
+    from replicated_exchange.cluster.storage.replay import Entry
+    from replicated_exchange.exchange.quarantine import Plan
 
 
 @config_verb(cli, "recovery quarantine", "exchange recovery quarantine")
@@ -43,9 +43,9 @@ def quarantine(config: Config, resting: bool, undo: bool, force: bool, yes: bool
     shows what it would do, and asks. The nodes then reject that command and its repetitions, and
     carry out all others. Read "A command stops all nodes" in docs/operate/runbooks.md first.
     """
-    from cluster.amendment import end_log_with
-    from cluster.storage.segment import JournalError
-    from exchange.failed_nodes import forget_failure
+    from replicated_exchange.cluster.amendment import end_log_with
+    from replicated_exchange.cluster.storage.segment import JournalError
+    from replicated_exchange.exchange.failed_nodes import forget_failure
 
     if undo and (resting or force):
         raise click.UsageError("--undo takes neither --resting nor --force")
@@ -76,10 +76,10 @@ def _new_entries(
     config: Config, folders: dict[int, Path], *, resting: bool, undo: bool
 ) -> tuple[dict[int, Entry], list[Plan]]:
     """The last entry that each node gets, and the different plans among them."""
-    from cluster.amendment import without_remedies
-    from cluster.tools.rescue import RescueError, stopped
-    from exchange.quarantine import NoAmendment, pending_amendment, plan_for
-    from exchange.service.replicated import ExchangeService
+    from replicated_exchange.cluster.amendment import without_remedies
+    from replicated_exchange.cluster.tools.rescue import RescueError, stopped
+    from replicated_exchange.exchange.quarantine import NoAmendment, pending_amendment, plan_for
+    from replicated_exchange.exchange.service.replicated import ExchangeService
 
     entries: dict[int, Entry] = {}
     plans: list[Plan] = []

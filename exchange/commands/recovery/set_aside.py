@@ -8,11 +8,18 @@ from pathlib import Path
 
 import click
 
-from exchange.commands.options import Failed, cli, config_verb, confirm, reraised, yes_option
-from exchange.config.file import Config
-from exchange.data_files import ASIDE, PARTITIONS, process_of
-from exchange.output import joined, report, wants_json, warn
-from exchange.processes import running_pid
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    cli,
+    config_verb,
+    confirm,
+    reraised,
+    yes_option,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.data_files import ASIDE, PARTITIONS, process_of
+from replicated_exchange.exchange.output import joined, report, wants_json, warn
+from replicated_exchange.exchange.processes import running_pid
 
 
 @config_verb(cli, "recovery set-aside", "exchange recovery set-aside gateway-fix")
@@ -31,9 +38,9 @@ def set_aside(
     stopped. The command prints its size, its last event, and whether the nodes have that event.
     Nothing is deleted: to undo the step, move it back before its process starts.
     """
-    from cluster.tools.rescue import RescueError, stopped
-    from exchange.backups import process_folders
-    from exchange.backups.holdings import answering_nodes, compared, holding_of
+    from replicated_exchange.cluster.tools.rescue import RescueError, stopped
+    from replicated_exchange.exchange.backups import process_folders
+    from replicated_exchange.exchange.backups.holdings import answering_nodes, compared, holding_of
 
     data = config.data_dir.resolve()
     named = sorted({_in_data_folder(data, name) for name in names})

@@ -6,11 +6,17 @@ from typing import Any, Final
 
 import click
 
-from exchange.commands.dates import local_calendar
-from exchange.commands.options import Failed, cli, config_verb, confirm, reraised
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.output import report, say
+from replicated_exchange.exchange.commands.dates import local_calendar
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    cli,
+    config_verb,
+    confirm,
+    reraised,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.output import report, say
 
 _SILENCE_S: Final = 60.0
 _EFFECTS: Final = {
@@ -40,10 +46,10 @@ def skip_gap(config: Config, yes: bool) -> None:
     as incomplete. If an archive has the events, configure it instead. The post-trade process must
     run.
     """
-    from cluster.access import OPERATOR
-    from exchange.records.store_reader import operators_port
-    from posttrade.consumer import Unavailable
-    from posttrade.reports import remote
+    from replicated_exchange.cluster.access import OPERATOR
+    from replicated_exchange.exchange.records.store_reader import operators_port
+    from replicated_exchange.posttrade.consumer import Unavailable
+    from replicated_exchange.posttrade.reports import remote
 
     if (port := operators_port(config, OPERATOR)) is None:
         problem = (
@@ -65,7 +71,7 @@ def skip_gap(config: Config, yes: bool) -> None:
 
 
 def _described(config: Config, gap: dict[str, Any]) -> str:
-    from posttrade.missed_events import Missed
+    from replicated_exchange.posttrade.missed_events import Missed
 
     missed = Missed(*(gap[name] for name in Missed._fields))
     first, last = missed.first_event_seq, missed.event_seq

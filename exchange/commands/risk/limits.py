@@ -7,17 +7,36 @@ from typing import Any, Final
 
 import click
 
-from exchange.commands import options
-from exchange.commands.accounts.accounts import book_positions, is_counted, known_positions
-from exchange.commands.amounts import amount_of
-from exchange.commands.nodes import act, act_or_fail, ask, ask_all, end_if_waiting, proposals_in
-from exchange.commands.options import COUNT, FILE, Failed, Function, acting_verb, cli, config_verb
-from exchange.commands.rates import BasisPoints
-from exchange.config.file import Config
-from exchange.config.members import AccountSection
-from exchange.config.risk import ledger_command, margin_commands
-from exchange.output import Table, counted, joined, listed, report
-from oms.accounts.limits import (
+from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.commands.accounts.accounts import (
+    book_positions,
+    is_counted,
+    known_positions,
+)
+from replicated_exchange.exchange.commands.amounts import amount_of
+from replicated_exchange.exchange.commands.nodes import (
+    act,
+    act_or_fail,
+    ask,
+    ask_all,
+    end_if_waiting,
+    proposals_in,
+)
+from replicated_exchange.exchange.commands.options import (
+    COUNT,
+    FILE,
+    Failed,
+    Function,
+    acting_verb,
+    cli,
+    config_verb,
+)
+from replicated_exchange.exchange.commands.rates import BasisPoints
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.members import AccountSection
+from replicated_exchange.exchange.config.risk import ledger_command, margin_commands
+from replicated_exchange.exchange.output import Table, counted, joined, listed, report
+from replicated_exchange.oms.accounts.limits import (
     IN_MONEY,
     AccountType,
     BreachAction,
@@ -27,13 +46,13 @@ from oms.accounts.limits import (
     Status,
     limit_text,
 )
-from oms.accounts.quote_guard import QuoteRules
-from oms.commands import CommandKind, ProtectQuotes, SetStatus
-from oms.events import EventKind, LimitsSet, StatusSet
-from oms.handlers.accounts import NOT_COUNTED, no_such
-from oms.operators.limits import limits_change
-from oms.price import format_amount
-from oms.trading.limit_change_effects import breach_in
+from replicated_exchange.oms.accounts.quote_guard import QuoteRules
+from replicated_exchange.oms.commands import CommandKind, ProtectQuotes, SetStatus
+from replicated_exchange.oms.events import EventKind, LimitsSet, StatusSet
+from replicated_exchange.oms.handlers.accounts import NOT_COUNTED, no_such
+from replicated_exchange.oms.operators.limits import limits_change
+from replicated_exchange.oms.price import format_amount
+from replicated_exchange.oms.trading.limit_change_effects import breach_in
 
 _MILLISECOND_NS: Final = 1_000_000
 _SETTERS: Final = {each.name.lower().replace("_", "-"): each for each in Setter}

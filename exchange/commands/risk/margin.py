@@ -8,16 +8,31 @@ from typing import Any, Final
 
 import click
 
-from exchange.commands.accounts.accounts import accounts
-from exchange.commands.amounts import amount_of, price_of
-from exchange.commands.breaches import reporting_calls
-from exchange.commands.nodes import act, ask, ask_all, end_if_waiting, proposals_in
-from exchange.commands.options import Failed, acting_verb, config_verb, yes_option
-from exchange.commands.rates import BasisPoints, ask_about_rates, doubts_about_rates
-from exchange.commands.risk.limits import risk
-from exchange.config.file import Config
-from exchange.output import Table, report, say, time_text
-from oms.accounts.margin import (
+from replicated_exchange.exchange.commands.accounts.accounts import accounts
+from replicated_exchange.exchange.commands.amounts import amount_of, price_of
+from replicated_exchange.exchange.commands.breaches import reporting_calls
+from replicated_exchange.exchange.commands.nodes import (
+    act,
+    ask,
+    ask_all,
+    end_if_waiting,
+    proposals_in,
+)
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    acting_verb,
+    config_verb,
+    yes_option,
+)
+from replicated_exchange.exchange.commands.rates import (
+    BasisPoints,
+    ask_about_rates,
+    doubts_about_rates,
+)
+from replicated_exchange.exchange.commands.risk.limits import risk
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import Table, report, say, time_text
+from replicated_exchange.oms.accounts.margin import (
     AMOUNTS,
     HIGHEST_RATE_BPS,
     OF_THE_EXCHANGE,
@@ -27,9 +42,9 @@ from oms.accounts.margin import (
     OwnMargin,
     rule_text,
 )
-from oms.commands import CommandKind, SetAccountMargin, SetMarginRules
-from oms.handlers.accounts import NOT_COUNTED, no_such
-from oms.price import format_cents, format_due
+from replicated_exchange.oms.commands import CommandKind, SetAccountMargin, SetMarginRules
+from replicated_exchange.oms.handlers.accounts import NOT_COUNTED, no_such
+from replicated_exchange.oms.price import format_cents, format_due
 
 _RATE: Final = BasisPoints(0, HIGHEST_RATE_BPS)
 _US_RATES: Final = MarginRules._fields[: MarginRules._fields.index("liquidates")]

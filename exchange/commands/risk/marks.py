@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import click
 
-from exchange.commands.amounts import amount_of, price_of
-from exchange.commands.nodes import act_or_fail, ask
-from exchange.commands.options import Failed, acting_verb
-from exchange.commands.rates import BasisPoints
-from exchange.commands.risk.limits import risk
-from exchange.config.file import Config
-from exchange.output import Table, report
-from oms.commands import CommandKind, SetMark, SetMarkRules, SetPriceRules
-from oms.handlers.accounts import NOT_COUNTED
-from oms.price import BASIS_POINTS, format_amount, format_price
-from oms.trading.mark_quotes import QUOTE_S_MAX
+from replicated_exchange.exchange.commands.amounts import amount_of, price_of
+from replicated_exchange.exchange.commands.nodes import act_or_fail, ask
+from replicated_exchange.exchange.commands.options import Failed, acting_verb
+from replicated_exchange.exchange.commands.rates import BasisPoints
+from replicated_exchange.exchange.commands.risk.limits import risk
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import Table, report
+from replicated_exchange.oms.commands import CommandKind, SetMark, SetMarkRules, SetPriceRules
+from replicated_exchange.oms.handlers.accounts import NOT_COUNTED
+from replicated_exchange.oms.price import BASIS_POINTS, format_amount, format_price
+from replicated_exchange.oms.trading.mark_quotes import QUOTE_S_MAX
 
 
 @acting_verb(risk, "marks", "exchange risk marks --min-value 5000")

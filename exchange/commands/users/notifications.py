@@ -9,16 +9,23 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from cluster.codec import REASON_LENGTH
-from exchange.commands.nodes import act_or_fail, concerned
-from exchange.commands.options import Failed, cli, config_verb, confirm, reraised, yes_option
-from exchange.config.file import Config
-from exchange.output import Table, counted, report
-from oms.operators.cases import destination_note
-from posttrade.notifications.settings import FILE_NAME
+from replicated_exchange.cluster.codec import REASON_LENGTH
+from replicated_exchange.exchange.commands.nodes import act_or_fail, concerned
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    cli,
+    config_verb,
+    confirm,
+    reraised,
+    yes_option,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import Table, counted, report
+from replicated_exchange.oms.operators.cases import destination_note
+from replicated_exchange.posttrade.notifications.settings import FILE_NAME
 
 if TYPE_CHECKING:
-    from posttrade.notifications.subscriptions import Subscriptions
+    from replicated_exchange.posttrade.notifications.subscriptions import Subscriptions
 
 _user_option = click.option("--user", help="Only those of this user.")
 
@@ -35,10 +42,10 @@ def notifications() -> None:
 
 @contextmanager
 def _file(config: Config, *, erases: bool = False) -> Iterator[sqlite3.Connection]:
-    from exchange.serving_records import of_serving
-    from posttrade.consumer import Unavailable
-    from posttrade.gateway_port import Refusal
-    from posttrade.notifications.database import Database
+    from replicated_exchange.exchange.serving_records import of_serving
+    from replicated_exchange.posttrade.consumer import Unavailable
+    from replicated_exchange.posttrade.gateway_port import Refusal
+    from replicated_exchange.posttrade.notifications.database import Database
 
     path = of_serving(config.of_partition(0)).records_dir / FILE_NAME
     if not path.exists():
@@ -80,7 +87,7 @@ def _table(title: str, facts: list[dict[str, Any]], columns: str) -> Table:
 @_user_option
 def list_destinations(config: Config, user: str | None) -> None:
     """Show each destination, and how many notifications wait for it or have failed."""
-    from posttrade.notifications.subscriptions import destination_facts
+    from replicated_exchange.posttrade.notifications.subscriptions import destination_facts
 
     with _file(config) as db:
         rows = _rows(db, "destinations", user)
@@ -93,7 +100,7 @@ def list_destinations(config: Config, user: str | None) -> None:
 @_user_option
 def list_alerts(config: Config, user: str | None) -> None:
     """Show the price alerts."""
-    from posttrade.notifications.subscriptions import alert_facts
+    from replicated_exchange.posttrade.notifications.subscriptions import alert_facts
 
     with _file(config) as db:
         rows = _rows(db, "alerts", user)
@@ -108,7 +115,10 @@ def list_alerts(config: Config, user: str | None) -> None:
 )
 def list_failures(config: Config, user: str | None, limit: int) -> None:
     """Show the notifications that have failed permanently, the newest first."""
-    from posttrade.notifications.subscriptions import failure_facts, failure_rows
+    from replicated_exchange.posttrade.notifications.subscriptions import (
+        failure_facts,
+        failure_rows,
+    )
 
     with _file(config) as db:
         rows = failure_rows(db, user, limit + 1)
@@ -121,8 +131,8 @@ def list_failures(config: Config, user: str | None, limit: int) -> None:
 
 
 def _of_owner(config: Config, db: sqlite3.Connection, destination: str) -> Subscriptions:
-    from posttrade.notifications.database import now_ms
-    from posttrade.notifications.subscriptions import Subscriptions
+    from replicated_exchange.posttrade.notifications.database import now_ms
+    from replicated_exchange.posttrade.notifications.subscriptions import Subscriptions
 
     known = destination if destination.isascii() else ""
     row = db.execute("SELECT user FROM destinations WHERE id = ?", (known,)).fetchone()
@@ -169,7 +179,7 @@ def skip(config: Config, yes: bool) -> None:
 
     Nobody is notified of the events in between, and their splits adjust no price alert.
     """
-    from posttrade.notifications.database import skip_in
+    from replicated_exchange.posttrade.notifications.database import skip_in
 
     confirm(yes, "Send no notifications of the events so far?", "nothing was changed")
     with _file(config) as db:

@@ -8,23 +8,42 @@ from typing import Any, Final, TypeAlias
 
 import click
 
-from cluster.machine import system
-from cluster.spares import WAITS
-from cluster.tools.admin import Unreachable
-from exchange.commands.nodes import concerned, on_nodes
-from exchange.commands.options import ExitWith, Failed, cli, config_verb, name_exchange
-from exchange.commands.partition_scope import current_scope
-from exchange.config.differences import unknown_sessions
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import DROP_COPY, FIX, FIX_MARKET_DATA, OUCH, PROCESSES, Process
-from exchange.config.settings import clients_of
-from exchange.http_client import CONNECT_ERRORS, get_json, readiness, reload_gateway, tell_gateway
-from exchange.node_queries import configuration
-from exchange.output import Table, joined, listed, report, say
-from exchange.pairs import pair_of
-from exchange.processes import running_pid
-from gateway.control import Refused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.spares import WAITS
+from replicated_exchange.cluster.tools.admin import Unreachable
+from replicated_exchange.exchange.commands.nodes import concerned, on_nodes
+from replicated_exchange.exchange.commands.options import (
+    ExitWith,
+    Failed,
+    cli,
+    config_verb,
+    name_exchange,
+)
+from replicated_exchange.exchange.commands.partition_scope import current_scope
+from replicated_exchange.exchange.config.differences import unknown_sessions
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import (
+    DROP_COPY,
+    FIX,
+    FIX_MARKET_DATA,
+    OUCH,
+    PROCESSES,
+    Process,
+)
+from replicated_exchange.exchange.config.settings import clients_of
+from replicated_exchange.exchange.http_client import (
+    CONNECT_ERRORS,
+    get_json,
+    readiness,
+    reload_gateway,
+    tell_gateway,
+)
+from replicated_exchange.exchange.node_queries import configuration
+from replicated_exchange.exchange.output import Table, joined, listed, report, say
+from replicated_exchange.exchange.pairs import pair_of
+from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.gateway.control import Refused
 
 Reloads: TypeAlias = dict[str, dict[str, Any]]
 """Gateway -> the fields of gateway.reload.Changes, and "refused": a sentence or None."""

@@ -9,9 +9,9 @@ from typing import Any, Final
 
 import click
 
-from cluster.machine import system
-from cluster.tools import admin
-from exchange.commands.nodes import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands.nodes import (
     act,
     act_in_parts,
     act_or_fail,
@@ -20,15 +20,35 @@ from exchange.commands.nodes import (
     end_if_waiting,
     proposals_in,
 )
-from exchange.commands.options import Failed, acting_verb, cli, config_verb, reraised
-from exchange.config.file import Config
-from exchange.config.settings import WEB_FACTORS_KEY
-from exchange.data_files import SPARE_RECORDS
-from exchange.output import Table, counted, report, shown_zone, time_text, wants_json, warn
-from exchange.teams import team_key
-from gateway.web.signup.digests import AddressDigests, code_digest, digests_of, key_in, new_code
-from oms.accounts.limits import AccountType, Limits, limit_text
-from oms.commands import (
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    acting_verb,
+    cli,
+    config_verb,
+    reraised,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.settings import WEB_FACTORS_KEY
+from replicated_exchange.exchange.data_files import SPARE_RECORDS
+from replicated_exchange.exchange.output import (
+    Table,
+    counted,
+    report,
+    shown_zone,
+    time_text,
+    wants_json,
+    warn,
+)
+from replicated_exchange.exchange.teams import team_key
+from replicated_exchange.gateway.web.signup.digests import (
+    AddressDigests,
+    code_digest,
+    digests_of,
+    key_in,
+    new_code,
+)
+from replicated_exchange.oms.accounts.limits import AccountType, Limits, limit_text
+from replicated_exchange.oms.commands import (
     AddInvitations,
     CommandKind,
     RevokeInvitation,
@@ -36,11 +56,16 @@ from oms.commands import (
     SetUserAddress,
     as_tuples,
 )
-from oms.operators.signup import INVITATIONS_TOGETHER
-from oms.price import format_exactly
-from oms.state.signups import INVITATIONS_MAX, SignupMode, SignupRules, invitation_id
-from posttrade.notifications.settings import FILE_NAME
-from protocols.mail_addresses import ONE_ADDRESS, bare_address
+from replicated_exchange.oms.operators.signup import INVITATIONS_TOGETHER
+from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.state.signups import (
+    INVITATIONS_MAX,
+    SignupMode,
+    SignupRules,
+    invitation_id,
+)
+from replicated_exchange.posttrade.notifications.settings import FILE_NAME
+from replicated_exchange.protocols.mail_addresses import ONE_ADDRESS, bare_address
 
 _DAY_S: Final = 86_400
 _MODES: Final[dict[int, str]] = {
@@ -256,8 +281,8 @@ def _digests(config: Config, text: str, *, takes_any_key: bool = False) -> Addre
 
 def _kept_key(config: Config, key_id: str) -> bytes:
     """That of the post-trade process, if its file is on this machine."""
-    from posttrade.consumer import Unavailable
-    from posttrade.notifications.database import Database, address_key
+    from replicated_exchange.posttrade.consumer import Unavailable
+    from replicated_exchange.posttrade.notifications.database import Database, address_key
 
     paths = (folder / FILE_NAME for folder in (config.data_dir, config.data_dir / SPARE_RECORDS))
     if not (key_id and (path := next(filter(Path.exists, paths), None))):

@@ -10,20 +10,34 @@ from typing import Any
 
 import click
 
-from cluster.errors import Unreachable
-from cluster.machine import system
-from cluster.server.admission.passwords import hash_password
-from cluster.tools import admin
-from exchange.commands.nodes import act, act_or_fail, ask, end_if_waiting, on_nodes, proposals_in
-from exchange.commands.options import Failed, acting_verb, cli, config_verb, read_password, reraised
-from exchange.config.file import Config
-from exchange.config.login import KEY_DAYS_MAX
-from exchange.node_queries import is_refusal
-from exchange.output import Table, report, tell, wants_json, warn
-from gateway.http.api_keys import NewKey, new_key
-from gateway.http.user_directory import has_last_users
-from gateway.login.subjects import forms_of
-from oms.commands import (
+from replicated_exchange.cluster.errors import Unreachable
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands.nodes import (
+    act,
+    act_or_fail,
+    ask,
+    end_if_waiting,
+    on_nodes,
+    proposals_in,
+)
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    acting_verb,
+    cli,
+    config_verb,
+    read_password,
+    reraised,
+)
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.login import KEY_DAYS_MAX
+from replicated_exchange.exchange.node_queries import is_refusal
+from replicated_exchange.exchange.output import Table, report, tell, wants_json, warn
+from replicated_exchange.gateway.http.api_keys import NewKey, new_key
+from replicated_exchange.gateway.http.user_directory import has_last_users
+from replicated_exchange.gateway.login.subjects import forms_of
+from replicated_exchange.oms.commands import (
     AddUser,
     AddUserKey,
     Command,
@@ -37,9 +51,9 @@ from oms.commands import (
     SetRateClass,
     SetUserRole,
 )
-from oms.events import EventKind, UsersReported
-from oms.events.users import UserRole
-from oms.state.users import LONGEST_SUBJECT, User
+from replicated_exchange.oms.events import EventKind, UsersReported
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.state.users import LONGEST_SUBJECT, User
 
 _ROLES = (UserRole.TRADER, UserRole.VIEWER, UserRole.RISK, UserRole.OPERATOR, UserRole.COMPLIANCE)
 ROLES = {role.name.lower(): role for role in _ROLES}

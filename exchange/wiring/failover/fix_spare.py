@@ -15,27 +15,27 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.client import ClusterClient
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.reader import EventReader
-from cluster.server.disk_reserve import RESERVE
-from cluster.sites.reader import SiteReader
-from cluster.spares import NameClaim
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.process_table import FIX, Process
-from exchange.exchange_ids import exchange_of_gateway
-from exchange.wiring.failover.waiting_pages import waiting_pages
-from exchange.wiring.notes import notes_of
-from exchange.wiring.races import first_of
-from gateway.control import Refused
-from gateway.fix.server import FixGateway
-from gateway.fix.session_layer.settings import FixGatewaySettings
-from gateway.fix.spare import checkpoint
-from gateway.fix.spare.follower import DoesNotFit, Follower, Inheritance
-from gateway.fix.spare.records import LaterRelease
-from gateway.fix.spare.server import RecordingDropCopyGateway, RecordingGateway
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.server.disk_reserve import RESERVE
+from replicated_exchange.cluster.sites.reader import SiteReader
+from replicated_exchange.cluster.spares import NameClaim
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import FIX, Process
+from replicated_exchange.exchange.exchange_ids import exchange_of_gateway
+from replicated_exchange.exchange.wiring.failover.waiting_pages import waiting_pages
+from replicated_exchange.exchange.wiring.notes import notes_of
+from replicated_exchange.exchange.wiring.races import first_of
+from replicated_exchange.gateway.control import Refused
+from replicated_exchange.gateway.fix.server import FixGateway
+from replicated_exchange.gateway.fix.session_layer.settings import FixGatewaySettings
+from replicated_exchange.gateway.fix.spare import checkpoint
+from replicated_exchange.gateway.fix.spare.follower import DoesNotFit, Follower, Inheritance
+from replicated_exchange.gateway.fix.spare.records import LaterRelease
+from replicated_exchange.gateway.fix.spare.server import RecordingDropCopyGateway, RecordingGateway
 
 _AGAIN_S: Final = 0.25
 _WATCH_S: Final = 0.02

@@ -18,30 +18,30 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from cluster.client import ConnectionState
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.machine.folders import make_folder
-from cluster.reader import EventReader
-from cluster.server.small_files import write_file
-from cluster.sites.messages import Facts
-from cluster.spares import NameClaim
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.process_table import Process
-from exchange.data_files import SERVED_MARK
-from exchange.exchange_ids import configured_exchange
-from exchange.records import archive_location
-from exchange.serving_records import STANDBY_PATH
-from exchange.wiring import posttrade_parts
-from exchange.wiring.failover.records import Standby
-from exchange.wiring.failover.waiting_pages import waiting_pages
-from exchange.wiring.races import first_of
-from exchange.wiring.site_copies import SiteCopies
-from posttrade.consumer import Unavailable
-from posttrade.fence import Fence
-from posttrade.ledger.fail_statements import Submitter
-from posttrade.server import Part, PostTradeServer
+from replicated_exchange.cluster.client import ConnectionState
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.sites.messages import Facts
+from replicated_exchange.cluster.spares import NameClaim
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.data_files import SERVED_MARK
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.records import archive_location
+from replicated_exchange.exchange.serving_records import STANDBY_PATH
+from replicated_exchange.exchange.wiring import posttrade_parts
+from replicated_exchange.exchange.wiring.failover.records import Standby
+from replicated_exchange.exchange.wiring.failover.waiting_pages import waiting_pages
+from replicated_exchange.exchange.wiring.races import first_of
+from replicated_exchange.exchange.wiring.site_copies import SiteCopies
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.fence import Fence
+from replicated_exchange.posttrade.ledger.fail_statements import Submitter
+from replicated_exchange.posttrade.server import Part, PostTradeServer
 
 _POLL_S: Final = 0.1
 _POLLS_WITHOUT_LEADER: Final = 20

@@ -15,28 +15,28 @@ from typing import Any, Final
 
 from prometheus_client import CollectorRegistry, generate_latest
 
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.reader import Position, ReadBatch
-from cluster.server import bugs
-from cluster.sites.reader import SiteReader
-from exchange.active_rules import RulesCheck
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.process_table import Process
-from exchange.exchange_ids import configured_exchange
-from exchange.records import archive_location
-from exchange.records.store_location import store_location
-from exchange.wiring import posttrade_parts
-from exchange.wiring.history_parts import history_writer
-from posttrade.consumer import GATHER_S, Consumer, EventSource, Unavailable
-from posttrade.follower import ConsumerRunner
-from posttrade.ledger.fail_statements import StatingFollower
-from posttrade.reports.entries import NEVER_SEQ
-from posttrade.retention_holds import HoldReporter
-from posttrade.server import Part, Parts
-from posttrade.store.source import StoreSource
-from posttrade.store_upkeep import Caretaker
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.sites.reader import SiteReader
+from replicated_exchange.exchange.active_rules import RulesCheck
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.records import archive_location
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.exchange.wiring import posttrade_parts
+from replicated_exchange.exchange.wiring.history_parts import history_writer
+from replicated_exchange.posttrade.consumer import GATHER_S, Consumer, EventSource, Unavailable
+from replicated_exchange.posttrade.follower import ConsumerRunner
+from replicated_exchange.posttrade.ledger.fail_statements import StatingFollower
+from replicated_exchange.posttrade.reports.entries import NEVER_SEQ
+from replicated_exchange.posttrade.retention_holds import HoldReporter
+from replicated_exchange.posttrade.server import Part, Parts
+from replicated_exchange.posttrade.store.source import StoreSource
+from replicated_exchange.posttrade.store_upkeep import Caretaker
 
 _ROUND_S: Final = 20.0
 _GAP: Final = (

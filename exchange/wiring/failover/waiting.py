@@ -15,29 +15,35 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.machine.folders import make_folder
-from cluster.reader import EventReader
-from cluster.server.failures import report_failure
-from cluster.server.small_files import write_file
-from cluster.sites.link import Links
-from cluster.sites.messages import Facts, Look
-from cluster.waits import wait_at_most
-from exchange.active_rules import RulesCheck
-from exchange.config import settings
-from exchange.config.exposure import check_exposure
-from exchange.config.file import Config
-from exchange.config.keys import ConfigError
-from exchange.config.process_table import DROP_COPY, FIX, MARKET_DATA, POST_TRADE, Process
-from exchange.config.shared_keys import with_present_clients
-from exchange.config.sites import waiting_text
-from exchange.serving_records import STANDBY_PATH
-from exchange.wiring.failover.waiting_pages import waiting_pages
-from exchange.wiring.races import first_of
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.sites.link import Links
+from replicated_exchange.cluster.sites.messages import Facts, Look
+from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.exchange.active_rules import RulesCheck
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.exposure import check_exposure
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.process_table import (
+    DROP_COPY,
+    FIX,
+    MARKET_DATA,
+    POST_TRADE,
+    Process,
+)
+from replicated_exchange.exchange.config.shared_keys import with_present_clients
+from replicated_exchange.exchange.config.sites import waiting_text
+from replicated_exchange.exchange.serving_records import STANDBY_PATH
+from replicated_exchange.exchange.wiring.failover.waiting_pages import waiting_pages
+from replicated_exchange.exchange.wiring.races import first_of
 
 if TYPE_CHECKING:
-    from exchange.wiring.failover.records import Standby
-    from exchange.wiring.site_copies import SiteCopies
+    from replicated_exchange.exchange.wiring.failover.records import Standby
+    from replicated_exchange.exchange.wiring.site_copies import SiteCopies
 
 SITE_EPOCH: Final = "site-epoch"
 """The file in which a FIX gateway notes since which epoch its site has taken orders. Any content
@@ -139,7 +145,9 @@ class AtActiveSite:
 
     async def _make_service(self) -> Service:
         if self._copies is not None and self._config.spare_of(self._process):
-            from exchange.wiring.failover.posttrade_spare import PostTradeWithSpare
+            from replicated_exchange.exchange.wiring.failover.posttrade_spare import (
+                PostTradeWithSpare,
+            )
 
             return PostTradeWithSpare(self._config, self._process, self._copies)
         if self._copies is not None:
@@ -157,7 +165,7 @@ class AtActiveSite:
             logger.error("the gateway keeps the clients with which it was started: %s", error)
 
     def _start_copies(self) -> None:
-        from exchange.wiring.site_copies import SiteCopies
+        from replicated_exchange.exchange.wiring.site_copies import SiteCopies
 
         self._copies = SiteCopies(self._config, self._process, lambda: self._newest)
         self._polls.append(asyncio.create_task(self._copies.run()))
@@ -215,14 +223,14 @@ class AtActiveSite:
             await self._is_active.wait()
 
     async def _keep_stores(self) -> None:
-        from exchange.wiring.failover.fix_spare import follow_at_waiting_site
+        from replicated_exchange.exchange.wiring.failover.fix_spare import follow_at_waiting_site
 
         await first_of(follow_at_waiting_site(self._config, self._process), self._is_active.wait())
 
     async def _keep_records(self) -> None:
         """From when the other site is known to be active, until this one is. The files are closed
         before the service opens them, so it continues behind their positions."""
-        from exchange.wiring.failover.records import Standby
+        from replicated_exchange.exchange.wiring.failover.records import Standby
 
         while self._newest.active_site in ("", self._config.sites.here):
             if await wait_at_most(self._is_active, _POLL_S):
@@ -240,9 +248,9 @@ class AtActiveSite:
     async def _note_move(self, facts: Facts) -> None:
         """Make FIX clients restart their numbers if they may have been at the other site since this
         gateway has served them, unless the log has their numbers. Raises OSError."""
-        from gateway.fix.restores import forget_deleted_position, mark_as_moved
-        from gateway.fix.session_layer.store import store_path
-        from gateway.fix.spare import checkpoint
+        from replicated_exchange.gateway.fix.restores import forget_deleted_position, mark_as_moved
+        from replicated_exchange.gateway.fix.session_layer.store import store_path
+        from replicated_exchange.gateway.fix.spare import checkpoint
 
         folder = self._config.data_dir / self._process.name
         noted, present = folder / SITE_EPOCH, b"%d\n" % facts.site_epoch

@@ -6,14 +6,14 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
-from cluster import process_metrics
-from cluster.server.admission.tls import client_listener
-from cluster.server.http_library import web
-from cluster.server.http_server import HttpServer
-from cluster.server.tls import HANDSHAKE_TIMEOUT_S
-from exchange.config import settings
-from exchange.config.file import Config
-from exchange.config.process_table import Process
+from replicated_exchange.cluster import process_metrics
+from replicated_exchange.cluster.server.admission.tls import client_listener
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.cluster.server.tls import HANDSHAKE_TIMEOUT_S
+from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import Process
 
 
 @asynccontextmanager

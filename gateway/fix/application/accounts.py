@@ -11,12 +11,18 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.fix.application.texts import Message, news
-from oms.accounts.limit_sums import ORDERS
-from oms.accounts.limits import AccountType, Scope, Status
-from oms.accounts.statuses import Party
-from oms.events import AccountReported, Event, LimitNeared, PositionListed, StatusSet
-from oms.price import format_amount, format_price
+from replicated_exchange.gateway.fix.application.texts import Message, news
+from replicated_exchange.oms.accounts.limit_sums import ORDERS
+from replicated_exchange.oms.accounts.limits import AccountType, Scope, Status
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.events import (
+    AccountReported,
+    Event,
+    LimitNeared,
+    PositionListed,
+    StatusSet,
+)
+from replicated_exchange.oms.price import format_amount, format_price
 
 POSITIONS_ACK: Final = "AO"
 POSITION_REPORT: Final = "AP"

@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from gateway.average_price import StatedPrice, stated_price
-from gateway.fix.application.dialects import Dialect
-from gateway.fix.application.terms import SHARES, Refusal, not_supported
-from gateway.fix.application.texts import Message
-from oms.commands import AllocateShares, CommandKind
-from oms.events import AllocationAnswered, Event
-from oms.events.clearing import AllocationRefusal
-from protocols.fix import FixMessage, encode_body, parse_quantity
-from protocols.fix_dictionary import FIX44
-from protocols.fix_validation import printable
+from replicated_exchange.gateway.average_price import StatedPrice, stated_price
+from replicated_exchange.gateway.fix.application.dialects import Dialect
+from replicated_exchange.gateway.fix.application.terms import SHARES, Refusal, not_supported
+from replicated_exchange.gateway.fix.application.texts import Message
+from replicated_exchange.oms.commands import AllocateShares, CommandKind
+from replicated_exchange.oms.events import AllocationAnswered, Event
+from replicated_exchange.oms.events.clearing import AllocationRefusal
+from replicated_exchange.protocols.fix import FixMessage, encode_body, parse_quantity
+from replicated_exchange.protocols.fix_dictionary import FIX44
+from replicated_exchange.protocols.fix_validation import printable
 
 ALLOCATION_ACK: Final = "P"
 MOST_ROWS: Final = 100

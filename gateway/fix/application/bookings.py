@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from gateway.fix.application.texts import Message, money
-from oms.events import BookingReason, BookingReported, Event
+from replicated_exchange.gateway.fix.application.texts import Message, money
+from replicated_exchange.oms.events import BookingReason, BookingReported, Event
 
 
 def booking_news(event: Event) -> Message:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from gateway.fix.application.texts import Message, news
-from matching.types import BUY
-from oms.accounts.margin_call_texts import call_text
-from oms.events import AccountCalled, CallEnded, Event, LiquidationOrdered
-from oms.price import format_price
+from replicated_exchange.gateway.fix.application.texts import Message, news
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.margin_call_texts import call_text
+from replicated_exchange.oms.events import AccountCalled, CallEnded, Event, LiquidationOrdered
+from replicated_exchange.oms.price import format_price
 
 
 def call_news(event: Event) -> Message:

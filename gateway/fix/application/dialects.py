@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from gateway.fix.application.texts import REJECT_CODES
-from matching.types import OrderType, SelfTradeAction, TimeInForce
-from protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
-from protocols.fix_validation import FixDictionary
+from replicated_exchange.gateway.fix.application.texts import REJECT_CODES
+from replicated_exchange.matching.types import OrderType, SelfTradeAction, TimeInForce
+from replicated_exchange.protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
+from replicated_exchange.protocols.fix_validation import FixDictionary
 
 
 class Dialect(NamedTuple):

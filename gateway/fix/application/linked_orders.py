@@ -9,11 +9,11 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final
 
-from gateway.fix.application.terms import not_supported
-from matching.types import LIMIT
-from oms.commands import Leg
-from oms.linked_orders import OrderClass
-from protocols.fix import FixMessage
+from replicated_exchange.gateway.fix.application.terms import not_supported
+from replicated_exchange.matching.types import LIMIT
+from replicated_exchange.oms.commands import Leg
+from replicated_exchange.oms.linked_orders import OrderClass
+from replicated_exchange.protocols.fix import FixMessage
 
 _ONE_TRIGGERS_THE_OTHER: Final = "2"  # ContingencyType(1385)
 _OF_A_PAIR: Final = ("1", "3", "4")

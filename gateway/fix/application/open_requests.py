@@ -16,10 +16,16 @@ from collections import Counter, deque
 from collections.abc import Mapping
 from typing import Final
 
-from oms.commands import Command, QueryOrders
-from oms.events import Event, EventKind, InstrumentsListed, OrderListed, PositionListed
-from oms.state.work import ORDERS_PER_PAGE
-from protocols.fix import FixMessage
+from replicated_exchange.oms.commands import Command, QueryOrders
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    InstrumentsListed,
+    OrderListed,
+    PositionListed,
+)
+from replicated_exchange.oms.state.work import ORDERS_PER_PAGE
+from replicated_exchange.protocols.fix import FixMessage
 
 NOTED_KINDS: Final = frozenset(
     (EventKind.ORDER_REJECTED, EventKind.CANCEL_REJECTED, EventKind.ORDER_STATUS_REPORTED)

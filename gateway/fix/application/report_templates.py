@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final, TypeAlias
 
-import native
-from gateway.fix.application.dialects import Dialect
-from gateway.fix.application.open_requests import NOTED_KINDS, Notes
-from gateway.fix.application.texts import Message, examined_facts
-from gateway.templates import (
+from replicated_exchange import native
+from replicated_exchange.gateway.fix.application.dialects import Dialect
+from replicated_exchange.gateway.fix.application.open_requests import NOTED_KINDS, Notes
+from replicated_exchange.gateway.fix.application.texts import Message, examined_facts
+from replicated_exchange.gateway.templates import (
     Form,
     Lesson,
     Piece,
@@ -25,12 +25,12 @@ from gateway.templates import (
     template_of,
     text_mark,
 )
-from native.events import unpack
-from oms import events
-from oms.events import Event, EventKind
-from oms.price import format_price
-from oms.terms import Instruction, Terms
-from protocols.fix import format_utc_timestamp
+from replicated_exchange.native.events import unpack
+from replicated_exchange.oms import events
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.protocols.fix import format_utc_timestamp
 
 Reporter: TypeAlias = Callable[[Event, int, str, Dialect, Notes], Message]
 """As reports.application_message."""

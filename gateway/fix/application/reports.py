@@ -23,17 +23,33 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from cluster.gaps import SHARD_NUMBERS
-from gateway.fix.application.accounts import collateral, limit_news, positions, status_news
-from gateway.fix.application.allocations import allocation_ack
-from gateway.fix.application.bookings import booking_news
-from gateway.fix.application.calls import call_ended_news, call_news, liquidation_news
-from gateway.fix.application.dialects import Dialect
-from gateway.fix.application.open_requests import Notes
-from gateway.fix.application.terms import terms_text
-from gateway.fix.application.texts import CANCEL_TEXTS, Facts, Message, money, news, reject_text
-from matching.types import OrderType
-from oms.events import (
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.gateway.fix.application.accounts import (
+    collateral,
+    limit_news,
+    positions,
+    status_news,
+)
+from replicated_exchange.gateway.fix.application.allocations import allocation_ack
+from replicated_exchange.gateway.fix.application.bookings import booking_news
+from replicated_exchange.gateway.fix.application.calls import (
+    call_ended_news,
+    call_news,
+    liquidation_news,
+)
+from replicated_exchange.gateway.fix.application.dialects import Dialect
+from replicated_exchange.gateway.fix.application.open_requests import Notes
+from replicated_exchange.gateway.fix.application.terms import terms_text
+from replicated_exchange.gateway.fix.application.texts import (
+    CANCEL_TEXTS,
+    Facts,
+    Message,
+    money,
+    news,
+    reject_text,
+)
+from replicated_exchange.matching.types import OrderType
+from replicated_exchange.oms.events import (
     BEFORE_TERMS,
     ORDER_FIELDS,
     AdjustmentCause,
@@ -67,15 +83,15 @@ from oms.events import (
     RejectReason,
     TradingState,
 )
-from oms.events.linked_orders import ListMember, ListOccasion, ListReported
-from oms.events.table import EVENT_TYPES
-from oms.linked_orders import Link
-from oms.price import format_price
-from oms.queries.instrument_names import security_desc
-from oms.queries.trading_session import TRADING_SESSION, session_status
-from oms.state.trading_state import DayStatistics
-from oms.terms import Terms
-from protocols.fix import format_utc_timestamp
+from replicated_exchange.oms.events.linked_orders import ListMember, ListOccasion, ListReported
+from replicated_exchange.oms.events.table import EVENT_TYPES
+from replicated_exchange.oms.linked_orders import Link
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.queries.instrument_names import security_desc
+from replicated_exchange.oms.queries.trading_session import TRADING_SESSION, session_status
+from replicated_exchange.oms.state.trading_state import DayStatistics
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.protocols.fix import format_utc_timestamp
 
 EXECUTION_REPORT: Final = "8"
 ORDER_CANCEL_REJECT: Final = "9"

@@ -12,10 +12,16 @@ from enum import IntEnum
 from functools import cache, partial
 from typing import Final, NamedTuple
 
-import native
-from gateway.fix.application.open_requests import Notes
-from gateway.fix.application.requests import REQUESTS, Answer, Sender, attribution_memo, translate
-from gateway.templates import (
+from replicated_exchange import native
+from replicated_exchange.gateway.fix.application.open_requests import Notes
+from replicated_exchange.gateway.fix.application.requests import (
+    REQUESTS,
+    Answer,
+    Sender,
+    attribution_memo,
+    translate,
+)
+from replicated_exchange.gateway.templates import (
     Lesson,
     Piece,
     number_mark,
@@ -24,10 +30,10 @@ from gateway.templates import (
     template_of,
     text_mark,
 )
-from oms.attribution import FIX_TAGS
-from oms.price import format_price
-from protocols.fix import DATA_FIELD_OF_LENGTH, FixMessage, parse_message
-from protocols.fix_validation import FixDictionary
+from replicated_exchange.oms.attribution import FIX_TAGS
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.protocols.fix import DATA_FIELD_OF_LENGTH, FixMessage, parse_message
+from replicated_exchange.protocols.fix_validation import FixDictionary
 
 TEMPLATES_PER_SESSION: Final = 512
 

@@ -15,19 +15,25 @@ from collections.abc import Callable
 from datetime import tzinfo
 from typing import Final, NamedTuple, TypeAlias
 
-from gateway.fix.application.accounts import (
+from replicated_exchange.gateway.fix.application.accounts import (
     COLLATERAL_ACK,
     NOT_SUPPORTED,
     POSITIONS_ACK,
     collateral_refused,
     positions_refused,
 )
-from gateway.fix.application.accounts import NOT_AUTHORIZED as POSITIONS_NOT_AUTHORIZED
-from gateway.fix.application.allocations import Rejection, read_allocation, rejected
-from gateway.fix.application.dialects import Dialect
-from gateway.fix.application.linked_orders import arranged, read_entries
-from gateway.fix.application.open_requests import MAX_SYMBOLS, Notes
-from gateway.fix.application.reports import (
+from replicated_exchange.gateway.fix.application.accounts import (
+    NOT_AUTHORIZED as POSITIONS_NOT_AUTHORIZED,
+)
+from replicated_exchange.gateway.fix.application.allocations import (
+    Rejection,
+    read_allocation,
+    rejected,
+)
+from replicated_exchange.gateway.fix.application.dialects import Dialect
+from replicated_exchange.gateway.fix.application.linked_orders import arranged, read_entries
+from replicated_exchange.gateway.fix.application.open_requests import MAX_SYMBOLS, Notes
+from replicated_exchange.gateway.fix.application.reports import (
     ENTRY_TYPES,
     EXECUTION_REPORT,
     NO_ORDER_ID,
@@ -36,7 +42,7 @@ from gateway.fix.application.reports import (
     market_data_reject,
     mass_cancel_head,
 )
-from gateway.fix.application.terms import (
+from replicated_exchange.gateway.fix.application.terms import (
     A_PRICE,
     INCORRECT_QUANTITY,
     OTHER_REASON,
@@ -48,10 +54,10 @@ from gateway.fix.application.terms import (
     not_supported,
     read_terms,
 )
-from gateway.fix.application.texts import Facts, reject_text
-from matching.types import OrderType, TimeInForce
-from oms.attribution import FIX_MEMO, FIX_TAGS, LONGEST_FIX_MEMO
-from oms.commands import (
+from replicated_exchange.gateway.fix.application.texts import Facts, reject_text
+from replicated_exchange.matching.types import OrderType, TimeInForce
+from replicated_exchange.oms.attribution import FIX_MEMO, FIX_TAGS, LONGEST_FIX_MEMO
+from replicated_exchange.oms.commands import (
     SAME_TIME_IN_FORCE,
     CancelList,
     CancelOrder,
@@ -70,11 +76,11 @@ from oms.commands import (
     QueryOrders,
     QueryPositions,
 )
-from oms.events import RejectReason
-from oms.identifiers import DEFAULT_CURRENCY
-from oms.queries.trading_session import unknown_session
-from oms.terms import Terms
-from protocols.fix import (
+from replicated_exchange.oms.events import RejectReason
+from replicated_exchange.oms.identifiers import DEFAULT_CURRENCY
+from replicated_exchange.oms.queries.trading_session import unknown_session
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.protocols.fix import (
     NS_PER_SECOND,
     FixMessage,
     encode_body,
@@ -82,8 +88,8 @@ from protocols.fix import (
     parse_quantity,
     parse_utc_timestamp,
 )
-from protocols.fix_dictionary import FIX44
-from protocols.fix_validation import printable
+from replicated_exchange.protocols.fix_dictionary import FIX44
+from replicated_exchange.protocols.fix_validation import printable
 
 BUSINESS_MESSAGE_REJECT: Final = "j"
 REJECTS: Final = frozenset(("3", BUSINESS_MESSAGE_REJECT))

@@ -13,14 +13,14 @@ from datetime import tzinfo
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from gateway.fix.application.dialects import Dialect
-from gateway.fix.application.texts import money
-from matching.types import OrderType, PegType, SelfTradeAction
-from oms.calendar import Calendar
-from oms.price import HIGHEST_PRICE, format_price
-from oms.terms import Instruction, Terms
-from oms.trading.terms_checks import HIGHEST_GROUP
-from protocols.fix import (
+from replicated_exchange.gateway.fix.application.dialects import Dialect
+from replicated_exchange.gateway.fix.application.texts import money
+from replicated_exchange.matching.types import OrderType, PegType, SelfTradeAction
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.price import HIGHEST_PRICE, format_price
+from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.oms.trading.terms_checks import HIGHEST_GROUP
+from replicated_exchange.protocols.fix import (
     FixMessage,
     encode_body,
     format_utc_timestamp,
@@ -29,8 +29,8 @@ from protocols.fix import (
     parse_quantity,
     parse_utc_timestamp,
 )
-from protocols.fix_dictionary import FIX50SP2
-from protocols.fix_validation import printable
+from replicated_exchange.protocols.fix_dictionary import FIX50SP2
+from replicated_exchange.protocols.fix_validation import printable
 
 TOO_LATE_TO_ENTER: Final = 4  # OrdRejReason(103)
 UNSUPPORTED_CHARACTERISTIC: Final = 11

@@ -11,9 +11,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from oms.events import CancelReason, OrdStatus, RejectReason, TradingState
-from oms.price import format_price, money_text
-from protocols.fix import format_utc_timestamp
+from replicated_exchange.oms.events import CancelReason, OrdStatus, RejectReason, TradingState
+from replicated_exchange.oms.price import format_price, money_text
+from replicated_exchange.protocols.fix import format_utc_timestamp
 
 Message: TypeAlias = tuple[str, str]
 """MsgType(35), and the fields after the standard header as `tag=value|...|`."""

@@ -11,9 +11,12 @@ import asyncio
 import re
 from typing import Any, Final
 
-from gateway.audience import Numbered
-from gateway.fix.application.reports import EXECUTION_REPORT, ORDER_CANCEL_REJECT
-from gateway.fix.application.requests import (
+from replicated_exchange.gateway.audience import Numbered
+from replicated_exchange.gateway.fix.application.reports import (
+    EXECUTION_REPORT,
+    ORDER_CANCEL_REJECT,
+)
+from replicated_exchange.gateway.fix.application.requests import (
     OTHER,
     Answer,
     Outcome,
@@ -21,14 +24,19 @@ from gateway.fix.application.requests import (
     order_rejected,
     translate,
 )
-from gateway.fix.application.terms import OTHER_REASON, Refusal
-from gateway.fix.client_session import ClientSession, Times
-from gateway.fix.connection import Connection
-from gateway.fix.faults.pending import Delayed, Entry, SessionFaults, State
-from gateway.fix.inbox import Inbox
-from gateway.fix.order_entry import OrderEntry
-from gateway.fix.session_layer.session import LOGOUT, REJECT, Received, SessionState
-from oms.commands import (
+from replicated_exchange.gateway.fix.application.terms import OTHER_REASON, Refusal
+from replicated_exchange.gateway.fix.client_session import ClientSession, Times
+from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.faults.pending import Delayed, Entry, SessionFaults, State
+from replicated_exchange.gateway.fix.inbox import Inbox
+from replicated_exchange.gateway.fix.order_entry import OrderEntry
+from replicated_exchange.gateway.fix.session_layer.session import (
+    LOGOUT,
+    REJECT,
+    Received,
+    SessionState,
+)
+from replicated_exchange.oms.commands import (
     CancelOrder,
     Command,
     CommandKind,
@@ -37,10 +45,15 @@ from oms.commands import (
     ProvokeOrder,
     ReplaceOrder,
 )
-from oms.events import Event, EventKind, OrderProvoked
-from oms.faults import REQUESTS, USUAL_CODE, Fault, FaultName
-from oms.price import format_price
-from protocols.fix import NS_PER_SECOND, FixMessage, encode_body, format_utc_timestamp
+from replicated_exchange.oms.events import Event, EventKind, OrderProvoked
+from replicated_exchange.oms.faults import REQUESTS, USUAL_CODE, Fault, FaultName
+from replicated_exchange.oms.price import format_price
+from replicated_exchange.protocols.fix import (
+    NS_PER_SECOND,
+    FixMessage,
+    encode_body,
+    format_utc_timestamp,
+)
 
 DELAYED_MAX: Final = 100
 """With so many delayed messages the gateway stops reading from the client."""

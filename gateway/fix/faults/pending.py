@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
-from gateway.fix.session_layer.session import Received
-from oms.faults import Fault, FaultName, fault_text
-from protocols.fix import Frames, possible_duplicate
+from replicated_exchange.gateway.fix.session_layer.session import Received
+from replicated_exchange.oms.faults import Fault, FaultName, fault_text
+from replicated_exchange.protocols.fix import Frames, possible_duplicate
 
 PENDING_MAX: Final = 100
 ENDED_KEPT: Final = 20

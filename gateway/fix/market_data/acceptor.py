@@ -12,17 +12,22 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
-from cluster.client import EventBatch
-from cluster.machine.folders import make_folder
-from cluster.server import bugs
-from gateway.control import Refused
-from gateway.fix.admission import ConnectionAdmission, ConnectionCounters
-from gateway.fix.application.requests import OTHER, REJECTS
-from gateway.fix.connection import Connection
-from gateway.fix.inbox import Inbox
-from gateway.fix.market_data.session import UNSENT_BYTES, Client, Login, UnstoredConnection
-from gateway.fix.session_layer.logon import logon_problem, version_of
-from gateway.fix.session_layer.session import (
+from replicated_exchange.cluster.client import EventBatch
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.gateway.control import Refused
+from replicated_exchange.gateway.fix.admission import ConnectionAdmission, ConnectionCounters
+from replicated_exchange.gateway.fix.application.requests import OTHER, REJECTS
+from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.inbox import Inbox
+from replicated_exchange.gateway.fix.market_data.session import (
+    UNSENT_BYTES,
+    Client,
+    Login,
+    UnstoredConnection,
+)
+from replicated_exchange.gateway.fix.session_layer.logon import logon_problem, version_of
+from replicated_exchange.gateway.fix.session_layer.session import (
     LOGOUT,
     Ended,
     Event,
@@ -32,11 +37,14 @@ from gateway.fix.session_layer.session import (
     SessionState,
     Traffic,
 )
-from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from gateway.order_entry import INTERNAL_ERROR, BaseOrderEntry, PastEvent
-from protocols.fix import FixMessage
-from protocols.fix_application import Application
-from protocols.fix_validation import printable
+from replicated_exchange.gateway.fix.session_layer.settings import (
+    FixGatewaySettings,
+    FixSessionSettings,
+)
+from replicated_exchange.gateway.order_entry import INTERNAL_ERROR, BaseOrderEntry, PastEvent
+from replicated_exchange.protocols.fix import FixMessage
+from replicated_exchange.protocols.fix_application import Application
+from replicated_exchange.protocols.fix_validation import printable
 
 logger = logging.getLogger(__name__)
 

@@ -6,15 +6,15 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 
-from cluster.client import ClusterClient
-from cluster.machine import system
-from gateway.fix.market_data.acceptor import Acceptor
-from gateway.fix.market_data.session import UnstoredConnection
-from gateway.fix.session_layer.settings import FixGatewaySettings
-from gateway.metrics import Gauge
-from gateway.process import ClusterFactory, OrderEntry
-from gateway.session_process import SessionGateway
-from protocols.fix_application import Application
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.fix.market_data.acceptor import Acceptor
+from replicated_exchange.gateway.fix.market_data.session import UnstoredConnection
+from replicated_exchange.gateway.fix.session_layer.settings import FixGatewaySettings
+from replicated_exchange.gateway.metrics import Gauge
+from replicated_exchange.gateway.process import ClusterFactory, OrderEntry
+from replicated_exchange.gateway.session_process import SessionGateway
+from replicated_exchange.protocols.fix_application import Application
 
 
 class MarketDataGateway(SessionGateway[FixGatewaySettings]):

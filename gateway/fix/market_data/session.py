@@ -7,13 +7,16 @@ from asyncio import BaseTransport
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from gateway.fix.application.requests import business_reject
-from gateway.fix.connection import Connection
-from gateway.fix.session_layer.session import FixSession, Role, Traffic
-from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from gateway.fix.session_layer.store import StoredMessage
-from protocols.fix import FixMessage, format_utc_timestamp
-from protocols.fix_application import Conversation
+from replicated_exchange.gateway.fix.application.requests import business_reject
+from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.session_layer.session import FixSession, Role, Traffic
+from replicated_exchange.gateway.fix.session_layer.settings import (
+    FixGatewaySettings,
+    FixSessionSettings,
+)
+from replicated_exchange.gateway.fix.session_layer.store import StoredMessage
+from replicated_exchange.protocols.fix import FixMessage, format_utc_timestamp
+from replicated_exchange.protocols.fix_application import Conversation
 
 _NOTSENT_LOWAT: Final = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
 """A Python that was built with old headers of Linux, such as conda-forge's, lacks the name."""

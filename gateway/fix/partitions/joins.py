@@ -11,18 +11,22 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Final
 
-from gateway.fix.application.accounts import collateral, positions
-from gateway.fix.application.failed_reports import report_or_news
-from gateway.fix.application.reports import (
+from replicated_exchange.gateway.fix.application.accounts import collateral, positions
+from replicated_exchange.gateway.fix.application.failed_reports import report_or_news
+from replicated_exchange.gateway.fix.application.reports import (
     ORDER_MASS_CANCEL_REPORT,
     application_message,
     mass_cancel_head,
 )
-from gateway.fix.application.requests import MAX_ID_LENGTH, NOT_AVAILABLE, business_reject
-from gateway.fix.application.texts import Facts, Message, reject_text
-from gateway.fix.client_session import ClientSession, TimedEvent
-from oms.commands import CancelOrders, Command, QueryBook, QueryOrders
-from oms.events import (
+from replicated_exchange.gateway.fix.application.requests import (
+    MAX_ID_LENGTH,
+    NOT_AVAILABLE,
+    business_reject,
+)
+from replicated_exchange.gateway.fix.application.texts import Facts, Message, reject_text
+from replicated_exchange.gateway.fix.client_session import ClientSession, TimedEvent
+from replicated_exchange.oms.commands import CancelOrders, Command, QueryBook, QueryOrders
+from replicated_exchange.oms.events import (
     AccountReported,
     Event,
     EventKind,
@@ -33,9 +37,9 @@ from oms.events import (
     OrdStatus,
     PositionListed,
 )
-from oms.events.linked_orders import ListOccasion, ListReported
-from oms.state.work import ORDERS_PER_PAGE
-from protocols.fix import FixMessage
+from replicated_exchange.oms.events.linked_orders import ListOccasion, ListReported
+from replicated_exchange.oms.state.work import ORDERS_PER_PAGE
+from replicated_exchange.protocols.fix import FixMessage
 
 _ID_OF_COMMAND: Final = QueryOrders._fields.index("request_id")
 """All joined commands have their ID in this place."""

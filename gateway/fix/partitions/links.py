@@ -9,19 +9,19 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, Protocol
 
-from cluster.client import ClusterClient, ConnectionState, EventBatch
-from cluster.codec import FROM_OLDEST_EVENT, Refusal
-from cluster.errors import ClientRefused
-from cluster.gaps import SHARD_NUMBERS
-from cluster.machine import system
-from cluster.machine.timings import Timings
-from cluster.server.failures import report_failure
-from cluster.traces import ClientTrace
-from gateway.fix.session_layer.store import ProgressFile
-from gateway.order_entry import PastEvent
-from gateway.outage import OutageMonitor
-from gateway.placement import Placement
-from oms.commands import HOME
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch
+from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT, Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.timings import Timings
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.traces import ClientTrace
+from replicated_exchange.gateway.fix.session_layer.store import ProgressFile
+from replicated_exchange.gateway.order_entry import PastEvent
+from replicated_exchange.gateway.outage import OutageMonitor
+from replicated_exchange.gateway.placement import Placement
+from replicated_exchange.oms.commands import HOME
 
 _START_S: Final = 3.0
 """After this time a gateway that starts serves the partitions that it has reached."""

@@ -9,19 +9,29 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster.client import EventBatch
-from cluster.gaps import SHARD_NUMBERS
-from gateway.audience import Numbered, events_by_reader
-from gateway.fix.client_session import ClientSession, Times
-from gateway.fix.drop_copy import DropCopy
-from gateway.fix.order_entry import OrderEntry
-from gateway.fix.partitions.links import Link
-from gateway.fix.session_layer.store import PROGRESS_FILE, ProgressFile, SessionStore
-from gateway.order_entry import PastEvent
-from native.events import NumberedEvents
-from oms.commands import HOME, PARTITIONS_MAX
-from oms.events import EmergencyClosed, Event, EventKind, SessionRestored, StatusSet
-from protocols.fix import NS_PER_SECOND, parse_utc_timestamp
+from replicated_exchange.cluster.client import EventBatch
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.gateway.audience import Numbered, events_by_reader
+from replicated_exchange.gateway.fix.client_session import ClientSession, Times
+from replicated_exchange.gateway.fix.drop_copy import DropCopy
+from replicated_exchange.gateway.fix.order_entry import OrderEntry
+from replicated_exchange.gateway.fix.partitions.links import Link
+from replicated_exchange.gateway.fix.session_layer.store import (
+    PROGRESS_FILE,
+    ProgressFile,
+    SessionStore,
+)
+from replicated_exchange.gateway.order_entry import PastEvent
+from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.oms.commands import HOME, PARTITIONS_MAX
+from replicated_exchange.oms.events import (
+    EmergencyClosed,
+    Event,
+    EventKind,
+    SessionRestored,
+    StatusSet,
+)
+from replicated_exchange.protocols.fix import NS_PER_SECOND, parse_utc_timestamp
 
 _OF_ALL_PARTITIONS: Final = frozenset((EventKind.STATUS_SET, EventKind.EMERGENCY_CLOSED))
 """Without a symbol, each partition has such an event."""

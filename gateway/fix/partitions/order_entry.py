@@ -16,31 +16,71 @@ from collections.abc import Hashable, Sequence
 from itertools import count
 from typing import Any, Final, cast
 
-from cluster.machine import system
-from cluster.server import bugs
-from gateway.audience import Numbered
-from gateway.fix.application.allocations import Rejection, rejected
-from gateway.fix.application.open_requests import MAX_LISTINGS
-from gateway.fix.application.reports import ORDER_REPORTS
-from gateway.fix.application.requests import NOT_AVAILABLE, OTHER, Answer, business_reject
-from gateway.fix.application.terms import OTHER_REASON, Refusal
-from gateway.fix.application.texts import Facts, Message, reject_text
-from gateway.fix.client_session import ClientSession, TimedEvent, Times, Unanswered
-from gateway.fix.connection import Connection
-from gateway.fix.inbox import Inbox
-from gateway.fix.order_entry import NOT_ENTERED, NOT_REACHED
-from gateway.fix.partitions.joins import JOINS, Books, Join, Query, key_of, unavailable
-from gateway.fix.partitions.links import Link, Links
-from gateway.fix.partitions.merging import Merging
-from gateway.fix.partitions.routing import INDIVISIBLE, partitions_of
-from gateway.fix.partitions.session import Leg, PartitionedSession, Request, note_numbers
-from gateway.fix.session_layer.session import LOGOUT, Received, SessionState
-from gateway.fix.session_layer.store import SessionStore
-from gateway.outage import expire_stale
-from oms.commands import HOME, CloseSession, Command, CommandKind, OpenSession, QueryBook
-from oms.events import Event, EventKind, SessionOpened, SessionRefused, SessionRestored
-from oms.events.table import decode
-from protocols.fix import NS_PER_SECOND, FixMessage, Frames, format_utc_timestamp
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.gateway.audience import Numbered
+from replicated_exchange.gateway.fix.application.allocations import Rejection, rejected
+from replicated_exchange.gateway.fix.application.open_requests import MAX_LISTINGS
+from replicated_exchange.gateway.fix.application.reports import ORDER_REPORTS
+from replicated_exchange.gateway.fix.application.requests import (
+    NOT_AVAILABLE,
+    OTHER,
+    Answer,
+    business_reject,
+)
+from replicated_exchange.gateway.fix.application.terms import OTHER_REASON, Refusal
+from replicated_exchange.gateway.fix.application.texts import Facts, Message, reject_text
+from replicated_exchange.gateway.fix.client_session import (
+    ClientSession,
+    TimedEvent,
+    Times,
+    Unanswered,
+)
+from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.inbox import Inbox
+from replicated_exchange.gateway.fix.order_entry import NOT_ENTERED, NOT_REACHED
+from replicated_exchange.gateway.fix.partitions.joins import (
+    JOINS,
+    Books,
+    Join,
+    Query,
+    key_of,
+    unavailable,
+)
+from replicated_exchange.gateway.fix.partitions.links import Link, Links
+from replicated_exchange.gateway.fix.partitions.merging import Merging
+from replicated_exchange.gateway.fix.partitions.routing import INDIVISIBLE, partitions_of
+from replicated_exchange.gateway.fix.partitions.session import (
+    Leg,
+    PartitionedSession,
+    Request,
+    note_numbers,
+)
+from replicated_exchange.gateway.fix.session_layer.session import LOGOUT, Received, SessionState
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.gateway.outage import expire_stale
+from replicated_exchange.oms.commands import (
+    HOME,
+    CloseSession,
+    Command,
+    CommandKind,
+    OpenSession,
+    QueryBook,
+)
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    SessionOpened,
+    SessionRefused,
+    SessionRestored,
+)
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.protocols.fix import (
+    NS_PER_SECOND,
+    FixMessage,
+    Frames,
+    format_utc_timestamp,
+)
 
 _OF_THE_SESSION: Final = frozenset(
     (EventKind.SESSION_OPENED, EventKind.SESSION_REFUSED, EventKind.SESSION_CLOSED)

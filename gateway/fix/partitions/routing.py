@@ -6,10 +6,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from cluster.gaps import SHARD_NUMBERS
-from gateway.fix.application.requests import REQUESTS
-from oms.commands import HOME
-from protocols.fix import FixMessage
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.gateway.fix.application.requests import REQUESTS
+from replicated_exchange.oms.commands import HOME
+from replicated_exchange.protocols.fix import FixMessage
 
 _WITHOUT_SYMBOL: Final = frozenset(("K", "M", "g", "BB"))
 _OF_ONE_SYMBOL: Final = {"q": (530, "1"), "AF": (585, "1"), "x": (559, "0")}

@@ -8,16 +8,16 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final, cast
 
-from cluster.client import ClusterClient
-from gateway.fix.faults.order_entry import FaultyOrderEntry
-from gateway.fix.partitions.links import Link, Links
-from gateway.fix.partitions.merging import Merging, PartitionedDropCopy
-from gateway.fix.partitions.order_entry import PartitionedOrderEntry
-from gateway.fix.server import DropCopyGateway, FaultyFixGateway, FixGateway
-from gateway.metrics import Gauge
-from gateway.process import OrderEntry
-from oms.commands import HOME
-from oms.queries.instrument_names import InstrumentNames
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.gateway.fix.faults.order_entry import FaultyOrderEntry
+from replicated_exchange.gateway.fix.partitions.links import Link, Links
+from replicated_exchange.gateway.fix.partitions.merging import Merging, PartitionedDropCopy
+from replicated_exchange.gateway.fix.partitions.order_entry import PartitionedOrderEntry
+from replicated_exchange.gateway.fix.server import DropCopyGateway, FaultyFixGateway, FixGateway
+from replicated_exchange.gateway.metrics import Gauge
+from replicated_exchange.gateway.process import OrderEntry
+from replicated_exchange.oms.commands import HOME
+from replicated_exchange.oms.queries.instrument_names import InstrumentNames
 
 
 class _AllNames:

@@ -13,13 +13,13 @@ from collections.abc import Hashable
 from functools import cached_property
 from typing import NamedTuple
 
-import native
-from gateway.fix.client_session import ClientSession, TimedEvent, Unanswered
-from gateway.fix.partitions.joins import Join
-from gateway.fix.session_layer.session import Received
-from gateway.fix.session_layer.store import SessionStore
-from oms.events import SessionRestored
-from protocols.fix import Frames
+from replicated_exchange import native
+from replicated_exchange.gateway.fix.client_session import ClientSession, TimedEvent, Unanswered
+from replicated_exchange.gateway.fix.partitions.joins import Join
+from replicated_exchange.gateway.fix.session_layer.session import Received
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.oms.events import SessionRestored
+from replicated_exchange.protocols.fix import Frames
 
 
 class Request(NamedTuple):

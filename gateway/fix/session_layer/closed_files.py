@@ -26,9 +26,9 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster.server.disk_reserve import RESERVE
-from cluster.server.small_files import write_file
-from gateway.fix.session_layer.records import (
+from replicated_exchange.cluster.server.disk_reserve import RESERVE
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.gateway.fix.session_layer.records import (
     FIRST_RECORD_AT,
     KIND_SENT,
     OWNER_ONLY,

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import hmac
 
-from gateway.fix.session_layer.session import inaccurate
-from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from protocols.fix import NS_PER_SECOND, FixMessage, parse_utc_timestamp
-from protocols.fix_dictionary import FIX42, VERSIONS
-from protocols.fix_validation import printable
+from replicated_exchange.gateway.fix.session_layer.session import inaccurate
+from replicated_exchange.gateway.fix.session_layer.settings import (
+    FixGatewaySettings,
+    FixSessionSettings,
+)
+from replicated_exchange.protocols.fix import NS_PER_SECOND, FixMessage, parse_utc_timestamp
+from replicated_exchange.protocols.fix_dictionary import FIX42, VERSIONS
+from replicated_exchange.protocols.fix_validation import printable
 
 _BY_BEGIN_STRING = {dictionary.begin_string: dictionary for dictionary in VERSIONS.values()}
 _SUPPORTED = "FIX.4.2, FIX.4.4, or FIXT.1.1 with DefaultApplVerID(1137) 9 (FIX 5.0 SP2)"

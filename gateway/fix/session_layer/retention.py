@@ -8,10 +8,14 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Final, Protocol
 
-from gateway.fix.session_layer.closed_files import FOLDER_SUFFIX, files_of, remove
-from gateway.fix.session_layer.settings import FixGatewaySettings
-from gateway.fix.session_layer.store import SessionStore
-from protocols.fix import NS_PER_SECOND
+from replicated_exchange.gateway.fix.session_layer.closed_files import (
+    FOLDER_SUFFIX,
+    files_of,
+    remove,
+)
+from replicated_exchange.gateway.fix.session_layer.settings import FixGatewaySettings
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.protocols.fix import NS_PER_SECOND
 
 _ROUND_NS: Final = 60 * NS_PER_SECOND
 _LIST_EVERY_NS: Final = 3_600 * NS_PER_SECOND

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from datetime import UTC, date, time, timedelta, tzinfo
 from typing import NamedTuple
 
-from oms.local_time import local_date, local_time_ns
-from protocols.fix import NS_PER_SECOND, format_utc_timestamp
+from replicated_exchange.oms.local_time import local_date, local_time_ns
+from replicated_exchange.protocols.fix import NS_PER_SECOND, format_utc_timestamp
 
 _DAY = timedelta(days=1)
 _MIDNIGHT = time(0)

@@ -25,10 +25,10 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Annotated, Final, NamedTuple, Protocol, TypeAlias
 
-from cluster.server import bugs
-from gateway.fix.session_layer.settings import FixSettings
-from gateway.fix.session_layer.store import StoredMessage
-from protocols.fix import (
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.gateway.fix.session_layer.settings import FixSettings
+from replicated_exchange.gateway.fix.session_layer.store import StoredMessage
+from replicated_exchange.protocols.fix import (
     NS_PER_SECOND,
     FixEncoder,
     FixMessage,
@@ -37,8 +37,13 @@ from protocols.fix import (
     parse_utc_timestamp,
     possible_duplicate,
 )
-from protocols.fix_dictionary import FIX44, VERSIONS
-from protocols.fix_validation import FixDictionary, SessionReject, SessionRejectReason, printable
+from replicated_exchange.protocols.fix_dictionary import FIX44, VERSIONS
+from replicated_exchange.protocols.fix_validation import (
+    FixDictionary,
+    SessionReject,
+    SessionRejectReason,
+    printable,
+)
 
 HEARTBEAT: Final = "0"
 TEST_REQUEST: Final = "1"

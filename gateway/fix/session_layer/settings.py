@@ -9,11 +9,11 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
-from cluster.server.admission.addresses import Network
-from cluster.server.admission.passwords import PasswordHash
-from cluster.settings import NO_KEY, SECRET, Text
-from gateway.fix.session_layer.schedule import SessionSchedule
-from gateway.settings import ACCOUNT, ProcessSettings
+from replicated_exchange.cluster.server.admission.addresses import Network
+from replicated_exchange.cluster.server.admission.passwords import PasswordHash
+from replicated_exchange.cluster.settings import NO_KEY, SECRET, Text
+from replicated_exchange.gateway.fix.session_layer.schedule import SessionSchedule
+from replicated_exchange.gateway.settings import ACCOUNT, ProcessSettings
 
 COMP_ID: Final = Text(20, "CLIENT1")
 

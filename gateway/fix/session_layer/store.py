@@ -56,14 +56,14 @@ from urllib.parse import quote
 
 from crc32c import crc32c
 
-import native
-from cluster.gaps import SHARD_NUMBERS
-from cluster.machine import system
-from cluster.server.disk_reserve import RESERVE, new_file
-from cluster.server.small_files import is_missing_or_empty, write_file
-from gateway.fix.session_layer import closed_files
-from gateway.fix.session_layer.closed_files import ClosedFile, ClosedFiles
-from gateway.fix.session_layer.records import (
+from replicated_exchange import native
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.disk_reserve import RESERVE, new_file
+from replicated_exchange.cluster.server.small_files import is_missing_or_empty, write_file
+from replicated_exchange.gateway.fix.session_layer import closed_files
+from replicated_exchange.gateway.fix.session_layer.closed_files import ClosedFile, ClosedFiles
+from replicated_exchange.gateway.fix.session_layer.records import (
     FIRST_RECORD_AT,
     KIND_SENT,
     MAX_PAYLOAD,

@@ -18,10 +18,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from cluster.server.small_files import write_file
-from gateway.fix.checksum_line import checked, with_checksum
-from gateway.fix.session_layer import closed_files
-from gateway.fix.session_layer.store import (
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.gateway.fix.checksum_line import checked, with_checksum
+from replicated_exchange.gateway.fix.session_layer import closed_files
+from replicated_exchange.gateway.fix.session_layer.store import (
     PROGRESS_FILE,
     NextFile,
     Numbering,
@@ -30,7 +30,7 @@ from gateway.fix.session_layer.store import (
     StoreError,
     store_path,
 )
-from gateway.fix.spare.records import Client, Counts
+from replicated_exchange.gateway.fix.spare.records import Client, Counts
 
 FILE_NAME: Final = "checkpoint"
 ASIDE: Final = "before-rebuild"

@@ -15,23 +15,28 @@ from contextlib import aclosing
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.machine import system
-from cluster.machine.folders import make_folder
-from cluster.reader import EventReader, Position, ReadBatch
-from gateway.audience import audience_of, events_by_reader
-from gateway.fix.receipts import ReceiptFile
-from gateway.fix.session_layer.retention import Retention
-from gateway.fix.session_layer.settings import FixGatewaySettings
-from gateway.fix.session_layer.store import PROGRESS_FILE, ProgressFile, StoreError, store_path
-from gateway.fix.spare import checkpoint
-from gateway.fix.spare.checkpoint import Checkpoint
-from gateway.fix.spare.recording import RecordedStore
-from gateway.fix.spare.records import Client, Progress, Record, record_of
-from gateway.fix.spare.session_copy import Reporting, SessionCopy
-from oms.events import EventKind, SessionRecorded
-from oms.events.sessions import records_of
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.reader import EventReader, Position, ReadBatch
+from replicated_exchange.gateway.audience import audience_of, events_by_reader
+from replicated_exchange.gateway.fix.receipts import ReceiptFile
+from replicated_exchange.gateway.fix.session_layer.retention import Retention
+from replicated_exchange.gateway.fix.session_layer.settings import FixGatewaySettings
+from replicated_exchange.gateway.fix.session_layer.store import (
+    PROGRESS_FILE,
+    ProgressFile,
+    StoreError,
+    store_path,
+)
+from replicated_exchange.gateway.fix.spare import checkpoint
+from replicated_exchange.gateway.fix.spare.checkpoint import Checkpoint
+from replicated_exchange.gateway.fix.spare.recording import RecordedStore
+from replicated_exchange.gateway.fix.spare.records import Client, Progress, Record, record_of
+from replicated_exchange.gateway.fix.spare.session_copy import Reporting, SessionCopy
+from replicated_exchange.oms.events import EventKind, SessionRecorded
+from replicated_exchange.oms.events.sessions import records_of
 
 _GATHER_S: Final = 0.05
 _IDLE_S: Final = 5.0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 
-from gateway.fix.connection import Connection, Endpoint
+from replicated_exchange.gateway.fix.connection import Connection, Endpoint
 
 
 class HoldingConnection(Connection):

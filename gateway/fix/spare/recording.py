@@ -12,20 +12,26 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from cluster.client import EventBatch
-from cluster.machine import system
-from gateway.fix.application.open_requests import NOTED_KINDS
-from gateway.fix.application.texts import news
-from gateway.fix.client_session import ClientSession, Times
-from gateway.fix.drop_copy import DropCopy
-from gateway.fix.order_entry import OrderEntry
-from gateway.fix.session_layer.session import SessionState
-from gateway.fix.session_layer.settings import FixGatewaySettings
-from gateway.fix.session_layer.store import NextFile, Numbering, Outline, Reports, store_path
-from gateway.fix.spare import checkpoint
-from gateway.fix.spare.checkpoint import Checkpoint, KeptStore
-from gateway.fix.spare.holding import HoldingConnection
-from gateway.fix.spare.records import (
+from replicated_exchange.cluster.client import EventBatch
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.fix.application.open_requests import NOTED_KINDS
+from replicated_exchange.gateway.fix.application.texts import news
+from replicated_exchange.gateway.fix.client_session import ClientSession, Times
+from replicated_exchange.gateway.fix.drop_copy import DropCopy
+from replicated_exchange.gateway.fix.order_entry import OrderEntry
+from replicated_exchange.gateway.fix.session_layer.session import SessionState
+from replicated_exchange.gateway.fix.session_layer.settings import FixGatewaySettings
+from replicated_exchange.gateway.fix.session_layer.store import (
+    NextFile,
+    Numbering,
+    Outline,
+    Reports,
+    store_path,
+)
+from replicated_exchange.gateway.fix.spare import checkpoint
+from replicated_exchange.gateway.fix.spare.checkpoint import Checkpoint, KeptStore
+from replicated_exchange.gateway.fix.spare.holding import HoldingConnection
+from replicated_exchange.gateway.fix.spare.records import (
     Client,
     Counts,
     Marked,
@@ -36,10 +42,10 @@ from gateway.fix.spare.records import (
     Sent,
     commands_of,
 )
-from gateway.outage import TICKS_PER_S
-from oms.events import Event
-from oms.events.sessions import records_of
-from protocols.fix import format_utc_timestamp
+from replicated_exchange.gateway.outage import TICKS_PER_S
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.events.sessions import records_of
+from replicated_exchange.protocols.fix import format_utc_timestamp
 
 _FULL_EVERY_TICKS: Final = 300 * TICKS_PER_S
 _FULL_EVERY_EVENTS: Final = 200

@@ -11,8 +11,8 @@ from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from gateway.fix.session_layer.store import Numbering, Outline, SessionStore
-from oms.commands import CommandKind, SessionRecord
+from replicated_exchange.gateway.fix.session_layer.store import Numbering, Outline, SessionStore
+from replicated_exchange.oms.commands import CommandKind, SessionRecord
 
 FORMAT_VERSION: Final = 1
 _PART_BYTES: Final = 900

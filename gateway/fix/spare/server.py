@@ -7,20 +7,20 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, ClassVar
 
-from cluster.client import ClusterClient, ConnectionState
-from cluster.codec import Refusal
-from cluster.errors import ClientRefused
-from cluster.notes import Notes
-from gateway.fix.application.reports import REPORTED_KINDS, application_message
-from gateway.fix.drop_copy import COPIED_KINDS, copied_message
-from gateway.fix.server import DropCopyGateway, FixGateway
-from gateway.fix.session_layer.settings import FixGatewaySettings
-from gateway.fix.spare.follower import Inheritance
-from gateway.fix.spare.holding import HoldingConnection
-from gateway.fix.spare.recording import RecordingDropCopy, RecordingOrderEntry
-from gateway.fix.spare.session_copy import Reporting
-from gateway.outage import OutageMonitor
-from protocols.fix import format_utc_timestamp
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.notes import Notes
+from replicated_exchange.gateway.fix.application.reports import REPORTED_KINDS, application_message
+from replicated_exchange.gateway.fix.drop_copy import COPIED_KINDS, copied_message
+from replicated_exchange.gateway.fix.server import DropCopyGateway, FixGateway
+from replicated_exchange.gateway.fix.session_layer.settings import FixGatewaySettings
+from replicated_exchange.gateway.fix.spare.follower import Inheritance
+from replicated_exchange.gateway.fix.spare.holding import HoldingConnection
+from replicated_exchange.gateway.fix.spare.recording import RecordingDropCopy, RecordingOrderEntry
+from replicated_exchange.gateway.fix.spare.session_copy import Reporting
+from replicated_exchange.gateway.outage import OutageMonitor
+from replicated_exchange.protocols.fix import format_utc_timestamp
 
 
 class RecordingGateway(FixGateway):

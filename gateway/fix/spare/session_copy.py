@@ -7,22 +7,29 @@ from collections import deque
 from collections.abc import Container
 from dataclasses import dataclass, field
 
-import native
-from gateway.audience import Numbered
-from gateway.fix.application.dialects import DIALECTS
-from gateway.fix.application.failed_reports import report_or_news
-from gateway.fix.application.open_requests import Notes
-from gateway.fix.application.report_templates import Reporter, report_templates
-from gateway.fix.receipts import Receipt
-from gateway.fix.redelivery import first_missing
-from gateway.fix.restores import NextLogon
-from gateway.fix.session_layer.store import NextFile, Numbering
-from gateway.fix.spare.recording import NOT_KEPT, RecordedStore
-from gateway.fix.spare.records import Client, Counts, Marked, Restarted, Row, Sent
-from native.events import NumberedEvents
-from oms.events import EventKind, SessionRestored
-from protocols.fix import FixEncoder, format_utc_timestamp, possible_resend
-from protocols.fix_dictionary import VERSIONS
+from replicated_exchange import native
+from replicated_exchange.gateway.audience import Numbered
+from replicated_exchange.gateway.fix.application.dialects import DIALECTS
+from replicated_exchange.gateway.fix.application.failed_reports import report_or_news
+from replicated_exchange.gateway.fix.application.open_requests import Notes
+from replicated_exchange.gateway.fix.application.report_templates import Reporter, report_templates
+from replicated_exchange.gateway.fix.receipts import Receipt
+from replicated_exchange.gateway.fix.redelivery import first_missing
+from replicated_exchange.gateway.fix.restores import NextLogon
+from replicated_exchange.gateway.fix.session_layer.store import NextFile, Numbering
+from replicated_exchange.gateway.fix.spare.recording import NOT_KEPT, RecordedStore
+from replicated_exchange.gateway.fix.spare.records import (
+    Client,
+    Counts,
+    Marked,
+    Restarted,
+    Row,
+    Sent,
+)
+from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.oms.events import EventKind, SessionRestored
+from replicated_exchange.protocols.fix import FixEncoder, format_utc_timestamp, possible_resend
+from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 _FLUSH_BYTES = 1 << 20
 

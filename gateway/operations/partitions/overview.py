@@ -8,9 +8,14 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, Final
 
-from gateway.operations.health import overall_state
-from gateway.operations.overview import ACTIONS_SHOWN, NAMES_MAX, ROWS_SHOWN, Overview
-from gateway.operations.partitions.sources import MISSING
+from replicated_exchange.gateway.operations.health import overall_state
+from replicated_exchange.gateway.operations.overview import (
+    ACTIONS_SHOWN,
+    NAMES_MAX,
+    ROWS_SHOWN,
+    Overview,
+)
+from replicated_exchange.gateway.operations.partitions.sources import MISSING
 
 Row = dict[str, Any]
 _OF_THE_NODES: Final = ("market", "stopped", "changes", "limits", "audit", "calls")

@@ -9,21 +9,25 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from cluster.gaps import shard_among
-from gateway.dates import Dates
-from gateway.http.endpoint import Call, Route
-from gateway.http.user_directory import UserDirectory
-from gateway.operations.actions import Actions
-from gateway.operations.busts import Busts
-from gateway.operations.cases import Cases
-from gateway.operations.clearing import Clearing
-from gateway.operations.compliance import AT, AskAlerts, Compliance
-from gateway.operations.facts import partition_in
-from gateway.operations.lookup import Lookup
-from gateway.operations.notifications import notification_routes
-from gateway.operations.partitions.overview import PartitionedOverview
-from gateway.operations.partitions.searches import Searches
-from gateway.operations.partitions.sources import PartitionedFacts, Records, Source
+from replicated_exchange.cluster.gaps import shard_among
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.endpoint import Call, Route
+from replicated_exchange.gateway.http.user_directory import UserDirectory
+from replicated_exchange.gateway.operations.actions import Actions
+from replicated_exchange.gateway.operations.busts import Busts
+from replicated_exchange.gateway.operations.cases import Cases
+from replicated_exchange.gateway.operations.clearing import Clearing
+from replicated_exchange.gateway.operations.compliance import AT, AskAlerts, Compliance
+from replicated_exchange.gateway.operations.facts import partition_in
+from replicated_exchange.gateway.operations.lookup import Lookup
+from replicated_exchange.gateway.operations.notifications import notification_routes
+from replicated_exchange.gateway.operations.partitions.overview import PartitionedOverview
+from replicated_exchange.gateway.operations.partitions.searches import Searches
+from replicated_exchange.gateway.operations.partitions.sources import (
+    PartitionedFacts,
+    Records,
+    Source,
+)
 
 _Choose: TypeAlias = Callable[[Call], Awaitable[int]]
 _OF_ONE_LEDGER: Final = ("/v1/clearing", "/v1/clearing/differences")

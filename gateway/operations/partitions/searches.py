@@ -13,12 +13,12 @@ from typing import Annotated, Any, Final, TypeVar
 from msgspec import Meta, convert
 from msgspec.structs import asdict, replace
 
-from cluster.gaps import shard_among
-from gateway.http.endpoint import Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.operations.compliance import AT, Compliance, StoredOrdersQuery
-from gateway.operations.lookup import ROWS, Lookup, TradesQuery
-from gateway.operations.partitions.sources import MISSING, PartitionedFacts
+from replicated_exchange.cluster.gaps import shard_among
+from replicated_exchange.gateway.http.endpoint import Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.operations.compliance import AT, Compliance, StoredOrdersQuery
+from replicated_exchange.gateway.operations.lookup import ROWS, Lookup, TradesQuery
+from replicated_exchange.gateway.operations.partitions.sources import MISSING, PartitionedFacts
 
 T = TypeVar("T")
 Row = dict[str, Any]

@@ -9,21 +9,21 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from cluster.client import ClusterClient, ConnectionState
-from cluster.errors import ClientRefused, NoQuorum
-from cluster.settings import Address
-from cluster.tools import admin
-from gateway.all_partitions import answers
-from gateway.all_partitions.nodes import AWAY, Partitions
-from gateway.http.errors import ApiError, Code
-from gateway.operations.compliance import AskAlerts
-from gateway.operations.facts import Facts
-from gateway.operations.overview import Overview
-from gateway.operations.sampler import Sampler
-from gateway.operations.settings import Watched
-from gateway.records.log_search import Readers
-from gateway.records.store_search import AskStore
-from gateway.web.page.status import Questions
+from replicated_exchange.cluster.client import ClusterClient, ConnectionState
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.gateway.all_partitions import answers
+from replicated_exchange.gateway.all_partitions.nodes import AWAY, Partitions
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.operations.compliance import AskAlerts
+from replicated_exchange.gateway.operations.facts import Facts
+from replicated_exchange.gateway.operations.overview import Overview
+from replicated_exchange.gateway.operations.sampler import Sampler
+from replicated_exchange.gateway.operations.settings import Watched
+from replicated_exchange.gateway.records.log_search import Readers
+from replicated_exchange.gateway.records.store_search import AskStore
+from replicated_exchange.gateway.web.page.status import Questions
 
 MISSING: Final = "missing_partitions"
 """The key of an answer that lists the partitions which it lacks."""

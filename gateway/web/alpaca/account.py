@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
-from gateway.currency import Currency
-from gateway.http.endpoint import Access, Call, Route
-from gateway.web.alpaca.ids import named_uuid
-from gateway.web.alpaca.parameters import Json
-from gateway.web.instruments import Instruments
-from gateway.web.lookup import Lookup
-from oms.accounts.limits import AccountType, Status
-from oms.events import AccountReported
-from oms.price import BASIS_POINTS, money_text
-from oms.state.users import web_session
+from replicated_exchange.gateway.currency import Currency
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.web.alpaca.ids import named_uuid
+from replicated_exchange.gateway.web.alpaca.parameters import Json
+from replicated_exchange.gateway.web.instruments import Instruments
+from replicated_exchange.gateway.web.lookup import Lookup
+from replicated_exchange.oms.accounts.limits import AccountType, Status
+from replicated_exchange.oms.events import AccountReported
+from replicated_exchange.oms.price import BASIS_POINTS, money_text
+from replicated_exchange.oms.state.users import web_session
 
 _NOT_OFFERED: Final = {
     "crypto_status": "INACTIVE",

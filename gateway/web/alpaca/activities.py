@@ -7,12 +7,12 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct
 
-from gateway.dates import Dates
-from gateway.http.amounts import price_text
-from gateway.http.endpoint import Access, Answer, Call, Route
-from gateway.web.alpaca.ids import named_uuid, order_uuid, version_of
-from gateway.web.alpaca.models import STATUS_NAMES, side_name
-from gateway.web.alpaca.parameters import (
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.amounts import price_text
+from replicated_exchange.gateway.http.endpoint import Access, Answer, Call, Route
+from replicated_exchange.gateway.web.alpaca.ids import named_uuid, order_uuid, version_of
+from replicated_exchange.gateway.web.alpaca.models import STATUS_NAMES, side_name
+from replicated_exchange.gateway.web.alpaca.parameters import (
     LAST_NS,
     Json,
     date_at,
@@ -22,14 +22,14 @@ from gateway.web.alpaca.parameters import (
     listed,
     time_of,
 )
-from gateway.web.journal_queries import Fill, Span
-from gateway.web.journal_statements import shelf_of
-from gateway.web.lookup import Lookup
-from gateway.web.old_lists import plain_list
-from oms.accounts.statement import Line
-from oms.events import BookingReason
-from oms.local_time import time_text
-from oms.price import money_text
+from replicated_exchange.gateway.web.journal_queries import Fill, Span
+from replicated_exchange.gateway.web.journal_statements import shelf_of
+from replicated_exchange.gateway.web.lookup import Lookup
+from replicated_exchange.gateway.web.old_lists import plain_list
+from replicated_exchange.oms.accounts.statement import Line
+from replicated_exchange.oms.events import BookingReason
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import money_text
 
 _NON_TRADE: Final = 1 << 60
 """Added to the number of its event, it numbers an activity that is not a fill."""

@@ -8,17 +8,17 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from cluster.machine import system
-from gateway.http.amounts import price_text
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.web.alpaca.facts import Facts
-from gateway.web.alpaca.ids import named_uuid
-from gateway.web.alpaca.parameters import Json, listed
-from oms.accounts.limits import Status
-from oms.price import BASIS_POINTS
-from oms.queries.public_facts import ListingFacts
-from oms.state.reference_data import is_symbol
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.http.amounts import price_text
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.alpaca.facts import Facts
+from replicated_exchange.gateway.web.alpaca.ids import named_uuid
+from replicated_exchange.gateway.web.alpaca.parameters import Json, listed
+from replicated_exchange.oms.accounts.limits import Status
+from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.oms.queries.public_facts import ListingFacts
+from replicated_exchange.oms.state.reference_data import is_symbol
 
 ASSET_CLASS: Final = "us_equity"
 EXCHANGE: Final = ""

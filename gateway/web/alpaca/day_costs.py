@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from gateway.web.journal_queries import Fill, Span
-from gateway.web.lookup import Lookup
-from matching.types import Side
-from oms.accounts.cost import cost_after
+from replicated_exchange.gateway.web.journal_queries import Fill, Span
+from replicated_exchange.gateway.web.lookup import Lookup
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.accounts.cost import cost_after
 
 _FILLS_PER_READ: Final = 500
 

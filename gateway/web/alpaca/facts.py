@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
-from gateway.http.errors import ApiError, Code
-from gateway.web.alpaca.ids import named_uuid
-from gateway.web.instruments import Instruments
-from oms.queries.public_facts import LISTINGS_PER_ANSWER, Hours, ListingFacts
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.alpaca.ids import named_uuid
+from replicated_exchange.gateway.web.instruments import Instruments
+from replicated_exchange.oms.queries.public_facts import LISTINGS_PER_ANSWER, Hours, ListingFacts
 
 _UUID_LENGTH = 36
 

@@ -10,11 +10,11 @@ from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
 
-from gateway.http.amounts import NS_PER_S
-from gateway.web.alpaca.hours import Day, day_time_ns, trading_days
-from gateway.web.alpaca.parameters import date_at, day_of, invalid, time_of
-from oms.calendar import Calendar
-from oms.queries.public_facts import Hours
+from replicated_exchange.gateway.http.amounts import NS_PER_S
+from replicated_exchange.gateway.web.alpaca.hours import Day, day_time_ns, trading_days
+from replicated_exchange.gateway.web.alpaca.parameters import date_at, day_of, invalid, time_of
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.queries.public_facts import Hours
 
 WINDOWS_MAX: Final = 12_000
 INTRADAY_DAYS_MAX: Final = 30

@@ -8,14 +8,14 @@ from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
 
-from cluster.machine import system
-from gateway.dates import Dates
-from gateway.http.endpoint import Access, Call, Route
-from gateway.web.alpaca.facts import Facts
-from gateway.web.alpaca.parameters import Json, date_at, date_of, invalid
-from oms.calendar import Calendar
-from oms.local_time import local_time_ns, time_text
-from oms.queries.public_facts import Hours, WeeklyHours
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.web.alpaca.facts import Facts
+from replicated_exchange.gateway.web.alpaca.parameters import Json, date_at, date_of, invalid
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.local_time import local_time_ns, time_text
+from replicated_exchange.oms.queries.public_facts import Hours, WeeklyHours
 
 CALENDAR_DAYS_MAX: Final = 3_660
 _YEAR_DAYS: Final = 365

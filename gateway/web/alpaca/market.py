@@ -12,12 +12,12 @@ from typing import Annotated, Any, Final, Literal, NamedTuple
 
 from msgspec import Meta, Struct
 
-from gateway.currency import Currency
-from gateway.dates import Dates
-from gateway.http.amounts import NS_PER_S
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.web.alpaca.parameters import (
+from replicated_exchange.gateway.currency import Currency
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.amounts import NS_PER_S
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.alpaca.parameters import (
     LAST_NS,
     Json,
     date_of,
@@ -25,9 +25,9 @@ from gateway.web.alpaca.parameters import (
     listed,
     time_of,
 )
-from gateway.web.market_data import MarketData
-from oms.local_time import time_text
-from oms.state.reference_data import is_symbol
+from replicated_exchange.gateway.web.market_data import MarketData
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.state.reference_data import is_symbol
 
 SYMBOLS_MAX: Final = 500
 _ADJUSTMENTS: Final = ("split", "dividend", "spin-off")

@@ -8,8 +8,8 @@ from typing import Annotated, Any, Final, Literal
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from gateway.http.amounts import average_text, price_text
-from gateway.http.fields import (
+from replicated_exchange.gateway.http.amounts import average_text, price_text
+from replicated_exchange.gateway.http.fields import (
     MISSING,
     AmountOrNull,
     amount,
@@ -18,19 +18,19 @@ from gateway.http.fields import (
     price,
     quantity,
 )
-from gateway.web.alpaca.assets import ASSET_CLASS
-from gateway.web.alpaca.ids import named_uuid, order_uuid
-from gateway.web.alpaca.parameters import Json, invalid
-from gateway.web.linked_orders import Exits
-from gateway.web.orders import Order
-from gateway.web.trading import OrderChange, OrderRequest
-from matching.stop_orders import WHOLE_TRAIL
-from matching.types import OrderType, Side, TimeInForce
-from oms.events import OrdStatus
-from oms.linked_orders import OrderClass
-from oms.local_time import time_text
-from oms.price import money_text
-from oms.terms import NO_TERMS, Instruction, Terms, as_terms
+from replicated_exchange.gateway.web.alpaca.assets import ASSET_CLASS
+from replicated_exchange.gateway.web.alpaca.ids import named_uuid, order_uuid
+from replicated_exchange.gateway.web.alpaca.parameters import Json, invalid
+from replicated_exchange.gateway.web.linked_orders import Exits
+from replicated_exchange.gateway.web.orders import Order
+from replicated_exchange.gateway.web.trading import OrderChange, OrderRequest
+from replicated_exchange.matching.stop_orders import WHOLE_TRAIL
+from replicated_exchange.matching.types import OrderType, Side, TimeInForce
+from replicated_exchange.oms.events import OrdStatus
+from replicated_exchange.oms.linked_orders import OrderClass
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import money_text
+from replicated_exchange.oms.terms import NO_TERMS, Instruction, Terms, as_terms
 
 SIDES: Final = {"buy": int(Side.BUY), "sell": int(Side.SELL)}
 TYPES: Final = {

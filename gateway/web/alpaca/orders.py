@@ -7,13 +7,13 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct
 
-from gateway.dates import Dates
-from gateway.http.endpoint import Access, Answer, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.web.alpaca.assets import ASSET_CLASS
-from gateway.web.alpaca.facts import Facts
-from gateway.web.alpaca.ids import order_uuid, version_of
-from gateway.web.alpaca.models import (
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.endpoint import Access, Answer, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.alpaca.assets import ASSET_CLASS
+from replicated_exchange.gateway.web.alpaca.facts import Facts
+from replicated_exchange.gateway.web.alpaca.ids import order_uuid, version_of
+from replicated_exchange.gateway.web.alpaca.models import (
     Name,
     NewOrder,
     Replacement,
@@ -21,18 +21,36 @@ from gateway.web.alpaca.models import (
     order_answer,
     request_of,
 )
-from gateway.web.alpaca.parameters import LAST_NS, Json, invalid, listed, time_of
-from gateway.web.alpaca.texts import in_alpacas_terms
-from gateway.web.journal_queries import ALL, CLOSED, OPEN, SYMBOLS_MAX, OrderFilter, Span
-from gateway.web.old_lists import plain_list
-from gateway.web.order_entry import NotKnown, new_name
-from gateway.web.orders import Order
-from gateway.web.sources import OrderSources
-from gateway.web.trading import AwaitsVenues, OrderRequest, Trading, of_another_session
-from matching.types import Side
-from oms.accounts.limits import AccountType
-from oms.linked_orders import Link
-from oms.sources import with_auto_routing
+from replicated_exchange.gateway.web.alpaca.parameters import (
+    LAST_NS,
+    Json,
+    invalid,
+    listed,
+    time_of,
+)
+from replicated_exchange.gateway.web.alpaca.texts import in_alpacas_terms
+from replicated_exchange.gateway.web.journal_queries import (
+    ALL,
+    CLOSED,
+    OPEN,
+    SYMBOLS_MAX,
+    OrderFilter,
+    Span,
+)
+from replicated_exchange.gateway.web.old_lists import plain_list
+from replicated_exchange.gateway.web.order_entry import NotKnown, new_name
+from replicated_exchange.gateway.web.orders import Order
+from replicated_exchange.gateway.web.sources import OrderSources
+from replicated_exchange.gateway.web.trading import (
+    AwaitsVenues,
+    OrderRequest,
+    Trading,
+    of_another_session,
+)
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.linked_orders import Link
+from replicated_exchange.oms.sources import with_auto_routing
 
 _STATUSES: Final = {"": OPEN, "open": OPEN, "closed": CLOSED, "all": ALL}
 

@@ -6,10 +6,10 @@ from __future__ import annotations
 from datetime import date
 from typing import Any, Final
 
-from gateway.http.amounts import parse_time
-from gateway.http.errors import ApiError, Code
-from oms.calendar import Calendar
-from oms.settlement_dates import as_date, as_number
+from replicated_exchange.gateway.http.amounts import parse_time
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.settlement_dates import as_date, as_number
 
 Json = dict[str, Any]
 

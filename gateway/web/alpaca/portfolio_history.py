@@ -10,20 +10,20 @@ from typing import Any, Final
 
 import msgspec
 
-from cluster.machine import system
-from gateway.dates import Dates
-from gateway.http.amounts import NS_PER_S
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.web.alpaca.activities import type_of_booking, types_named
-from gateway.web.alpaca.facts import Facts
-from gateway.web.alpaca.history_windows import HistoryQuery, Period, Window
-from gateway.web.alpaca.parameters import Json, date_at, invalid
-from gateway.web.lookup import Lookup
-from gateway.web.post_trade import NotServed, PostTrade
-from oms.calendar import Calendar
-from oms.events import AccountReported
-from protocols.event_positions import partition_of
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.amounts import NS_PER_S
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.alpaca.activities import type_of_booking, types_named
+from replicated_exchange.gateway.web.alpaca.facts import Facts
+from replicated_exchange.gateway.web.alpaca.history_windows import HistoryQuery, Period, Window
+from replicated_exchange.gateway.web.alpaca.parameters import Json, date_at, invalid
+from replicated_exchange.gateway.web.lookup import Lookup
+from replicated_exchange.gateway.web.post_trade import NotServed, PostTrade
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.events import AccountReported
+from replicated_exchange.protocols.event_positions import partition_of
 
 _UNIT: Final = 10_000
 

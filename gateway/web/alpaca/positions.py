@@ -8,23 +8,23 @@ from typing import Final, NamedTuple
 
 from msgspec import Raw, Struct
 
-from gateway.http.amounts import average_text, price_text
-from gateway.http.endpoint import Access, Answer, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.http.fields import quantity
-from gateway.web.alpaca.assets import ASSET_CLASS, EXCHANGE, is_marginable
-from gateway.web.alpaca.day_costs import DayCosts, DayPosition
-from gateway.web.alpaca.facts import Facts
-from gateway.web.alpaca.ids import named_uuid
-from gateway.web.alpaca.models import order_answer
-from gateway.web.alpaca.parameters import Json, invalid
-from gateway.web.alpaca.texts import in_alpacas_terms
-from gateway.web.sources import OrderSources
-from gateway.web.trading import Trading
-from oms.commands import WHOLE_POSITION
-from oms.price import money_text
-from oms.queries.public_facts import ListingFacts
-from oms.state.reference_data import is_symbol
+from replicated_exchange.gateway.http.amounts import average_text, price_text
+from replicated_exchange.gateway.http.endpoint import Access, Answer, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.fields import quantity
+from replicated_exchange.gateway.web.alpaca.assets import ASSET_CLASS, EXCHANGE, is_marginable
+from replicated_exchange.gateway.web.alpaca.day_costs import DayCosts, DayPosition
+from replicated_exchange.gateway.web.alpaca.facts import Facts
+from replicated_exchange.gateway.web.alpaca.ids import named_uuid
+from replicated_exchange.gateway.web.alpaca.models import order_answer
+from replicated_exchange.gateway.web.alpaca.parameters import Json, invalid
+from replicated_exchange.gateway.web.alpaca.texts import in_alpacas_terms
+from replicated_exchange.gateway.web.sources import OrderSources
+from replicated_exchange.gateway.web.trading import Trading
+from replicated_exchange.oms.commands import WHOLE_POSITION
+from replicated_exchange.oms.price import money_text
+from replicated_exchange.oms.queries.public_facts import ListingFacts
+from replicated_exchange.oms.state.reference_data import is_symbol
 
 VENUES_WITHIN_S = 5.0
 """The longest wait for pending cancels before all positions are closed."""

@@ -7,15 +7,15 @@ import contextlib
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from cluster.machine import system
-from cluster.server import bugs
-from gateway.dates import Dates
-from gateway.http.amounts import NS_PER_S
-from gateway.http.errors import ApiError
-from gateway.web.alpaca.market import SYMBOLS_MAX, bar_of
-from gateway.web.alpaca.parameters import Json, date_at, day_of
-from gateway.web.market_data import MarketData
-from oms.local_time import time_text
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.amounts import NS_PER_S
+from replicated_exchange.gateway.http.errors import ApiError
+from replicated_exchange.gateway.web.alpaca.market import SYMBOLS_MAX, bar_of
+from replicated_exchange.gateway.web.alpaca.parameters import Json, date_at, day_of
+from replicated_exchange.gateway.web.market_data import MarketData
+from replicated_exchange.oms.local_time import time_text
 
 BAR_KINDS: Final = {"bars": "b", "updatedBars": "u", "dailyBars": "d"}
 """The type of message, by channel."""

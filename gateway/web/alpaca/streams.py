@@ -16,25 +16,25 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import Meta, Struct
 
-from cluster.server import bugs
-from cluster.server.failures import report_failure
-from cluster.server.http_library import aiohttp, web
-from cluster.server.websockets import INTERVAL_MS, Pacer, Throttle, new_socket
-from gateway.dates import Dates
-from gateway.http.access_log import NOTE, record_message, record_opening
-from gateway.http.amounts import NS_PER_S, price_text
-from gateway.http.authentication import LOGIN_ENDED, Authentication, Identity
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.http.readers import Reader, StreamLimit
-from gateway.web.alpaca.ids import order_uuid
-from gateway.web.alpaca.market import quote_of, trade_of
-from gateway.web.alpaca.models import STATUS_NAMES, order_answer
-from gateway.web.alpaca.stream_bars import BAR_KINDS, StreamBars
-from gateway.web.instruments import Instruments
-from gateway.web.market_data import MarketData, Topic
-from gateway.web.order_entry import WebOrderEntry
-from gateway.web.orders import (
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.http_library import aiohttp, web
+from replicated_exchange.cluster.server.websockets import INTERVAL_MS, Pacer, Throttle, new_socket
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.access_log import NOTE, record_message, record_opening
+from replicated_exchange.gateway.http.amounts import NS_PER_S, price_text
+from replicated_exchange.gateway.http.authentication import LOGIN_ENDED, Authentication, Identity
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.readers import Reader, StreamLimit
+from replicated_exchange.gateway.web.alpaca.ids import order_uuid
+from replicated_exchange.gateway.web.alpaca.market import quote_of, trade_of
+from replicated_exchange.gateway.web.alpaca.models import STATUS_NAMES, order_answer
+from replicated_exchange.gateway.web.alpaca.stream_bars import BAR_KINDS, StreamBars
+from replicated_exchange.gateway.web.instruments import Instruments
+from replicated_exchange.gateway.web.market_data import MarketData, Topic
+from replicated_exchange.gateway.web.order_entry import WebOrderEntry
+from replicated_exchange.gateway.web.orders import (
     ACCEPTED,
     ACTIVATED,
     CANCELED,
@@ -46,9 +46,9 @@ from gateway.web.orders import (
     Change,
     Order,
 )
-from oms.events import CancelReason, OrdStatus
-from oms.events.table import FILLS, decode
-from oms.local_time import time_text
+from replicated_exchange.oms.events import CancelReason, OrdStatus
+from replicated_exchange.oms.events.table import FILLS, decode
+from replicated_exchange.oms.local_time import time_text
 
 _AFTER_HANDSHAKE: Final = Access.VIEWER
 """The handshakes are public, because the first message has the key."""

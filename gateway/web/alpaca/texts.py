@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from gateway.http.errors import ApiError
-from gateway.web.alpaca.models import TIMES
-from matching.types import TimeInForce
+from replicated_exchange.gateway.http.errors import ApiError
+from replicated_exchange.gateway.web.alpaca.models import TIMES
+from replicated_exchange.matching.types import TimeInForce
 
 _TERMS: Final = {
     "client order ID": "client_order_id",

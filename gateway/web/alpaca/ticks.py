@@ -8,12 +8,24 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Raw
 
-from gateway.currency import Currency
-from gateway.dates import Dates
-from gateway.http.endpoint import Access, Call, Route
-from gateway.web.alpaca.market import SourceQuery, Symbols, check_source, named, symbols_of
-from gateway.web.alpaca.parameters import LAST_NS, Json, date_of, invalid, time_of
-from gateway.web.post_trade import PostTrade
+from replicated_exchange.gateway.currency import Currency
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.web.alpaca.market import (
+    SourceQuery,
+    Symbols,
+    check_source,
+    named,
+    symbols_of,
+)
+from replicated_exchange.gateway.web.alpaca.parameters import (
+    LAST_NS,
+    Json,
+    date_of,
+    invalid,
+    time_of,
+)
+from replicated_exchange.gateway.web.post_trade import PostTrade
 
 _NANOSECONDS: Final = re.compile(r":\d\d\.\d{6}(\d{1,3})", re.ASCII)
 

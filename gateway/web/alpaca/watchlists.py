@@ -6,19 +6,29 @@ from typing import Annotated, Any, Final
 
 from msgspec import Meta, Struct
 
-from cluster.machine import system
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.web.alpaca.assets import asset_of
-from gateway.web.alpaca.facts import Facts
-from gateway.web.alpaca.ids import named_uuid, watchlist_of, watchlist_uuid
-from gateway.web.alpaca.parameters import Json, invalid
-from gateway.web.order_entry import WebOrderEntry
-from oms.commands import ChangeWatchlist, Command, CommandKind, QueryWatchlists, WatchlistAction
-from oms.events import EventKind, WatchlistsReported
-from oms.local_time import time_text
-from oms.state.users import web_session
-from oms.state.watchlists import LONGEST_WATCHLIST_NAME, SYMBOLS_PER_WATCHLIST, Watchlist
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.alpaca.assets import asset_of
+from replicated_exchange.gateway.web.alpaca.facts import Facts
+from replicated_exchange.gateway.web.alpaca.ids import named_uuid, watchlist_of, watchlist_uuid
+from replicated_exchange.gateway.web.alpaca.parameters import Json, invalid
+from replicated_exchange.gateway.web.order_entry import WebOrderEntry
+from replicated_exchange.oms.commands import (
+    ChangeWatchlist,
+    Command,
+    CommandKind,
+    QueryWatchlists,
+    WatchlistAction,
+)
+from replicated_exchange.oms.events import EventKind, WatchlistsReported
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.state.watchlists import (
+    LONGEST_WATCHLIST_NAME,
+    SYMBOLS_PER_WATCHLIST,
+    Watchlist,
+)
 
 _LONGEST_SYMBOL: Final = 32
 _CHANGE: Final = int(CommandKind.CHANGE_WATCHLIST)

@@ -6,7 +6,7 @@ import json
 from html import escape
 from typing import Final
 
-from gateway.web.page import PAGE
+from replicated_exchange.gateway.web.page import PAGE
 
 _COLOUR: Final = "#14171b"
 _TITLE: Final = "<title>Exchange</title>"

@@ -12,9 +12,9 @@ from collections.abc import Awaitable, Callable, Collection
 from datetime import UTC
 from typing import Any, Final, Protocol
 
-from cluster.machine import system
-from cluster.ticks import next_tick
-from cluster.tools.topology import topology
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.ticks import next_tick
+from replicated_exchange.cluster.tools.topology import topology
 
 AGE_S: Final = 1.0
 WATCH_S: Final = 0.5

@@ -8,16 +8,16 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
-from cluster.machine import system
-from gateway.http.amounts import price_text
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.web.market_data import MarketData
-from gateway.web.page.status import Questions
-from oms.local_time import time_text
-from oms.queries.public_facts import ListingFacts
-from oms.settlement_dates import date_text
-from oms.state.users import web_session
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.http.amounts import price_text
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.market_data import MarketData
+from replicated_exchange.gateway.web.page.status import Questions
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.queries.public_facts import ListingFacts
+from replicated_exchange.oms.settlement_dates import date_text
+from replicated_exchange.oms.state.users import web_session
 
 CLOSES_MAX: Final = 500
 FAILOVER_S: Final = 1.5

@@ -8,29 +8,34 @@ from typing import Any, Final
 
 from msgspec import Struct, structs
 
-from cluster.server.http_library import web
-from gateway.dates import Dates
-from gateway.http.endpoint import Call
-from gateway.http.errors import ApiError, Code
-from gateway.web.alpaca.activities import SHELVES, ActivityHandlers
-from gateway.web.journal_queries import LAST, Page, Reach, Span
-from gateway.web.partitions.links import Link, Links, away, from_all, lacks
-from gateway.web.partitions.lookup import PartitionedLookup, summed
-from gateway.web.partitions.pages import merged, own_span
-from gateway.web.v1.account import portfolio_of
-from gateway.web.v1.allocations import AllocationHandlers
-from gateway.web.v1.confirmations import (
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.endpoint import Call
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.alpaca.activities import SHELVES, ActivityHandlers
+from replicated_exchange.gateway.web.journal_queries import LAST, Page, Reach, Span
+from replicated_exchange.gateway.web.partitions.links import Link, Links, away, from_all, lacks
+from replicated_exchange.gateway.web.partitions.lookup import PartitionedLookup, summed
+from replicated_exchange.gateway.web.partitions.pages import merged, own_span
+from replicated_exchange.gateway.web.v1.account import portfolio_of
+from replicated_exchange.gateway.web.v1.allocations import AllocationHandlers
+from replicated_exchange.gateway.web.v1.confirmations import (
     ConfirmationHandlers,
     ConfirmationList,
 )
-from gateway.web.v1.fees import FeeHandlers
-from gateway.web.v1.models import Portfolio
-from gateway.web.v1.statement import StatementHandlers
-from oms.accounts.statement import OPENING_CASH, Line
-from oms.commands import HOME, AllocateShares
-from oms.events import AllocationAnswered, FeesReported
-from oms.events.clearing import AllocationRefusal
-from protocols.event_positions import numbers_in, partition_of, start_of, text_of
+from replicated_exchange.gateway.web.v1.fees import FeeHandlers
+from replicated_exchange.gateway.web.v1.models import Portfolio
+from replicated_exchange.gateway.web.v1.statement import StatementHandlers
+from replicated_exchange.oms.accounts.statement import OPENING_CASH, Line
+from replicated_exchange.oms.commands import HOME, AllocateShares
+from replicated_exchange.oms.events import AllocationAnswered, FeesReported
+from replicated_exchange.oms.events.clearing import AllocationRefusal
+from replicated_exchange.protocols.event_positions import (
+    numbers_in,
+    partition_of,
+    start_of,
+    text_of,
+)
 
 _FEE_SUMS: Final = ("today", "total", "held")
 

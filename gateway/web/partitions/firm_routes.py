@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from gateway.http.endpoint import Call
-from gateway.web.partitions.links import Link, Links, away, from_all
-from gateway.web.v1.firm import FirmHandlers
-from gateway.web.v1.firm_models import FirmOutcome
-from oms.accounts.limits import Status
-from oms.commands import HOME, CommandKind
+from replicated_exchange.gateway.http.endpoint import Call
+from replicated_exchange.gateway.web.partitions.links import Link, Links, away, from_all
+from replicated_exchange.gateway.web.v1.firm import FirmHandlers
+from replicated_exchange.gateway.web.v1.firm_models import FirmOutcome
+from replicated_exchange.oms.accounts.limits import Status
+from replicated_exchange.oms.commands import HOME, CommandKind
 
 _TOTALS: Final = ("cash", "equity", "day_result", "calls")
 

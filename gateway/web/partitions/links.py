@@ -7,20 +7,27 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator,
 from contextlib import contextmanager, suppress
 from typing import Any, Final, TypeVar
 
-from cluster.client import ClusterClient
-from gateway.http.errors import ApiError, Code
-from gateway.placement import Placement
-from gateway.web.accounts import Accounts
-from gateway.web.journal import Journal
-from gateway.web.lookup import Lookup
-from gateway.web.market_data import MarketData
-from gateway.web.old_lists import OldLists
-from gateway.web.order_entry import DOUBT_S, NotKnown, NotSent, Request, Unanswered, WebOrderEntry
-from gateway.web.orders import ADOPTED
-from gateway.web.post_trade import PostTrade
-from gateway.web.trading import Trading
-from oms.commands import HOME, Command
-from protocols.event_positions import partition_of, start_of
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.placement import Placement
+from replicated_exchange.gateway.web.accounts import Accounts
+from replicated_exchange.gateway.web.journal import Journal
+from replicated_exchange.gateway.web.lookup import Lookup
+from replicated_exchange.gateway.web.market_data import MarketData
+from replicated_exchange.gateway.web.old_lists import OldLists
+from replicated_exchange.gateway.web.order_entry import (
+    DOUBT_S,
+    NotKnown,
+    NotSent,
+    Request,
+    Unanswered,
+    WebOrderEntry,
+)
+from replicated_exchange.gateway.web.orders import ADOPTED
+from replicated_exchange.gateway.web.post_trade import PostTrade
+from replicated_exchange.gateway.web.trading import Trading
+from replicated_exchange.oms.commands import HOME, Command
+from replicated_exchange.protocols.event_positions import partition_of, start_of
 
 AWAY: Final = "PARTITION_AWAY"
 """The `reason` of an error that a missing partition has caused."""

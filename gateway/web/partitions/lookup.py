@@ -7,18 +7,26 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
-from gateway.http.errors import ApiError, Code
-from gateway.web import journal_queries as queries
-from gateway.web.journal_queries import LAST, Fill, OrderFilter, Page, Span, Use
-from gateway.web.lookup import Lookup
-from gateway.web.order_entry import NotKnown
-from gateway.web.orders import Order
-from gateway.web.partitions.links import Link, Links, away, from_all, from_each, lacks, unavailable
-from gateway.web.partitions.pages import Place, beside, merged, own_span
-from oms.accounts.statement import Line
-from oms.events import AccountReported
-from oms.price import BASIS_POINTS
-from protocols.event_positions import Position, numbers_in, start_of, text_of
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web import journal_queries as queries
+from replicated_exchange.gateway.web.journal_queries import LAST, Fill, OrderFilter, Page, Span, Use
+from replicated_exchange.gateway.web.lookup import Lookup
+from replicated_exchange.gateway.web.order_entry import NotKnown
+from replicated_exchange.gateway.web.orders import Order
+from replicated_exchange.gateway.web.partitions.links import (
+    Link,
+    Links,
+    away,
+    from_all,
+    from_each,
+    lacks,
+    unavailable,
+)
+from replicated_exchange.gateway.web.partitions.pages import Place, beside, merged, own_span
+from replicated_exchange.oms.accounts.statement import Line
+from replicated_exchange.oms.events import AccountReported
+from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.protocols.event_positions import Position, numbers_in, start_of, text_of
 
 Item = TypeVar("Item")
 

@@ -11,16 +11,24 @@ from urllib.parse import unquote
 
 import msgspec
 
-from cluster.server.websockets import INTERVAL_MS
-from gateway.http.errors import ApiError, Code
-from gateway.web.alpaca.facts import Facts
-from gateway.web.instruments import Instruments
-from gateway.web.market_data import MarketData, Topic
-from gateway.web.partitions.links import Link, Links, away, from_all, from_each, lacks, unavailable
-from oms.commands import HOME
-from oms.queries.instrument_names import InstrumentNames
-from oms.queries.public_facts import Hours, ListingFacts
-from oms.state.reference_data import Instrument
+from replicated_exchange.cluster.server.websockets import INTERVAL_MS
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.alpaca.facts import Facts
+from replicated_exchange.gateway.web.instruments import Instruments
+from replicated_exchange.gateway.web.market_data import MarketData, Topic
+from replicated_exchange.gateway.web.partitions.links import (
+    Link,
+    Links,
+    away,
+    from_all,
+    from_each,
+    lacks,
+    unavailable,
+)
+from replicated_exchange.oms.commands import HOME
+from replicated_exchange.oms.queries.instrument_names import InstrumentNames
+from replicated_exchange.oms.queries.public_facts import Hours, ListingFacts
+from replicated_exchange.oms.state.reference_data import Instrument
 
 _LISTS: Final = {"/v1/quotes": "quotes", "/v1/book": "books", "/v1/history": "history"}
 """The paths for several instruments, with the key of their rows."""

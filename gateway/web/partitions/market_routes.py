@@ -11,21 +11,30 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct, structs
 
-from cluster.server.http_library import web
-from cluster.settings import Address
-from gateway.currency import Currency
-from gateway.dates import Dates
-from gateway.http.endpoint import Call
-from gateway.http.errors import ApiError, Code
-from gateway.web.alpaca.ticks import TickHandlers
-from gateway.web.page.status import ExchangeStatus
-from gateway.web.page.trading_status import TradingStatus, TradingStatusHandlers
-from gateway.web.partitions.links import Link, Links, away, from_all, lacks
-from gateway.web.partitions.market import Json, PartitionedInstruments, page_by_symbol
-from gateway.web.v1.days import DayHandlers
-from gateway.web.v1.market import BookList, HistoryList, MarketHandlers, QuoteList
-from gateway.web.v1.models import InstrumentAnswer
-from oms.commands import HOME
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.currency import Currency
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.endpoint import Call
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.alpaca.ticks import TickHandlers
+from replicated_exchange.gateway.web.page.status import ExchangeStatus
+from replicated_exchange.gateway.web.page.trading_status import TradingStatus, TradingStatusHandlers
+from replicated_exchange.gateway.web.partitions.links import Link, Links, away, from_all, lacks
+from replicated_exchange.gateway.web.partitions.market import (
+    Json,
+    PartitionedInstruments,
+    page_by_symbol,
+)
+from replicated_exchange.gateway.web.v1.days import DayHandlers
+from replicated_exchange.gateway.web.v1.market import (
+    BookList,
+    HistoryList,
+    MarketHandlers,
+    QuoteList,
+)
+from replicated_exchange.gateway.web.v1.models import InstrumentAnswer
+from replicated_exchange.oms.commands import HOME
 
 _FILE: Final = re.compile(r"(?:partition-([1-7])-)?(.*)", re.DOTALL)
 

@@ -11,8 +11,13 @@ from collections.abc import Callable, Mapping
 from itertools import islice
 from typing import TypeVar
 
-from gateway.web.journal_queries import LAST, Page, Span
-from protocols.event_positions import numbers_in, partition_of, start_of, text_of
+from replicated_exchange.gateway.web.journal_queries import LAST, Page, Span
+from replicated_exchange.protocols.event_positions import (
+    numbers_in,
+    partition_of,
+    start_of,
+    text_of,
+)
 
 Item = TypeVar("Item")
 Place = tuple[int, int]

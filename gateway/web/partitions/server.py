@@ -13,43 +13,43 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import Meta
 
-from cluster.client import ClientRefused, ClusterClient, ConnectionState
-from cluster.codec import Refusal
-from cluster.machine.folders import make_folder
-from cluster.server.admission.password_checks import CheckThreads
-from cluster.server.failures import report_failure
-from cluster.storage.segment import JournalError
-from gateway.currency import Currency
-from gateway.http.endpoint import Route
-from gateway.http.errors import ApiError, Code
-from gateway.http.tokens import Tokens, read_or_make_key
-from gateway.http.user_directory import UserDirectory
-from gateway.metrics import Gauge
-from gateway.process import ClusterFactory
-from gateway.web.accounts import Accounts
-from gateway.web.alpaca.portfolio_history import PortfolioHistoryHandlers
-from gateway.web.journal import Journal
-from gateway.web.market_data import MarketData
-from gateway.web.old_lists import OldLists
-from gateway.web.partitions import account_routes as of_account
-from gateway.web.partitions import market_routes as of_market
-from gateway.web.partitions.firm_routes import PartitionedFirmHandlers
-from gateway.web.partitions.links import Link, Links, PartitionEntry
-from gateway.web.partitions.lookup import PartitionedLookup
-from gateway.web.partitions.market import (
+from replicated_exchange.cluster.client import ClientRefused, ClusterClient, ConnectionState
+from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.server.admission.password_checks import CheckThreads
+from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.gateway.currency import Currency
+from replicated_exchange.gateway.http.endpoint import Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.tokens import Tokens, read_or_make_key
+from replicated_exchange.gateway.http.user_directory import UserDirectory
+from replicated_exchange.gateway.metrics import Gauge
+from replicated_exchange.gateway.process import ClusterFactory
+from replicated_exchange.gateway.web.accounts import Accounts
+from replicated_exchange.gateway.web.alpaca.portfolio_history import PortfolioHistoryHandlers
+from replicated_exchange.gateway.web.journal import Journal
+from replicated_exchange.gateway.web.market_data import MarketData
+from replicated_exchange.gateway.web.old_lists import OldLists
+from replicated_exchange.gateway.web.partitions import account_routes as of_account
+from replicated_exchange.gateway.web.partitions import market_routes as of_market
+from replicated_exchange.gateway.web.partitions.firm_routes import PartitionedFirmHandlers
+from replicated_exchange.gateway.web.partitions.links import Link, Links, PartitionEntry
+from replicated_exchange.gateway.web.partitions.lookup import PartitionedLookup
+from replicated_exchange.gateway.web.partitions.market import (
     PartitionedFacts,
     PartitionedInstruments,
     PartitionedMarketData,
 )
-from gateway.web.partitions.stream import PartitionedStream
-from gateway.web.partitions.trading import PartitionedTrading
-from gateway.web.post_trade import PostTrade
-from gateway.web.server import WebGateway, WebSite
-from gateway.web.settings import PartitionSettings, WebGatewaySettings
-from gateway.web.v1.market import MarketHandlers
-from oms.commands import HOME
-from oms.events.users import TO_WEB_GATEWAYS
-from protocols.event_positions import PATTERN, numbers_in
+from replicated_exchange.gateway.web.partitions.stream import PartitionedStream
+from replicated_exchange.gateway.web.partitions.trading import PartitionedTrading
+from replicated_exchange.gateway.web.post_trade import PostTrade
+from replicated_exchange.gateway.web.server import WebGateway, WebSite
+from replicated_exchange.gateway.web.settings import PartitionSettings, WebGatewaySettings
+from replicated_exchange.gateway.web.v1.market import MarketHandlers
+from replicated_exchange.oms.commands import HOME
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.protocols.event_positions import PATTERN, numbers_in
 
 _START_S: Final = 3.0
 """How long a gateway that starts waits for the further partitions, before it serves without."""

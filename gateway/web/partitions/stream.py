@@ -9,10 +9,10 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import Meta
 
-from cluster.machine import system
-from gateway.web.partitions.links import PartitionEntry
-from gateway.web.v1.calls import MarginCall
-from gateway.web.v1.stream import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.web.partitions.links import PartitionEntry
+from replicated_exchange.gateway.web.v1.calls import MarginCall
+from replicated_exchange.gateway.web.v1.stream import (
     NOT_KEPT,
     Follower,
     From,
@@ -22,7 +22,13 @@ from gateway.web.v1.stream import (
     Subscription,
     UpdateFeed,
 )
-from protocols.event_positions import PATTERN, Position, numbers_in, start_of, text_of
+from replicated_exchange.protocols.event_positions import (
+    PATTERN,
+    Position,
+    numbers_in,
+    start_of,
+    text_of,
+)
 
 _PAUSE_S: Final = 0.5
 

@@ -10,12 +10,18 @@ import asyncio
 from collections.abc import Sequence
 from itertools import chain
 
-from gateway.http.errors import ApiError, Code
-from gateway.web.lookup import Lookup
-from gateway.web.orders import Order
-from gateway.web.partitions.links import AWAY, Links, from_each, named
-from gateway.web.trading import Canceled, Entered, OrderChange, OrderRequest, Trading
-from matching.types import DAY
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.lookup import Lookup
+from replicated_exchange.gateway.web.orders import Order
+from replicated_exchange.gateway.web.partitions.links import AWAY, Links, from_each, named
+from replicated_exchange.gateway.web.trading import (
+    Canceled,
+    Entered,
+    OrderChange,
+    OrderRequest,
+    Trading,
+)
+from replicated_exchange.matching.types import DAY
 
 
 class PartitionedTrading(Trading):

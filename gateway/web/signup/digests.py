@@ -9,11 +9,11 @@ from base64 import b32encode
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster.machine import system
-from cluster.server.small_files import is_missing_or_empty
-from gateway.http.tokens import read_or_make_key
-from oms.state.signups import DIGEST_BYTES
-from protocols.mail_addresses import mailbox_of
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.small_files import is_missing_or_empty
+from replicated_exchange.gateway.http.tokens import read_or_make_key
+from replicated_exchange.oms.state.signups import DIGEST_BYTES
+from replicated_exchange.protocols.mail_addresses import mailbox_of
 
 _CODE_BYTES: Final = 10
 """Nobody can search 80 bits, so a fast hash without a key protects them."""

@@ -15,20 +15,20 @@ from typing import Annotated, Any, Final
 
 from msgspec import Meta, Struct
 
-from cluster.machine import system
-from cluster.server.admission.addresses import origin
-from cluster.server.admission.passwords import hash_password
-from gateway.http.authentication import Authentication
-from gateway.http.counters import Counters
-from gateway.http.endpoint import Call
-from gateway.http.errors import ApiError, Code
-from gateway.http.rate_limit import RateLimit
-from gateway.login.sealing import Tickets
-from gateway.web.post_trade import NotServed, PostTrade
-from gateway.web.signup.digests import digests_of
-from gateway.web.signup.registry import Registry
-from gateway.web.signup_settings import SignupSettings
-from protocols.mail_addresses import ONE_ADDRESS, bare_address
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.addresses import origin
+from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.gateway.http.authentication import Authentication
+from replicated_exchange.gateway.http.counters import Counters
+from replicated_exchange.gateway.http.endpoint import Call
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.rate_limit import RateLimit
+from replicated_exchange.gateway.login.sealing import Tickets
+from replicated_exchange.gateway.web.post_trade import NotServed, PostTrade
+from replicated_exchange.gateway.web.signup.digests import digests_of
+from replicated_exchange.gateway.web.signup.registry import Registry
+from replicated_exchange.gateway.web.signup_settings import SignupSettings
+from replicated_exchange.protocols.mail_addresses import ONE_ADDRESS, bare_address
 
 ANSWER_S: Final = 0.25
 """A request for a mail takes at least this long, which hides the few steps that depend on whether

@@ -10,17 +10,17 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from cluster.machine import system
-from cluster.server.admission.addresses import origin
-from cluster.server.limited_log import LimitedLog
-from gateway.http.errors import ApiError, Code
-from gateway.http.rate_limit import RateLimit
-from gateway.http.user_directory import CONFIRMATION_S
-from gateway.web.post_trade import PostTrade
-from gateway.web.signup.digests import AddressDigests, digests_of, key_in
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.state.signups import SignupRefusal
-from protocols.mail_addresses import bare_address
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.addresses import origin
+from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.rate_limit import RateLimit
+from replicated_exchange.gateway.http.user_directory import CONFIRMATION_S
+from replicated_exchange.gateway.web.post_trade import PostTrade
+from replicated_exchange.gateway.web.signup.digests import AddressDigests, digests_of, key_in
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.state.signups import SignupRefusal
+from replicated_exchange.protocols.mail_addresses import bare_address
 
 _PAUSE_S: Final = 0.05
 _LOGINS_PER_MINUTE: Final = 600

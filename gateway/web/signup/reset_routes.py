@@ -10,15 +10,21 @@ from typing import Final
 
 from msgspec import Struct
 
-from gateway.http.access_log import NOTE
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.login.logins import Logins
-from gateway.login.passkey_json import Assertion
-from gateway.login.password_routes import NewPassword, Text, check_new_password
-from gateway.web.signup.links import Email, Links, LinkToken, MailRequested, Token
-from gateway.web.signup.registry import Registry
-from oms.state.users import User
+from replicated_exchange.gateway.http.access_log import NOTE
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.login.logins import Logins
+from replicated_exchange.gateway.login.passkey_json import Assertion
+from replicated_exchange.gateway.login.password_routes import NewPassword, Text, check_new_password
+from replicated_exchange.gateway.web.signup.links import (
+    Email,
+    Links,
+    LinkToken,
+    MailRequested,
+    Token,
+)
+from replicated_exchange.gateway.web.signup.registry import Registry
+from replicated_exchange.oms.state.users import User
 
 _PURPOSE: Final = "password reset"
 _USED: Final = "the link has been used, or the user's credentials have changed: ask for a new one"

@@ -10,20 +10,26 @@ from typing import Annotated, Final, NamedTuple
 
 from msgspec import Meta, Struct
 
-from cluster.machine import system
-from cluster.server.http_library import web
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.login.logins import Logins
-from gateway.login.password_routes import NewPassword, check_new_password
-from gateway.web.signup.digests import AddressDigests, code_digest
-from gateway.web.signup.links import Email, Links, LinkToken, MailRequested, Token
-from gateway.web.signup.registry import Facts, Registry
-from gateway.web.signup_settings import Mode
-from gateway.web.v1.logins import User
-from oms.commands import CommandKind, SignUp
-from oms.price import money_text
-from oms.state.signups import SignupMode, SignupRefusal
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.login.logins import Logins
+from replicated_exchange.gateway.login.password_routes import NewPassword, check_new_password
+from replicated_exchange.gateway.web.signup.digests import AddressDigests, code_digest
+from replicated_exchange.gateway.web.signup.links import (
+    Email,
+    Links,
+    LinkToken,
+    MailRequested,
+    Token,
+)
+from replicated_exchange.gateway.web.signup.registry import Facts, Registry
+from replicated_exchange.gateway.web.signup_settings import Mode
+from replicated_exchange.gateway.web.v1.logins import User
+from replicated_exchange.oms.commands import CommandKind, SignUp
+from replicated_exchange.oms.price import money_text
+from replicated_exchange.oms.state.signups import SignupMode, SignupRefusal
 
 _PURPOSE: Final = "sign-up"
 _NAME_LETTERS: Final = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"

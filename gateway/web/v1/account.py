@@ -7,14 +7,14 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from cluster.machine import system
-from gateway.http.amounts import average_text, price_text
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.fields import time_parameter
-from gateway.web.journal_queries import LAST, Span
-from gateway.web.lookup import Lookup
-from gateway.web.v1.calls import call_in
-from gateway.web.v1.models import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.http.amounts import average_text, price_text
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.fields import time_parameter
+from replicated_exchange.gateway.web.journal_queries import LAST, Span
+from replicated_exchange.gateway.web.lookup import Lookup
+from replicated_exchange.gateway.web.v1.calls import call_in
+from replicated_exchange.gateway.web.v1.models import (
     Holding,
     MarginRates,
     Portfolio,
@@ -22,10 +22,10 @@ from gateway.web.v1.models import (
     TradeList,
     trade_of,
 )
-from oms.events import AccountReported
-from oms.local_time import time_text
-from oms.price import money_text
-from protocols.event_positions import Position
+from replicated_exchange.oms.events import AccountReported
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import money_text
+from replicated_exchange.protocols.event_positions import Position
 
 
 class HistoryQuery(Struct, forbid_unknown_fields=True, rename={"from_": "from"}, kw_only=True):

@@ -7,18 +7,18 @@ from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 
-from gateway.average_price import StatedPrice, stated_price
-from gateway.http import fields
-from gateway.http.amounts import average_text
-from gateway.http.endpoint import Access, Answer, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.web.order_entry import Unanswered, WebOrderEntry, allocation_name
-from gateway.web.v1.models import SIDE_NAMES, ClientOrderId
-from oms.commands import AllocateShares, CommandKind
-from oms.events import AllocationAnswered
-from oms.events.clearing import AllocationRefusal
-from oms.price import money_text
-from oms.state.users import web_session
+from replicated_exchange.gateway.average_price import StatedPrice, stated_price
+from replicated_exchange.gateway.http import fields
+from replicated_exchange.gateway.http.amounts import average_text
+from replicated_exchange.gateway.http.endpoint import Access, Answer, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.order_entry import Unanswered, WebOrderEntry, allocation_name
+from replicated_exchange.gateway.web.v1.models import SIDE_NAMES, ClientOrderId
+from replicated_exchange.oms.commands import AllocateShares, CommandKind
+from replicated_exchange.oms.events import AllocationAnswered
+from replicated_exchange.oms.events.clearing import AllocationRefusal
+from replicated_exchange.oms.price import money_text
+from replicated_exchange.oms.state.users import web_session
 
 _CODES: Final[dict[int, Code]] = {
     AllocationRefusal.NOT_PERMITTED: Code.NOT_ALLOWED,

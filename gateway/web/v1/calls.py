@@ -6,11 +6,11 @@ from typing import Any
 
 from msgspec import Struct
 
-from oms.accounts.margin_call_texts import call_text
-from oms.accounts.margin_calls import CallReason
-from oms.events import AccountCalled, AccountReported, EventKind
-from oms.local_time import time_text
-from oms.price import money_text
+from replicated_exchange.oms.accounts.margin_call_texts import call_text
+from replicated_exchange.oms.accounts.margin_calls import CallReason
+from replicated_exchange.oms.events import AccountCalled, AccountReported, EventKind
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import money_text
 
 
 class MarginCall(Struct):

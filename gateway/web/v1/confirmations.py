@@ -9,16 +9,16 @@ from typing import Annotated, Any, Final, Literal, TypeVar
 import msgspec
 from msgspec import Meta, Struct
 
-from cluster.server.http_library import web
-from gateway.http.amounts import average_text
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.web.journal_queries import LAST
-from gateway.web.order_entry import WebOrderEntry
-from gateway.web.post_trade import PostTrade
-from gateway.web.v1.models import Symbol, TimeText
-from oms.local_time import time_text
-from oms.price import money_text
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.gateway.http.amounts import average_text
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.journal_queries import LAST
+from replicated_exchange.gateway.web.order_entry import WebOrderEntry
+from replicated_exchange.gateway.web.post_trade import PostTrade
+from replicated_exchange.gateway.web.v1.models import Symbol, TimeText
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import money_text
 
 StatusName = Literal["PENDING", "SETTLED", "PART", "FAILED", "BOUGHT_IN", "CANCELED"]
 Stored = TypeVar("Stored")

@@ -8,10 +8,10 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Raw, Struct
 
-from cluster.server.http_library import web
-from gateway.http.endpoint import Access, Call, Route
-from gateway.web.downloads import MEDIA_TYPES, Downloads
-from gateway.web.post_trade import PostTrade
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.web.downloads import MEDIA_TYPES, Downloads
+from replicated_exchange.gateway.web.post_trade import PostTrade
 
 
 class DaysQuery(Struct, forbid_unknown_fields=True, rename={"from_": "from"}):

@@ -6,13 +6,13 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.web.order_entry import WebOrderEntry, new_name
-from oms.commands import CommandKind, QueryFees
-from oms.events import EventKind, FeesReported, Liquidity
-from oms.price import decimal_text, money_text
-from oms.state.users import web_session
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.order_entry import WebOrderEntry, new_name
+from replicated_exchange.oms.commands import CommandKind, QueryFees
+from replicated_exchange.oms.events import EventKind, FeesReported, Liquidity
+from replicated_exchange.oms.price import decimal_text, money_text
+from replicated_exchange.oms.state.users import web_session
 
 
 class FeeRate(Struct):

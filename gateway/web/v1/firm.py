@@ -12,11 +12,11 @@ from typing import Any, Final, NamedTuple
 
 from msgspec import UNSET
 
-from cluster.machine import system
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.web.order_entry import WebOrderEntry, new_name
-from gateway.web.v1.firm_models import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.order_entry import WebOrderEntry, new_name
+from replicated_exchange.gateway.web.v1.firm_models import (
     AccountLimitsChange,
     AccountsQuery,
     Firm,
@@ -32,14 +32,14 @@ from gateway.web.v1.firm_models import (
     limits_of,
     statuses_of,
 )
-from oms.accounts.limits import Scope, Status
-from oms.commands import CommandKind
-from oms.events import FirmRequestAnswered
-from oms.events.firms import FirmRefusal
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.local_time import time_text
-from oms.operators.table import command_text
-from oms.price import money_text
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import FirmRequestAnswered
+from replicated_exchange.oms.events.firms import FirmRefusal
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.operators.table import command_text
+from replicated_exchange.oms.price import money_text
 
 _CODES: Final = {
     FirmRefusal.NO_RISK_USER: Code.NOT_AUTHENTICATED,

@@ -7,13 +7,13 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
-from gateway.http.errors import ApiError, Code
-from oms.accounts.limits import IN_MONEY, BreachAction, Limits, limit_text
-from oms.accounts.margin_calls import CallReason
-from oms.local_time import time_text
-from oms.price import HIGHEST_AMOUNT, money_text, parse_amount
-from oms.queries.firms import ACCOUNTS_PER_PAGE
-from oms.state.firm_actions import REASON_LENGTH_MAX
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.oms.accounts.limits import IN_MONEY, BreachAction, Limits, limit_text
+from replicated_exchange.oms.accounts.margin_calls import CallReason
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import HIGHEST_AMOUNT, money_text, parse_amount
+from replicated_exchange.oms.queries.firms import ACCOUNTS_PER_PAGE
+from replicated_exchange.oms.state.firm_actions import REASON_LENGTH_MAX
 
 _Name = Annotated[str, Meta(max_length=64, pattern="^[ -~]*$")]
 _Reason = Annotated[

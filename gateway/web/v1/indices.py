@@ -6,9 +6,9 @@ from typing import Final, Literal
 
 from msgspec import Raw, Struct
 
-from gateway.http.endpoint import Access, Call, Route
-from gateway.web.market_data import MarketData, path_of
-from gateway.web.v1.market import CandlesQuery, Interval
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.web.market_data import MarketData, path_of
+from replicated_exchange.gateway.web.v1.market import CandlesQuery, Interval
 
 _FOLDER: Final = "/v1/indices"
 

@@ -17,16 +17,16 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct
 
-from cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
-from cluster.machine import system
-from gateway.http.amounts import parse_time
-from gateway.http.decoding import json_decoder
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.http.user_directory import CONFIRMATION_S
-from oms.commands import CommandKind, ReportKyc
-from oms.events import EventKind
-from oms.events.kyc import (
+from replicated_exchange.cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.http.amounts import parse_time
+from replicated_exchange.gateway.http.decoding import json_decoder
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.user_directory import CONFIRMATION_S
+from replicated_exchange.oms.commands import CommandKind, ReportKyc
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.kyc import (
     ADVERSE_STATES,
     LONGEST_ACCOUNT,
     LONGEST_DELIVERY_ID,
@@ -34,8 +34,8 @@ from oms.events.kyc import (
     KycReportAnswered,
     KycState,
 )
-from oms.events.users import TO_WEB_GATEWAYS
-from protocols.standard_webhooks import is_signed, key_of
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.protocols.standard_webhooks import is_signed, key_of
 
 SECRET_BYTES_MIN: Final = 24
 _SECRET_FILE_BYTES_MAX: Final = 4_096

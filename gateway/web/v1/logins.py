@@ -8,15 +8,20 @@ from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 
-from gateway.http.access_log import NOTE
-from gateway.http.amounts import NS_PER_S
-from gateway.http.authentication import TOKEN_S, Authentication, Identity, credentials_of
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.login.logins import Logins
-from gateway.login.routes import routes_of
-from oms.events.users import UserRole
-from oms.local_time import time_text
+from replicated_exchange.gateway.http.access_log import NOTE
+from replicated_exchange.gateway.http.amounts import NS_PER_S
+from replicated_exchange.gateway.http.authentication import (
+    TOKEN_S,
+    Authentication,
+    Identity,
+    credentials_of,
+)
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.login.logins import Logins
+from replicated_exchange.gateway.login.routes import routes_of
+from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.local_time import time_text
 
 _GRANT_TYPE: Final = "client_credentials"
 

@@ -6,14 +6,19 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Raw, Struct
 
-from cluster.machine import system
-from gateway.dates import Dates
-from gateway.http.amounts import price_text
-from gateway.http.endpoint import Access, Call, Handler, Route
-from gateway.web.instruments import Instruments
-from gateway.web.market_data import MarketData, path_of
-from gateway.web.v1.models import InstrumentAnswer, InstrumentList, Time, TimeText
-from oms.local_time import time_text
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.amounts import price_text
+from replicated_exchange.gateway.http.endpoint import Access, Call, Handler, Route
+from replicated_exchange.gateway.web.instruments import Instruments
+from replicated_exchange.gateway.web.market_data import MarketData, path_of
+from replicated_exchange.gateway.web.v1.models import (
+    InstrumentAnswer,
+    InstrumentList,
+    Time,
+    TimeText,
+)
+from replicated_exchange.oms.local_time import time_text
 
 Symbols = Annotated[
     str,

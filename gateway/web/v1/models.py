@@ -6,18 +6,24 @@ from typing import Annotated, Any, Final, Literal, get_args
 
 from msgspec import Meta, Struct
 
-from gateway.http.amounts import average_text, price_text
-from gateway.http.fields import MISSING, Amount, AmountOrNull, OffsetOrNull
-from gateway.web.journal_queries import Fill
-from gateway.web.orders import END_NOT_KEPT, FILL_BUSTED, PENDING, Order
-from gateway.web.v1.calls import MarginCall
-from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
-from oms.events import CancelReason, Liquidity, OrdStatus, RejectReason
-from oms.linked_orders import Link, LinkRole, OrderClass
-from oms.local_time import time_text
-from oms.price import money_text
-from oms.state.users import web_session
-from oms.terms import Instruction, Terms, as_terms
+from replicated_exchange.gateway.http.amounts import average_text, price_text
+from replicated_exchange.gateway.http.fields import MISSING, Amount, AmountOrNull, OffsetOrNull
+from replicated_exchange.gateway.web.journal_queries import Fill
+from replicated_exchange.gateway.web.orders import END_NOT_KEPT, FILL_BUSTED, PENDING, Order
+from replicated_exchange.gateway.web.v1.calls import MarginCall
+from replicated_exchange.matching.types import (
+    OrderType,
+    PegType,
+    SelfTradeAction,
+    Side,
+    TimeInForce,
+)
+from replicated_exchange.oms.events import CancelReason, Liquidity, OrdStatus, RejectReason
+from replicated_exchange.oms.linked_orders import Link, LinkRole, OrderClass
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import money_text
+from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.terms import Instruction, Terms, as_terms
 
 SideName = Literal["BUY", "SELL", "SELL_SHORT", "SELL_SHORT_EXEMPT"]
 TypeName = Literal[

@@ -9,14 +9,14 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from msgspec import Meta, Raw, Struct
 
-from gateway.http import fields
-from gateway.http.amounts import price_text
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.web.instruments import Instruments
-from gateway.web.market_data import MarketData, path_of
-from gateway.web.post_trade import NotServed, PostTrade
-from oms.price import parse_price
+from replicated_exchange.gateway.http import fields
+from replicated_exchange.gateway.http.amounts import price_text
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.instruments import Instruments
+from replicated_exchange.gateway.web.market_data import MarketData, path_of
+from replicated_exchange.gateway.web.post_trade import NotServed, PostTrade
+from replicated_exchange.oms.price import parse_price
 
 Channel = Literal["WEBHOOK", "MAIL", "PUSH"]
 Topic = Literal["FILLS", "MARGIN_CALLS", "PRICE_ALERTS"]

@@ -8,9 +8,9 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct, structs
 
-from gateway.http.endpoint import Access, Answer, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.http.fields import (
+from replicated_exchange.gateway.http.endpoint import Access, Answer, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.fields import (
     amount,
     is_given,
     offset,
@@ -19,15 +19,15 @@ from gateway.http.fields import (
     quantity,
     time_parameter,
 )
-from gateway.web.journal_queries import ALL, LAST, OPEN, OrderFilter, Page, Span
-from gateway.web.linked_orders import Exits
-from gateway.web.order_entry import NotKnown, Unanswered
-from gateway.web.orders import PENDING, Order
-from gateway.web.sources import OrderSources
-from gateway.web.trading import Closed, OrderRequest, Trading, no_such_order
-from gateway.web.trading import OrderChange as NewValues
-from gateway.web.v1.account import span_of
-from gateway.web.v1.models import (
+from replicated_exchange.gateway.web.journal_queries import ALL, LAST, OPEN, OrderFilter, Page, Span
+from replicated_exchange.gateway.web.linked_orders import Exits
+from replicated_exchange.gateway.web.order_entry import NotKnown, Unanswered
+from replicated_exchange.gateway.web.orders import PENDING, Order
+from replicated_exchange.gateway.web.sources import OrderSources
+from replicated_exchange.gateway.web.trading import Closed, OrderRequest, Trading, no_such_order
+from replicated_exchange.gateway.web.trading import OrderChange as NewValues
+from replicated_exchange.gateway.web.v1.account import span_of
+from replicated_exchange.gateway.web.v1.models import (
     PEGS,
     SELF_TRADES,
     SIDES,
@@ -45,10 +45,10 @@ from gateway.web.v1.models import (
     TimeText,
     answer_of,
 )
-from matching.types import MARKET
-from oms.events import OrdStatus
-from oms.linked_orders import OrderClass
-from oms.terms import NO_TERMS, Instruction, Terms
+from replicated_exchange.matching.types import MARKET
+from replicated_exchange.oms.events import OrdStatus
+from replicated_exchange.oms.linked_orders import OrderClass
+from replicated_exchange.oms.terms import NO_TERMS, Instruction, Terms
 
 _STATUSES: Final[dict[str | None, tuple[int, ...]]] = {
     **{name: (int(status),) for status, name in STATUS_NAMES.items()},

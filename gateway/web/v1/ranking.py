@@ -11,14 +11,14 @@ from typing import Annotated, Any, Final, NamedTuple
 
 from msgspec import Meta, Struct
 
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.web.order_entry import WebOrderEntry
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.local_time import time_text
-from oms.price import decimal_text, money_text
-from oms.queries.competition import Ranked, ranked
-from oms.state.competition import TEAMS_MAX
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.web.order_entry import WebOrderEntry
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import decimal_text, money_text
+from replicated_exchange.oms.queries.competition import Ranked, ranked
+from replicated_exchange.oms.state.competition import TEAMS_MAX
 
 _GATHER_S: Final = 0.1
 """Requests wait so long for others, so a node gets at most ten queries a second for a round."""

@@ -10,22 +10,22 @@ from typing import Final
 
 from msgspec import Struct
 
-from cluster.machine import system
-from gateway.dates import Dates
-from gateway.http.amounts import parse_time, price_text
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError
-from gateway.web.journal_queries import Page, Reach, Span
-from gateway.web.lookup import Lookup
-from gateway.web.old_statement import closing_value, continued
-from gateway.web.post_trade import PostTrade
-from gateway.web.v1.account import HistoryQuery, span_of
-from gateway.web.v1.models import TimeText
-from oms.accounts.statement import Line
-from oms.calendar import Calendar
-from oms.local_time import time_text
-from oms.price import money_text
-from oms.settlement_dates import as_number
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.dates import Dates
+from replicated_exchange.gateway.http.amounts import parse_time, price_text
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError
+from replicated_exchange.gateway.web.journal_queries import Page, Reach, Span
+from replicated_exchange.gateway.web.lookup import Lookup
+from replicated_exchange.gateway.web.old_statement import closing_value, continued
+from replicated_exchange.gateway.web.post_trade import PostTrade
+from replicated_exchange.gateway.web.v1.account import HistoryQuery, span_of
+from replicated_exchange.gateway.web.v1.models import TimeText
+from replicated_exchange.oms.accounts.statement import Line
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.price import money_text
+from replicated_exchange.oms.settlement_dates import as_number
 
 _PATIENCE_S: Final = 2.0
 """How long the lines wait for the present value."""

@@ -19,23 +19,29 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from msgspec import Meta, Struct
 
-from cluster.machine import system
-from cluster.server import bugs
-from cluster.server.http_library import aiohttp, web
-from cluster.server.websockets import INTERVAL_MS, INTERVAL_MS_MAX, Pacer, SharedState, new_socket
-from gateway.http.access_log import record_message, record_opening
-from gateway.http.amounts import average_text, price_text
-from gateway.http.authentication import Authentication
-from gateway.http.decoding import invalid
-from gateway.http.endpoint import Access, Call, Route
-from gateway.http.errors import ApiError, Code
-from gateway.http.readers import Reader, StreamLimit
-from gateway.web import journal_queries
-from gateway.web.instruments import Instruments
-from gateway.web.lookup import Lookup
-from gateway.web.market_data import INDICES, MarketData, Topic
-from gateway.web.order_entry import NotKnown, WebOrderEntry
-from gateway.web.orders import (
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.server.http_library import aiohttp, web
+from replicated_exchange.cluster.server.websockets import (
+    INTERVAL_MS,
+    INTERVAL_MS_MAX,
+    Pacer,
+    SharedState,
+    new_socket,
+)
+from replicated_exchange.gateway.http.access_log import record_message, record_opening
+from replicated_exchange.gateway.http.amounts import average_text, price_text
+from replicated_exchange.gateway.http.authentication import Authentication
+from replicated_exchange.gateway.http.decoding import invalid
+from replicated_exchange.gateway.http.endpoint import Access, Call, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.http.readers import Reader, StreamLimit
+from replicated_exchange.gateway.web import journal_queries
+from replicated_exchange.gateway.web.instruments import Instruments
+from replicated_exchange.gateway.web.lookup import Lookup
+from replicated_exchange.gateway.web.market_data import INDICES, MarketData, Topic
+from replicated_exchange.gateway.web.order_entry import NotKnown, WebOrderEntry
+from replicated_exchange.gateway.web.orders import (
     ACCEPTED,
     ACTIVATED,
     ADJUSTED,
@@ -54,8 +60,8 @@ from gateway.web.orders import (
     Change,
     order_id_of,
 )
-from gateway.web.v1.calls import CallUpdate, MarginCall, call_of
-from gateway.web.v1.models import (
+from replicated_exchange.gateway.web.v1.calls import CallUpdate, MarginCall, call_of
+from replicated_exchange.gateway.web.v1.models import (
     LIQUIDITY_NAMES,
     SIDE_NAMES,
     STATUS_NAMES,
@@ -66,14 +72,14 @@ from gateway.web.v1.models import (
     link_answer,
     reason_name,
 )
-from gateway.web.v1.stream_orders import ACTIONS, Sender, StreamOrders
-from oms.events import Event, EventKind
-from oms.events.table import decode
-from oms.linked_orders import Link
-from oms.price import money_text
-from oms.state.users import web_session
-from oms.terms import as_terms
-from protocols.event_positions import Position
+from replicated_exchange.gateway.web.v1.stream_orders import ACTIONS, Sender, StreamOrders
+from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.linked_orders import Link
+from replicated_exchange.oms.price import money_text
+from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.terms import as_terms
+from replicated_exchange.protocols.event_positions import Position
 
 _FAILED: Final = "an internal error has lost an update: read all lists again"
 NOT_KEPT: Final = 4410

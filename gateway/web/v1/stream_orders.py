@@ -15,18 +15,18 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from msgspec import Meta, Raw, Struct
 
-from cluster.machine import system
-from cluster.server import bugs
-from cluster.server.http_library import web
-from gateway.http.access_log import record_answer, record_message
-from gateway.http.decoding import invalid, json_decoder
-from gateway.http.endpoint import Call, Endpoints, Route
-from gateway.http.errors import ApiError, Code, Problem
-from gateway.http.readers import Reader
-from gateway.web.lookup import Lookup
-from gateway.web.v1.models import ClientOrderId
-from oms.state.users import web_session
-from protocols.event_positions import Position
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.gateway.http.access_log import record_answer, record_message
+from replicated_exchange.gateway.http.decoding import invalid, json_decoder
+from replicated_exchange.gateway.http.endpoint import Call, Endpoints, Route
+from replicated_exchange.gateway.http.errors import ApiError, Code, Problem
+from replicated_exchange.gateway.http.readers import Reader
+from replicated_exchange.gateway.web.lookup import Lookup
+from replicated_exchange.gateway.web.v1.models import ClientOrderId
+from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.protocols.event_positions import Position
 
 ACTIONS: Final = {
     "enter": ("POST", "/v1/orders"),

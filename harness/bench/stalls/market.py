@@ -13,17 +13,17 @@ from contextlib import asynccontextmanager
 from itertools import count, islice
 from typing import Any, Final
 
-from cluster.client import ClusterClient, EventBatch
-from cluster.codec import OPERATE
-from cluster.machine.build import run_module
-from cluster.tools.admin import tool_name
-from exchange.config.settings import node_addresses
-from harness.local import LocalExchange, LocalExchangeError, wait_for
-from matching.types import OrderType, Side, TimeInForce
-from oms.commands import Command, CommandKind
-from oms.events import TradingState
-from oms.events.table import decode
-from oms.terms import Terms
+from replicated_exchange.cluster.client import ClusterClient, EventBatch
+from replicated_exchange.cluster.codec import OPERATE
+from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.tools.admin import tool_name
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.harness.local import LocalExchange, LocalExchangeError, wait_for
+from replicated_exchange.matching.types import OrderType, Side, TimeInForce
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.terms import Terms
 
 BUY, SELL = int(Side.BUY), int(Side.SELL)
 DAY, GTC, IOC = int(TimeInForce.DAY), int(TimeInForce.GTC), int(TimeInForce.IOC)
@@ -121,7 +121,7 @@ class Market:
         line = [*arguments, "--json", "--config", config or str(self.config.source)]
         pipe, nothing = asyncio.subprocess.PIPE, asyncio.subprocess.DEVNULL
         child = await asyncio.create_subprocess_exec(
-            *run_module("exchange"), *line, stdin=nothing, stdout=pipe, stderr=pipe
+            *run_module("replicated_exchange"), *line, stdin=nothing, stdout=pipe, stderr=pipe
         )
         try:
             printed, said = await child.communicate()

@@ -17,12 +17,12 @@ from itertools import count
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cluster.client import ClusterClient, EventBatch
-from harness.bench.stalls.market import BUY, IOC, MIDDLE, PROBED, TICK, Market
-from oms.events import EventKind
-from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.clients.tasks import cancel
+from replicated_exchange.cluster.client import ClusterClient, EventBatch
+from replicated_exchange.harness.bench.stalls.market import BUY, IOC, MIDDLE, PROBED, TICK, Market
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.protocols.fix import FixMessage
 
 _BETWEEN_ORDERS_S: Final = 0.001
 _ANSWER_TIMEOUT_S: Final = 120.0

@@ -9,14 +9,14 @@ from collections.abc import Awaitable, Collection
 from contextlib import AsyncExitStack
 from typing import Any, Final
 
-from cluster.errors import NoQuorum, Unreachable
-from exchange.output import say
-from harness.bench.figures import Facts, host_facts
-from harness.bench.rig import temporary_exchange, with_durability
-from harness.bench.stalls.market import Market
-from harness.bench.stalls.probes import Probes
-from harness.bench.stalls.scenarios import SCENARIOS, Stage
-from harness.local import LocalExchangeError
+from replicated_exchange.cluster.errors import NoQuorum, Unreachable
+from replicated_exchange.exchange.output import say
+from replicated_exchange.harness.bench.figures import Facts, host_facts
+from replicated_exchange.harness.bench.rig import temporary_exchange, with_durability
+from replicated_exchange.harness.bench.stalls.market import Market
+from replicated_exchange.harness.bench.stalls.probes import Probes
+from replicated_exchange.harness.bench.stalls.scenarios import SCENARIOS, Stage
+from replicated_exchange.harness.local import LocalExchangeError
 
 _SETTINGS: Final = {"cluster.suspect_after_ms": "10000"}
 """A stall must show as a wait at this leader, and not end in an election."""

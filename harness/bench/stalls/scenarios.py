@@ -10,9 +10,9 @@ from functools import partial
 from random import Random
 from typing import Any, Final, Protocol, TypeAlias
 
-from cluster.tools import admin
-from harness.bench.reference_data import write_larger_files
-from harness.bench.stalls.market import (
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.harness.bench.reference_data import write_larger_files
+from replicated_exchange.harness.bench.stalls.market import (
     BUY,
     DAY,
     GTC,
@@ -25,14 +25,14 @@ from harness.bench.stalls.market import (
     NotDone,
     check,
 )
-from matching.types import OrderType, PegType, TimeInForce
-from oms.accounts.corporate_action_entitlements import ActionKind
-from oms.accounts.limits import Scope, Status
-from oms.commands import ALL_GROUPS, Command
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, Liquidity, TradingState
-from oms.terms import Terms
-from oms.trading.terms_checks import PEGS_PER_ACCOUNT
+from replicated_exchange.matching.types import OrderType, PegType, TimeInForce
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.commands import ALL_GROUPS, Command
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, Liquidity, TradingState
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.oms.trading.terms_checks import PEGS_PER_ACCOUNT
 
 _KEEPERS: Final = [f"KEEP{number}" for number in range(10)]
 """The sessions whose orders rest throughout. Even ones buy, and odd ones sell."""

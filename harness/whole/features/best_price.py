@@ -8,17 +8,17 @@ from itertools import count
 from random import Random
 from typing import Any, Final
 
-from harness.whole.client import Rows
-from harness.whole.features.protection import in_log_order, report_prices
-from harness.whole.registry import operation, tally, view
-from harness.whole.trader import TICK
-from harness.whole.truth import IN_AUCTIONS, SECOND_NS
-from harness.whole.world import BETWEEN_S, World
-from matching.types import BUY, SELL, OrderType, TimeInForce
-from oms import events as e
-from oms.commands import CommandKind
-from oms.events.routing import OF_THE_ROUTER, ChildEnded, OrderRouted
-from oms.terms import Instruction, Terms
+from replicated_exchange.harness.whole.client import Rows
+from replicated_exchange.harness.whole.features.protection import in_log_order, report_prices
+from replicated_exchange.harness.whole.registry import operation, tally, view
+from replicated_exchange.harness.whole.trader import TICK
+from replicated_exchange.harness.whole.truth import IN_AUCTIONS, SECOND_NS
+from replicated_exchange.harness.whole.world import BETWEEN_S, World
+from replicated_exchange.matching.types import BUY, SELL, OrderType, TimeInForce
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER, ChildEnded, OrderRouted
+from replicated_exchange.oms.terms import Instruction, Terms
 
 _MEMBER: Final = "CLIENT3"
 _NAME: Final = "depth-"

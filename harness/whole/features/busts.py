@@ -5,10 +5,10 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
-from cluster.machine import system
-from harness.local import wait_for
-from harness.whole.registry import operation, tally
-from harness.whole.world import PATIENCE_S, World
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.whole.registry import operation, tally
+from replicated_exchange.harness.whole.world import PATIENCE_S, World
 
 _NEAR_NS: Final = 10 * 10**9
 

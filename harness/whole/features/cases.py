@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
-from harness.local import wait_for
-from harness.whole.registry import after_rounds
-from harness.whole.world import PATIENCE_S, World
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.whole.registry import after_rounds
+from replicated_exchange.harness.whole.world import PATIENCE_S, World
 
 _ALERTS = "compliance alerts"
 

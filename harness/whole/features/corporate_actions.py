@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from random import Random
 
-from harness.whole.days import night
-from harness.whole.features.busts import bust, until_traded
-from harness.whole.registry import operation
-from harness.whole.world import SYMBOLS, World
+from replicated_exchange.harness.whole.days import night
+from replicated_exchange.harness.whole.features.busts import bust, until_traded
+from replicated_exchange.harness.whole.registry import operation
+from replicated_exchange.harness.whole.world import SYMBOLS, World
 
 
 async def _follow_price(world: World, symbol: str) -> None:

@@ -7,8 +7,8 @@ import shutil
 from random import Random
 from typing import Final
 
-from harness.whole.registry import fault
-from harness.whole.world import BETWEEN_S, NEVER_KILLED, World
+from replicated_exchange.harness.whole.registry import fault
+from replicated_exchange.harness.whole.world import BETWEEN_S, NEVER_KILLED, World
 
 _FIX_GATEWAYS: Final = ("gateway-fix", "gateway-drop-copy")
 

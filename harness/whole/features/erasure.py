@@ -6,8 +6,8 @@ import asyncio
 import json
 from typing import Final
 
-from harness.whole.registry import after_rounds
-from harness.whole.world import World
+from replicated_exchange.harness.whole.registry import after_rounds
+from replicated_exchange.harness.whole.world import World
 
 _USER: Final = "leaver"
 _MISTYPED, _ERASED, _KEPT = "DE19700101ZEBULQUXU#", "DE19700101ZEBULQUUX#", "PL44051401359"

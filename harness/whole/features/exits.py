@@ -7,16 +7,24 @@ from itertools import count, groupby
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from harness.whole.client import Client, Rows
-from harness.whole.exit_watch import ExitWatch
-from harness.whole.registry import clients, tally
-from harness.whole.trader import TICK
-from harness.whole.world import ACCOUNTS, World
-from matching.types import BUY, LIMIT, MARKET, SELL, OrderType, Side, TimeInForce
-from oms.commands import CommandKind, Leg
-from oms.events.table import decode
-from oms.linked_orders import LinkRole, OrderClass
-from oms.terms import Terms
+from replicated_exchange.harness.whole.client import Client, Rows
+from replicated_exchange.harness.whole.exit_watch import ExitWatch
+from replicated_exchange.harness.whole.registry import clients, tally
+from replicated_exchange.harness.whole.trader import TICK
+from replicated_exchange.harness.whole.world import ACCOUNTS, World
+from replicated_exchange.matching.types import (
+    BUY,
+    LIMIT,
+    MARKET,
+    SELL,
+    OrderType,
+    Side,
+    TimeInForce,
+)
+from replicated_exchange.oms.commands import CommandKind, Leg
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.linked_orders import LinkRole, OrderClass
+from replicated_exchange.oms.terms import Terms
 
 _WATCHES: WeakKeyDictionary[World, ExitWatch] = WeakKeyDictionary()
 _MEMBERS = ("ACC3", "ACC4", "ACC5")

@@ -8,17 +8,24 @@ from itertools import count
 from random import Random
 from typing import Any, Final
 
-from harness.local import wait_for
-from harness.whole.client import Rows
-from harness.whole.registry import operation, tally, view
-from harness.whole.trader import TICK
-from harness.whole.waits import Waits
-from harness.whole.world import ACCOUNTS, BETWEEN_S, PATIENCE_S, SYMBOLS, World
-from matching.types import BUY, SELL, OrderType, PegType, SelfTradeAction, TimeInForce
-from oms import events as e
-from oms.commands import CommandKind
-from oms.events.table import decode
-from oms.terms import NO_TERMS, Instruction, Terms
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.whole.client import Rows
+from replicated_exchange.harness.whole.registry import operation, tally, view
+from replicated_exchange.harness.whole.trader import TICK
+from replicated_exchange.harness.whole.waits import Waits
+from replicated_exchange.harness.whole.world import ACCOUNTS, BETWEEN_S, PATIENCE_S, SYMBOLS, World
+from replicated_exchange.matching.types import (
+    BUY,
+    SELL,
+    OrderType,
+    PegType,
+    SelfTradeAction,
+    TimeInForce,
+)
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.terms import NO_TERMS, Instruction, Terms
 
 _OWNER, _COLLEAGUE = "CLIENT3", "CLIENT1"
 """Two sessions of one firm."""

@@ -6,19 +6,19 @@ from collections.abc import Iterable
 from decimal import Decimal
 from typing import Any
 
-from exchange.config.process_table import DROP_COPY, FIX, ProcessKind
-from harness.whole.client import Client, Rows
-from harness.whole.draw import Draw
-from harness.whole.fix_member import FixMember
-from harness.whole.registry import clients, settings
-from harness.whole.trader import Ticket, Trader
-from harness.whole.truth import OF_AN_ORDER, Truth, average, is_duplicate, money
-from harness.whole.world import PATIENCE_S, World
-from matching.types import OrderType
-from oms import events as e
-from protocols.fix import FixMessage
 from replicated_exchange.clients import fix_client
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.exchange.config.process_table import DROP_COPY, FIX, ProcessKind
+from replicated_exchange.harness.whole.client import Client, Rows
+from replicated_exchange.harness.whole.draw import Draw
+from replicated_exchange.harness.whole.fix_member import FixMember
+from replicated_exchange.harness.whole.registry import clients, settings
+from replicated_exchange.harness.whole.trader import Ticket, Trader
+from replicated_exchange.harness.whole.truth import OF_AN_ORDER, Truth, average, is_duplicate, money
+from replicated_exchange.harness.whole.world import PATIENCE_S, World
+from replicated_exchange.matching.types import OrderType
+from replicated_exchange.oms import events as e
+from replicated_exchange.protocols.fix import FixMessage
 
 _EXEC_TYPES: dict[type, str] = {
     e.OrderAccepted: "0",

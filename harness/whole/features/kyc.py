@@ -8,14 +8,14 @@ from contextlib import suppress
 from random import Random
 from typing import Any, Final
 
-from cluster.machine import system
-from harness.whole.client import Rows
-from harness.whole.draw import Draw
-from harness.whole.registry import files, operation, settings, view
-from harness.whole.world import BETWEEN_S, NO_ANSWER, PATIENCE_S, World
-from oms.local_time import time_text
-from oms.state.kyc_findings import PROVIDER
-from protocols.standard_webhooks import secret_of, signed_headers
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.whole.client import Rows
+from replicated_exchange.harness.whole.draw import Draw
+from replicated_exchange.harness.whole.registry import files, operation, settings, view
+from replicated_exchange.harness.whole.world import BETWEEN_S, NO_ANSWER, PATIENCE_S, World
+from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.state.kyc_findings import PROVIDER
+from replicated_exchange.protocols.standard_webhooks import secret_of, signed_headers
 
 _KEY: Final = bytes(32)
 _ACCOUNT: Final = "ACC3"

@@ -6,9 +6,9 @@ import asyncio
 from functools import partial
 from random import Random
 
-from harness.whole.registry import fault
-from harness.whole.world import BETWEEN_S, NEVER_KILLED, World
 from replicated_exchange.embedded.host import Host
+from replicated_exchange.harness.whole.registry import fault
+from replicated_exchange.harness.whole.world import BETWEEN_S, NEVER_KILLED, World
 
 
 @fault

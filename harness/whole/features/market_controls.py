@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from random import Random
 
-from harness.whole.days import night
-from harness.whole.registry import operation
-from harness.whole.world import BETWEEN_S, World
+from replicated_exchange.harness.whole.days import night
+from replicated_exchange.harness.whole.registry import operation
+from replicated_exchange.harness.whole.world import BETWEEN_S, World
 
 
 @operation

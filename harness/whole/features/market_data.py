@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from harness.whole.client import Rows
-from harness.whole.registry import market_view, view
-from harness.whole.truth import Print, money
-from harness.whole.views import (
+from replicated_exchange.harness.whole.client import Rows
+from replicated_exchange.harness.whole.registry import market_view, view
+from replicated_exchange.harness.whole.truth import Print, money
+from replicated_exchange.harness.whole.views import (
     MarketData,
     expected_levels,
     expected_quotes,
@@ -15,9 +15,9 @@ from harness.whole.views import (
     quote_row,
     seconds,
 )
-from harness.whole.world import World
-from marketdata.glimpse_client import fetch_snapshot
-from protocols import itch50
+from replicated_exchange.harness.whole.world import World
+from replicated_exchange.marketdata.glimpse_client import fetch_snapshot
+from replicated_exchange.protocols import itch50
 
 INTERVALS = {"1m": 60, "1h": 3_600, "1d": 86_400}
 _MINUTE_NS = 60 * 10**9

@@ -8,17 +8,17 @@ from random import Random
 from types import SimpleNamespace
 from typing import Any
 
-from cluster.node.node import Node
-from harness.whole.broker import Broker, Member
-from harness.whole.client import Client, Rows
-from harness.whole.draw import Draw
-from harness.whole.holdings import MONEY
-from harness.whole.registry import clients, operation, settings, tally, view
-from harness.whole.world import ACCOUNTS, Refused, World
-from oms import events as e
-from oms.accounts.limits import AccountType
-from oms.events import EventKind
-from oms.events.table import FILLS, decode
+from replicated_exchange.cluster.node.node import Node
+from replicated_exchange.harness.whole.broker import Broker, Member
+from replicated_exchange.harness.whole.client import Client, Rows
+from replicated_exchange.harness.whole.draw import Draw
+from replicated_exchange.harness.whole.holdings import MONEY
+from replicated_exchange.harness.whole.registry import clients, operation, settings, tally, view
+from replicated_exchange.harness.whole.world import ACCOUNTS, Refused, World
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import FILLS, decode
 
 
 class Books(Client):

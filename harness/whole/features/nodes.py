@@ -6,10 +6,10 @@ import asyncio
 from random import Random
 from typing import Any
 
-from harness.whole.client import Rows
-from harness.whole.draw import Draw
-from harness.whole.registry import fault, settings, view
-from harness.whole.world import BETWEEN_S, World
+from replicated_exchange.harness.whole.client import Rows
+from replicated_exchange.harness.whole.draw import Draw
+from replicated_exchange.harness.whole.registry import fault, settings, view
+from replicated_exchange.harness.whole.world import BETWEEN_S, World
 
 
 @settings

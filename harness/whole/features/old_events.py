@@ -5,13 +5,13 @@ from __future__ import annotations
 import shutil
 from typing import Final
 
-from exchange.config.process_table import POST_TRADE
-from harness.old_events import delete_events
-from harness.whole.checks import check, views_of
-from harness.whole.features.fix import DropCopy
-from harness.whole.registry import after_rounds, before_round, tally
-from harness.whole.views import Gateway, MarketData
-from harness.whole.world import World
+from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.harness.old_events import delete_events
+from replicated_exchange.harness.whole.checks import check, views_of
+from replicated_exchange.harness.whole.features.fix import DropCopy
+from replicated_exchange.harness.whole.registry import after_rounds, before_round, tally
+from replicated_exchange.harness.whole.views import Gateway, MarketData
+from replicated_exchange.harness.whole.world import World
 
 _EMPTIED: Final = ("gateway-web-2", "marketdata", "gateway-drop-copy")
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from harness.whole.client import Client, Rows
-from harness.whole.registry import clients
-from harness.whole.trader import Ticket, Trader
-from harness.whole.world import PATIENCE_S, World
-from oms import events as e
-from protocols import ouch50
-from protocols import ouch50_messages as ouch
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.harness.whole.client import Client, Rows
+from replicated_exchange.harness.whole.registry import clients
+from replicated_exchange.harness.whole.trader import Ticket, Trader
+from replicated_exchange.harness.whole.world import PATIENCE_S, World
+from replicated_exchange.oms import events as e
+from replicated_exchange.protocols import ouch50
+from replicated_exchange.protocols import ouch50_messages as ouch
 
 
 class OuchTrader(Trader):

@@ -7,11 +7,11 @@ import json
 from contextlib import suppress
 from typing import Any, Final
 
-from harness.software_passkey import SoftwarePasskey
-from harness.whole.client import Client, Rows
-from harness.whole.draw import Draw
-from harness.whole.registry import clients, settings
-from harness.whole.world import BETWEEN_S, NO_ANSWER, Reply, World
+from replicated_exchange.harness.software_passkey import SoftwarePasskey
+from replicated_exchange.harness.whole.client import Client, Rows
+from replicated_exchange.harness.whole.draw import Draw
+from replicated_exchange.harness.whole.registry import clients, settings
+from replicated_exchange.harness.whole.world import BETWEEN_S, NO_ANSWER, Reply, World
 
 _PAGE: Final = {"Origin": "http://localhost", "Host": "localhost"}
 

@@ -8,16 +8,16 @@ from itertools import count
 from random import Random
 from typing import Any, Final
 
-from harness.whole.client import Rows
-from harness.whole.protected_prices import PricesAfterActions, ProtectedPrices
-from harness.whole.registry import operation, tally, view
-from harness.whole.trader import TICK
-from harness.whole.world import BETWEEN_S, World
-from matching.types import BUY, SELL, OrderType, PegType, TimeInForce
-from oms.commands import CommandKind
-from oms.events.routing import OF_THE_ROUTER, VenueReportRefused
-from oms.events.table import decode
-from oms.terms import Instruction, Terms
+from replicated_exchange.harness.whole.client import Rows
+from replicated_exchange.harness.whole.protected_prices import PricesAfterActions, ProtectedPrices
+from replicated_exchange.harness.whole.registry import operation, tally, view
+from replicated_exchange.harness.whole.trader import TICK
+from replicated_exchange.harness.whole.world import BETWEEN_S, World
+from replicated_exchange.matching.types import BUY, SELL, OrderType, PegType, TimeInForce
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER, VenueReportRefused
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.terms import Instruction, Terms
 
 ROUND_LOT: Final = 50
 _FEES: Final = ("NORTH", 3_000, 0), ("SOUTH", -1_000, 0)

@@ -7,17 +7,17 @@ from collections import Counter
 from dataclasses import replace
 from typing import Any
 
-from exchange.config.process_table import POST_TRADE
-from exchange.records.store_location import store_location
-from exchange.serving_records import of_serving
-from harness.whole.client import Rows
-from harness.whole.registry import after_rounds, tally, view
-from harness.whole.store_rows import rows_and_expected
-from harness.whole.truth import BUY
-from harness.whole.world import World
-from oms import events as e
-from oms.events.table import decode
-from posttrade.store.connect import NoStore, read_store
+from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.exchange.serving_records import of_serving
+from replicated_exchange.harness.whole.client import Rows
+from replicated_exchange.harness.whole.registry import after_rounds, tally, view
+from replicated_exchange.harness.whole.store_rows import rows_and_expected
+from replicated_exchange.harness.whole.truth import BUY
+from replicated_exchange.harness.whole.world import World
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.posttrade.store.connect import NoStore, read_store
 
 
 def _query(world: World, sql: str) -> list[Any]:

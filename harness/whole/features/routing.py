@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 from random import Random
 
-from harness.whole.client import Client, Rows
-from harness.whole.features.best_price import report_of
-from harness.whole.features.protection import report_prices, set_routing
-from harness.whole.registry import before_round, clients, operation, tally
-from harness.whole.trader import TICK
-from harness.whole.truth import money
-from harness.whole.world import BETWEEN_S, PATIENCE_S, World
-from oms import events as e
+from replicated_exchange.harness.whole.client import Client, Rows
+from replicated_exchange.harness.whole.features.best_price import report_of
+from replicated_exchange.harness.whole.features.protection import report_prices, set_routing
+from replicated_exchange.harness.whole.registry import before_round, clients, operation, tally
+from replicated_exchange.harness.whole.trader import TICK
+from replicated_exchange.harness.whole.truth import money
+from replicated_exchange.harness.whole.world import BETWEEN_S, PATIENCE_S, World
+from replicated_exchange.oms import events as e
 
 
 class Venues(Client):

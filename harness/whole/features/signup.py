@@ -5,19 +5,19 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from cluster.machine import system
-from cluster.server.admission.passwords import NOBODYS_HASH
-from cluster.tools import admin
-from exchange.config.settings import node_addresses
-from exchange.records.store_location import store_location
-from harness.local import wait_for
-from harness.whole.registry import after_rounds
-from harness.whole.world import PATIENCE_S, World
-from oms.accounts.limits import Limits
-from oms.commands import CommandKind, SetSignupRules, SignUp
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.state.signups import DIGEST_BYTES, SignupMode, SignupRules
-from posttrade.store.connect import read_store
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.admission.passwords import NOBODYS_HASH
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.whole.registry import after_rounds
+from replicated_exchange.harness.whole.world import PATIENCE_S, World
+from replicated_exchange.oms.accounts.limits import Limits
+from replicated_exchange.oms.commands import CommandKind, SetSignupRules, SignUp
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.state.signups import DIGEST_BYTES, SignupMode, SignupRules
+from replicated_exchange.posttrade.store.connect import read_store
 
 _CASH: Final = 2_500_0000
 _NAMES: Final = [f"C{number:09}" for number in range(4)]

@@ -9,15 +9,15 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from random import Random
 
-from cluster.sites.fence import Fence, write_fence
-from cluster.sites.losses import read_loss
-from cluster.storage.disk import RealDisk
-from exchange.config.process_table import WITNESS
-from harness.local import wait_for
-from harness.whole.registry import site_fault
-from harness.whole.sites import CALL_S, FIRST_SITE, LEASE_S, SECOND_SITE
-from harness.whole.world import PATIENCE_S, World
+from replicated_exchange.cluster.sites.fence import Fence, write_fence
+from replicated_exchange.cluster.sites.losses import read_loss
+from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.embedded.host import Host
+from replicated_exchange.exchange.config.process_table import WITNESS
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.whole.registry import site_fault
+from replicated_exchange.harness.whole.sites import CALL_S, FIRST_SITE, LEASE_S, SECOND_SITE
+from replicated_exchange.harness.whole.world import PATIENCE_S, World
 
 
 @asynccontextmanager

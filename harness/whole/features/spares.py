@@ -10,11 +10,11 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from harness.local import wait_for
-from harness.whole.registry import spare_fault
-from harness.whole.world import BETWEEN_S, PATIENCE_S, World
 from replicated_exchange.embedded.folders import folders_of
 from replicated_exchange.embedded.host import Host
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.whole.registry import spare_fault
+from replicated_exchange.harness.whole.world import BETWEEN_S, PATIENCE_S, World
 
 _CUT_S: Final = 3.0
 

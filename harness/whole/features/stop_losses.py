@@ -6,14 +6,14 @@ import asyncio
 from random import Random
 from typing import Any, Final
 
-from harness.whole.client import Rows
-from harness.whole.days import night
-from harness.whole.registry import operation, tally, view
-from harness.whole.truth import BUY
-from harness.whole.world import BETWEEN_S, PATIENCE_S, World
-from oms import events as e
-from oms.linked_orders import Link, LinkRole
-from oms.terms import Terms
+from replicated_exchange.harness.whole.client import Rows
+from replicated_exchange.harness.whole.days import night
+from replicated_exchange.harness.whole.registry import operation, tally, view
+from replicated_exchange.harness.whole.truth import BUY
+from replicated_exchange.harness.whole.world import BETWEEN_S, PATIENCE_S, World
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.linked_orders import Link, LinkRole
+from replicated_exchange.oms.terms import Terms
 
 _OF_THE_MARKET: Final = (
     *(e.CancelReason.NO_LIQUIDITY, e.CancelReason.NO_MORE_SHARES, e.CancelReason.AUCTION_OVER),

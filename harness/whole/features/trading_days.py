@@ -6,12 +6,12 @@ from collections import Counter
 from datetime import datetime
 from typing import Any
 
-from harness.whole.client import Rows
-from harness.whole.days import night
-from harness.whole.draw import Draw
-from harness.whole.registry import before_round, settings, tally, view
-from harness.whole.world import World
-from oms import events as e
+from replicated_exchange.harness.whole.client import Rows
+from replicated_exchange.harness.whole.days import night
+from replicated_exchange.harness.whole.draw import Draw
+from replicated_exchange.harness.whole.registry import before_round, settings, tally, view
+from replicated_exchange.harness.whole.world import World
+from replicated_exchange.oms import events as e
 
 
 @settings

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from random import Random
 
-from harness.whole.registry import operation
-from harness.whole.world import World
+from replicated_exchange.harness.whole.registry import operation
+from replicated_exchange.harness.whole.world import World
 
 
 @operation

@@ -9,16 +9,16 @@ from operator import contains
 from random import Random
 from typing import Any, NamedTuple
 
-from cluster.machine import system
-from harness.local import wait_for
-from harness.whole.client import Client, Rows
-from harness.whole.features.routing import route_a_bracket
-from harness.whole.registry import clients, operation, tally
-from harness.whole.truth import BUY, Truth, money
-from harness.whole.world import PATIENCE_S, World
-from oms import events as e
-from oms.commands import CommandKind
-from oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.whole.client import Client, Rows
+from replicated_exchange.harness.whole.features.routing import route_a_bracket
+from replicated_exchange.harness.whole.registry import clients, operation, tally
+from replicated_exchange.harness.whole.truth import BUY, Truth, money
+from replicated_exchange.harness.whole.world import PATIENCE_S, World
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
 
 _TICK = 100
 _NEAR_NS = 10 * 10**9

@@ -9,11 +9,11 @@ from decimal import Decimal
 from typing import Any
 from urllib.parse import quote
 
-from harness.whole.client import Client, Rows
-from harness.whole.draw import Draw
-from harness.whole.registry import clients, settings, web_view
-from harness.whole.trader import Ticket
-from harness.whole.truth import (
+from replicated_exchange.harness.whole.client import Client, Rows
+from replicated_exchange.harness.whole.draw import Draw
+from replicated_exchange.harness.whole.registry import clients, settings, web_view
+from replicated_exchange.harness.whole.trader import Ticket
+from replicated_exchange.harness.whole.truth import (
     BUY,
     OF_AN_ORDER,
     Order,
@@ -22,7 +22,7 @@ from harness.whole.truth import (
     money,
     repeats_a_rejection,
 )
-from harness.whole.views import (
+from replicated_exchange.harness.whole.views import (
     PAGE,
     Gateway,
     expected_account,
@@ -31,9 +31,9 @@ from harness.whole.views import (
     number,
     quote_row,
 )
-from harness.whole.web_clients import TEXTS, Socket, WebTrader
-from harness.whole.world import NO_ANSWER, USERS, Reply, World
-from oms import events as e
+from replicated_exchange.harness.whole.web_clients import TEXTS, Socket, WebTrader
+from replicated_exchange.harness.whole.world import NO_ANSWER, USERS, Reply, World
+from replicated_exchange.oms import events as e
 
 _ACTIONS = {"POST": "enter", "PATCH": "replace", "DELETE": "cancel"}
 _ANSWER_S = 15

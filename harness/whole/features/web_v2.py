@@ -6,15 +6,15 @@ from decimal import Decimal
 from typing import Any
 from urllib.parse import quote
 
-from gateway.http.amounts import average_text
-from harness.whole.client import Client, Rows
-from harness.whole.registry import clients, web_view
-from harness.whole.trader import Ticket
-from harness.whole.truth import BUY, is_held, money
-from harness.whole.views import PAGE, Gateway, expected_account, number, seconds
-from harness.whole.web_clients import Socket, WebTrader
-from harness.whole.world import USERS, World
-from oms import events as e
+from replicated_exchange.gateway.http.amounts import average_text
+from replicated_exchange.harness.whole.client import Client, Rows
+from replicated_exchange.harness.whole.registry import clients, web_view
+from replicated_exchange.harness.whole.trader import Ticket
+from replicated_exchange.harness.whole.truth import BUY, is_held, money
+from replicated_exchange.harness.whole.views import PAGE, Gateway, expected_account, number, seconds
+from replicated_exchange.harness.whole.web_clients import Socket, WebTrader
+from replicated_exchange.harness.whole.world import USERS, World
+from replicated_exchange.oms import events as e
 
 V2_STATUSES = {status: status.name.lower() for status in e.OrdStatus}
 

@@ -13,15 +13,15 @@ from itertools import groupby, permutations
 from types import SimpleNamespace
 from typing import Any, NamedTuple
 
-from harness.whole.broker import CASH, Broker, Member, Objection
-from harness.whole.client import Client, Rows
-from harness.whole.features.money import at_the_close
-from harness.whole.holdings import MONEY
-from harness.whole.partitions.world import ACCOUNTS, Partition, Partitioned
-from oms.accounts.limits import AccountType
-from oms.events import BookingReason, EventKind
-from oms.events.table import decode
-from protocols.event_positions import partition_of
+from replicated_exchange.harness.whole.broker import CASH, Broker, Member, Objection
+from replicated_exchange.harness.whole.client import Client, Rows
+from replicated_exchange.harness.whole.features.money import at_the_close
+from replicated_exchange.harness.whole.holdings import MONEY
+from replicated_exchange.harness.whole.partitions.world import ACCOUNTS, Partition, Partitioned
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.events import BookingReason, EventKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.protocols.event_positions import partition_of
 
 MEMBERS = {
     name: Member(str(one["firm"]), AccountType[str(one["type"]).upper()], 0)

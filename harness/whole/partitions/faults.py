@@ -10,14 +10,14 @@ from random import Random
 from typing import Any, Final
 from unittest.mock import patch
 
-from gateway.relay.carrier import Carrier
-from harness.whole.features import crashes, links, nodes
-from harness.whole.partitions.operations import Action
-from harness.whole.partitions.world import Partition, Partitioned
-from harness.whole.registry import Action as OfOne
-from harness.whole.world import BETWEEN_S
-from oms.commands import TakeMessages
 from replicated_exchange.embedded.host import Host
+from replicated_exchange.gateway.relay.carrier import Carrier
+from replicated_exchange.harness.whole.features import crashes, links, nodes
+from replicated_exchange.harness.whole.partitions.operations import Action
+from replicated_exchange.harness.whole.partitions.world import Partition, Partitioned
+from replicated_exchange.harness.whole.registry import Action as OfOne
+from replicated_exchange.harness.whole.world import BETWEEN_S
+from replicated_exchange.oms.commands import TakeMessages
 
 
 @contextlib.contextmanager

@@ -8,21 +8,30 @@ from collections.abc import Sequence
 from random import Random
 from typing import Final
 
-from cluster.tools import admin
-from exchange.config.process_table import WEB
-from exchange.config.settings import node_addresses
-from harness.whole.broker import Objection
-from harness.whole.client import Client
-from harness.whole.partitions.books import Books
-from harness.whole.partitions.faults import nodes_of, relays_of
-from harness.whole.partitions.members import FundedMember, Member
-from harness.whole.partitions.operations import deposit, draw_cash, withdraw_while_trading
-from harness.whole.partitions.world import FUNDED, RETAIL, Partition, Partitioned
-from harness.whole.world import BETWEEN_S
-from oms import events as e
-from oms.commands import CommandKind
-from oms.events.table import decode
-from protocols.event_positions import partition_of
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.process_table import WEB
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.harness.whole.broker import Objection
+from replicated_exchange.harness.whole.client import Client
+from replicated_exchange.harness.whole.partitions.books import Books
+from replicated_exchange.harness.whole.partitions.faults import nodes_of, relays_of
+from replicated_exchange.harness.whole.partitions.members import FundedMember, Member
+from replicated_exchange.harness.whole.partitions.operations import (
+    deposit,
+    draw_cash,
+    withdraw_while_trading,
+)
+from replicated_exchange.harness.whole.partitions.world import (
+    FUNDED,
+    RETAIL,
+    Partition,
+    Partitioned,
+)
+from replicated_exchange.harness.whole.world import BETWEEN_S
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.protocols.event_positions import partition_of
 
 _ANSWER_S: Final = 1.0
 """Less than any timeout after which a gateway gives a partition up."""

@@ -13,19 +13,24 @@ from contextlib import suppress
 from itertools import count
 from typing import Any, Final
 
-from exchange.config.process_table import DROP_COPY, FIX, ProcessKind
-from harness.whole.client import Client, Rows
-from harness.whole.features.fix import FixTrader, client_of, expected_fix_reports, fix_reports
-from harness.whole.features.ouch import OuchTrader
-from harness.whole.features.web_v1 import OrderStream, Ticks, V1Trader
-from harness.whole.features.web_v2 import TradeUpdates, V2Trader
-from harness.whole.partitions.world import Partition, Partitioned
-from harness.whole.trader import Trader
-from harness.whole.web_clients import WebTrader
-from harness.whole.world import PATIENCE_S, USERS, World
-from protocols.event_positions import partition_of
-from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient, FixClientError, new_order_single
+from replicated_exchange.exchange.config.process_table import DROP_COPY, FIX, ProcessKind
+from replicated_exchange.harness.whole.client import Client, Rows
+from replicated_exchange.harness.whole.features.fix import (
+    FixTrader,
+    client_of,
+    expected_fix_reports,
+    fix_reports,
+)
+from replicated_exchange.harness.whole.features.ouch import OuchTrader
+from replicated_exchange.harness.whole.features.web_v1 import OrderStream, Ticks, V1Trader
+from replicated_exchange.harness.whole.features.web_v2 import TradeUpdates, V2Trader
+from replicated_exchange.harness.whole.partitions.world import Partition, Partitioned
+from replicated_exchange.harness.whole.trader import Trader
+from replicated_exchange.harness.whole.web_clients import WebTrader
+from replicated_exchange.harness.whole.world import PATIENCE_S, USERS, World
+from replicated_exchange.protocols.event_positions import partition_of
+from replicated_exchange.protocols.fix import FixMessage
 
 TIED: Final = "CLIENT2"
 """The session that is tied to the last partition."""

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from harness.simulation.mutations import Mutation, always, edited
-from harness.whole.mutations import search
-from harness.whole.partitions.run import run_seed
-from oms.operators import payout_survey
-from oms.partitions import cash, messages
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.harness.simulation.mutations import Mutation, always, edited
+from replicated_exchange.harness.whole.mutations import search
+from replicated_exchange.harness.whole.partitions.run import run_seed
+from replicated_exchange.oms.operators import payout_survey
+from replicated_exchange.oms.partitions import cash, messages
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 
 def _in_its_code(function: Any, old: str, new: str) -> tuple[Any, str, Callable[[Any], Any]]:

@@ -8,15 +8,20 @@ from contextlib import suppress
 from random import Random
 from typing import Final, TypeAlias
 
-from harness.whole.broker import UNIT, Objection
-from harness.whole.days import night
-from harness.whole.features.busts import bust
-from harness.whole.partitions.world import RETAIL, SYMBOLS, Partition, Partitioned
-from harness.whole.world import BETWEEN_S, Refused
-from oms.commands import CommandKind, KeepCash
-from oms.events import OrderAccepted
-from oms.price import format_exactly
-from oms.state.order_state import LIQUIDATION_PREFIX
+from replicated_exchange.harness.whole.broker import UNIT, Objection
+from replicated_exchange.harness.whole.days import night
+from replicated_exchange.harness.whole.features.busts import bust
+from replicated_exchange.harness.whole.partitions.world import (
+    RETAIL,
+    SYMBOLS,
+    Partition,
+    Partitioned,
+)
+from replicated_exchange.harness.whole.world import BETWEEN_S, Refused
+from replicated_exchange.oms.commands import CommandKind, KeepCash
+from replicated_exchange.oms.events import OrderAccepted
+from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.state.order_state import LIQUIDATION_PREFIX
 
 Action: TypeAlias = Callable[[Partitioned, Random], Awaitable[None]]
 

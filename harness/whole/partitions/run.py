@@ -14,24 +14,46 @@ from random import Random
 from typing import Any, Final
 from unittest.mock import patch
 
-from cluster import client
-from exchange.config.file import Config
-from exchange.config.partitions import ports_of_partitions
-from harness.whole.broker import UNIT, Objection
-from harness.whole.checks import WrongViews, check
-from harness.whole.client import Client, running
-from harness.whole.draw import Draw
-from harness.whole.features import fix, money, nodes, web_v1
-from harness.whole.partitions import faults, operations
-from harness.whole.partitions.books import Books
-from harness.whole.partitions.losses import Broken, lose_a_partition, restore_a_partition
-from harness.whole.partitions.members import TIED, FundedMember, members_of, streams_of
-from harness.whole.partitions.operations import Action
-from harness.whole.partitions.views import all_views, tally
-from harness.whole.partitions.world import ACCOUNTS, FUNDED, SYMBOLS, Partition, Partitioned
-from harness.whole.run import ROUNDS, Outcome, described, digest, on_own_loop, one_by_one
-from oms.commands import CommandKind, KeepCash
+from replicated_exchange.cluster import client
 from replicated_exchange.embedded.configuration import write_configuration
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.partitions import ports_of_partitions
+from replicated_exchange.harness.whole.broker import UNIT, Objection
+from replicated_exchange.harness.whole.checks import WrongViews, check
+from replicated_exchange.harness.whole.client import Client, running
+from replicated_exchange.harness.whole.draw import Draw
+from replicated_exchange.harness.whole.features import fix, money, nodes, web_v1
+from replicated_exchange.harness.whole.partitions import faults, operations
+from replicated_exchange.harness.whole.partitions.books import Books
+from replicated_exchange.harness.whole.partitions.losses import (
+    Broken,
+    lose_a_partition,
+    restore_a_partition,
+)
+from replicated_exchange.harness.whole.partitions.members import (
+    TIED,
+    FundedMember,
+    members_of,
+    streams_of,
+)
+from replicated_exchange.harness.whole.partitions.operations import Action
+from replicated_exchange.harness.whole.partitions.views import all_views, tally
+from replicated_exchange.harness.whole.partitions.world import (
+    ACCOUNTS,
+    FUNDED,
+    SYMBOLS,
+    Partition,
+    Partitioned,
+)
+from replicated_exchange.harness.whole.run import (
+    ROUNDS,
+    Outcome,
+    described,
+    digest,
+    on_own_loop,
+    one_by_one,
+)
+from replicated_exchange.oms.commands import CommandKind, KeepCash
 
 _TRADING_S: Final = 0.4
 _LONGEST_S: Final = 300.0

@@ -8,16 +8,23 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
-from harness.whole.checks import Views, views_of
-from harness.whole.client import Rows
-from harness.whole.features import market_data, nodes, records, trading_days, web_v1, web_v2
-from harness.whole.partitions.books import moves_in
-from harness.whole.partitions.world import FUNDED, SYMBOLS, Partitioned
-from harness.whole.views import Gateway, MarketData
-from oms import events as e
-from oms.events import BookingReason, EventKind
-from oms.events.table import decode
-from protocols.event_positions import partition_of
+from replicated_exchange.harness.whole.checks import Views, views_of
+from replicated_exchange.harness.whole.client import Rows
+from replicated_exchange.harness.whole.features import (
+    market_data,
+    nodes,
+    records,
+    trading_days,
+    web_v1,
+    web_v2,
+)
+from replicated_exchange.harness.whole.partitions.books import moves_in
+from replicated_exchange.harness.whole.partitions.world import FUNDED, SYMBOLS, Partitioned
+from replicated_exchange.harness.whole.views import Gateway, MarketData
+from replicated_exchange.oms import events as e
+from replicated_exchange.oms.events import BookingReason, EventKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.protocols.event_positions import partition_of
 
 _OF_EACH = (
     *(records.the_store, records.the_ledger, nodes.state_hashes),

@@ -10,20 +10,26 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontext
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.client import ClusterClient, EventBatch
-from cluster.codec import TOOL_PREFIX
-from cluster.gaps import Gap
-from cluster.tools import admin
-from exchange.config.file import Config
-from exchange.config.settings import node_addresses
-from harness.local import wait_for
-from harness.whole.disks import Disks
-from harness.whole.draw import Draw
-from harness.whole.truth import Order, Record, Truth
-from harness.whole.world import BETWEEN_S, PATIENCE_S, Refused, WholeExchange, World
-from oms.commands import Command
-from protocols.event_positions import partition_of
+from replicated_exchange.cluster.client import ClusterClient, EventBatch
+from replicated_exchange.cluster.codec import TOOL_PREFIX
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.tools import admin
 from replicated_exchange.embedded.host import Host
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.harness.local import wait_for
+from replicated_exchange.harness.whole.disks import Disks
+from replicated_exchange.harness.whole.draw import Draw
+from replicated_exchange.harness.whole.truth import Order, Record, Truth
+from replicated_exchange.harness.whole.world import (
+    BETWEEN_S,
+    PATIENCE_S,
+    Refused,
+    WholeExchange,
+    World,
+)
+from replicated_exchange.oms.commands import Command
+from replicated_exchange.protocols.event_positions import partition_of
 
 ACCOUNTS: Final = {
     "ACC1": {"firm": "FIRM1", "type": "margin", "cash": 40_000},

@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from itertools import cycle
 from typing import Final
 
-from cluster.machine import system
-from harness.whole.slips.places import Place
-from harness.whole.slips.promises import Promises
-from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient, FixClientError, new_order_single
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.harness.whole.slips.places import Place
+from replicated_exchange.harness.whole.slips.promises import Promises
+from replicated_exchange.protocols.fix import FixMessage
 
 SYMBOL: Final = "MSFT"
 _PAUSE_S: Final = 0.4

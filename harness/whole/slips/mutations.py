@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster.consensus.founding import Founding
-from cluster.retention.holds import Holds
-from cluster.sites import promotion, safety_keeper
-from cluster.sites.member import SiteMember
-from cluster.sites.witness import Witness
-from exchange.backups import make
-from harness.simulation.mutations import Mutation, always, edited
-from harness.whole.mutations import search
-from harness.whole.slips.run import run_seed
-from posttrade.restore_confirmation import Takeover
+from replicated_exchange.cluster.consensus.founding import Founding
+from replicated_exchange.cluster.retention.holds import Holds
+from replicated_exchange.cluster.sites import promotion, safety_keeper
+from replicated_exchange.cluster.sites.member import SiteMember
+from replicated_exchange.cluster.sites.witness import Witness
+from replicated_exchange.exchange.backups import make
+from replicated_exchange.harness.simulation.mutations import Mutation, always, edited
+from replicated_exchange.harness.whole.mutations import search
+from replicated_exchange.harness.whole.slips.run import run_seed
+from replicated_exchange.posttrade.restore_confirmation import Takeover
 
 MISTAKES: Final = (
     Mutation(

@@ -7,11 +7,11 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from exchange.config.file import FILE_NAME, load
-from harness.whole.slips.of_sites import empty_one_disk
-from harness.whole.slips.places import Place
-from harness.whole.slips.promises import Broken
-from harness.whole.slips.room import Room
+from replicated_exchange.exchange.config.file import FILE_NAME, load
+from replicated_exchange.harness.whole.slips.of_sites import empty_one_disk
+from replicated_exchange.harness.whole.slips.places import Place
+from replicated_exchange.harness.whole.slips.promises import Broken
+from replicated_exchange.harness.whole.slips.room import Room
 
 _TRADING_S: Final = 2.0
 

@@ -10,7 +10,7 @@ import re
 from random import Random
 from typing import Final
 
-from harness.whole.slips.room import LEASE_S, Room
+from replicated_exchange.harness.whole.slips.room import LEASE_S, Room
 
 _WRONG_S: Final = 2.5 * LEASE_S
 """How long a mistake lasts: enough for a lease to expire, an election, and some orders."""

@@ -10,13 +10,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from exchange.config.file import Config, load
-from exchange.config.process_table import NODE
-from harness.two_sites import ONE_WAY_S
 from replicated_exchange.embedded.commands import Command
 from replicated_exchange.embedded.host import Host
 from replicated_exchange.embedded.loop import EmbeddedLoop
 from replicated_exchange.embedded.services import Services
+from replicated_exchange.exchange.config.file import Config, load
+from replicated_exchange.exchange.config.process_table import NODE
+from replicated_exchange.harness.two_sites import ONE_WAY_S
 
 HOSTS: Final = {"east": "127.0.0.2", "west": "127.0.0.3", "witness": "127.0.0.4"}
 WITNESS: Final = "witness"

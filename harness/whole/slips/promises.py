@@ -15,9 +15,9 @@ from weakref import WeakKeyDictionary
 
 import zstandard
 
-from cluster.gaps import Gaps
-from cluster.machine import system
-from cluster.node.node import Node
+from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.node.node import Node
 
 _ORDER_NAME: Final = re.compile(rb"slip-\d+\.")
 

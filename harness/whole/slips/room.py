@@ -14,17 +14,17 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final
 
-from cluster.machine import system
-from cluster.node.node import Node
-from cluster.storage.disk import RealDisk
-from cluster.storage.marker import find_marker, write_marker
-from exchange.config.file import Config
-from harness.local import LocalExchangeError, wait_for
-from harness.whole.slips.places import SMALL_BYTES, WITNESS, Links, Place
-from harness.whole.slips.promises import Broken, Promises
-from posttrade.retention_holds import REPORT_EVERY_S
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.node.node import Node
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.marker import find_marker, write_marker
 from replicated_exchange.embedded.commands import Outcome
 from replicated_exchange.embedded.loop import EmbeddedLoop
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.harness.local import LocalExchangeError, wait_for
+from replicated_exchange.harness.whole.slips.places import SMALL_BYTES, WITNESS, Links, Place
+from replicated_exchange.harness.whole.slips.promises import Broken, Promises
+from replicated_exchange.posttrade.retention_holds import REPORT_EVERY_S
 
 LEASE_S: Final = 2
 PATIENCE_S: Final = 30.0

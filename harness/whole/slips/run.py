@@ -11,23 +11,23 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final, TypeAlias
 
-from exchange.config.file import Config, load
-from exchange.new_folder import write_exchange_folder
-from exchange.records.store_location import store_location
-from harness.local import WITH_POST_TRADE
-from harness.two_sites import write_site_folders
-from harness.whole.draw import GROUP, Draw
-from harness.whole.run import ROUNDS, Outcome, described, digest, on_own_loop
-from harness.whole.slips import of_records, of_sites
-from harness.whole.slips.members import Member
-from harness.whole.slips.places import HOSTS
-from harness.whole.slips.promises import Broken
-from harness.whole.slips.room import LEASE_S, Room
-from oms.events import EventKind
-from oms.events.table import decode
-from posttrade.store.connect import NoStore, read_store
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.config.file import Config, load
+from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.harness.local import WITH_POST_TRADE
+from replicated_exchange.harness.two_sites import write_site_folders
+from replicated_exchange.harness.whole.draw import GROUP, Draw
+from replicated_exchange.harness.whole.run import ROUNDS, Outcome, described, digest, on_own_loop
+from replicated_exchange.harness.whole.slips import of_records, of_sites
+from replicated_exchange.harness.whole.slips.members import Member
+from replicated_exchange.harness.whole.slips.places import HOSTS
+from replicated_exchange.harness.whole.slips.promises import Broken
+from replicated_exchange.harness.whole.slips.room import LEASE_S, Room
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.posttrade.store.connect import NoStore, read_store
 
 Story: TypeAlias = Callable[[Room, Random], Awaitable[None]]
 

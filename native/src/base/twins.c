@@ -88,7 +88,7 @@ static PyObject *twin_bind(PyObject *twin, PyObject *owner, PyObject *Py_UNUSED(
 // clang-format off
 PyTypeObject TwinType = {
     PyVarObject_HEAD_INIT(NULL, 0)
-    .tp_name = "native.core.Twin",
+    .tp_name = "replicated_exchange.native.core.Twin",
     .tp_basicsize = sizeof(Twin),
     .tp_flags = Py_TPFLAGS_DEFAULT | Py_TPFLAGS_HAVE_VECTORCALL | Py_TPFLAGS_METHOD_DESCRIPTOR,
     .tp_new = twin_new,

@@ -69,7 +69,7 @@ static PyObject *blocks_append(Blocks *self, PyObject *message)
 // clang-format off
 PyTypeObject BlocksType = {
     PyVarObject_HEAD_INIT(NULL, 0)
-    .tp_name = "native.core.Blocks",
+    .tp_name = "replicated_exchange.native.core.Blocks",
     .tp_basicsize = sizeof(Blocks),
     .tp_flags = Py_TPFLAGS_DEFAULT,
     .tp_new = PyType_GenericNew,

@@ -250,7 +250,7 @@ static PyObject *events_of_frame(PyTypeObject *type, PyObject *args)
 // clang-format off
 PyTypeObject EventsType = {
     PyVarObject_HEAD_INIT(NULL, 0)
-    .tp_name = "native.core.Events",
+    .tp_name = "replicated_exchange.native.core.Events",
     .tp_basicsize = sizeof(Events),
     .tp_flags = Py_TPFLAGS_DEFAULT | Py_TPFLAGS_BASETYPE,
     .tp_new = PyType_GenericNew,

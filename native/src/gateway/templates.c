@@ -190,7 +190,7 @@ static Py_ssize_t templates_length(Templates *self)
 // clang-format off
 PyTypeObject TemplatesType = {
     PyVarObject_HEAD_INIT(NULL, 0)
-    .tp_name = "native.core.Templates",
+    .tp_name = "replicated_exchange.native.core.Templates",
     .tp_basicsize = sizeof(Templates),
     .tp_flags = Py_TPFLAGS_DEFAULT,
     .tp_new = templates_new,

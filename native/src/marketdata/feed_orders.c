@@ -468,7 +468,7 @@ static void orders_dealloc(FeedOrders *self)
 // clang-format off
 PyTypeObject FeedOrdersType = {
     PyVarObject_HEAD_INIT(NULL, 0)
-    .tp_name = "native.core.FeedOrders",
+    .tp_name = "replicated_exchange.native.core.FeedOrders",
     .tp_basicsize = sizeof(FeedOrders),
     .tp_flags = Py_TPFLAGS_DEFAULT,
     .tp_new = orders_new,

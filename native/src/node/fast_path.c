@@ -276,7 +276,7 @@ static void steady_dealloc(FastPath *way)
 // clang-format off
 static PyTypeObject FastPathType = {
     PyVarObject_HEAD_INIT(NULL, 0)
-    .tp_name = "native.core.FastPath",
+    .tp_name = "replicated_exchange.native.core.FastPath",
     .tp_basicsize = sizeof(FastPath),
     .tp_flags = Py_TPFLAGS_DEFAULT | Py_TPFLAGS_HAVE_GC,
     .tp_new = steady_new,

@@ -919,7 +919,7 @@ static void store_dealloc(Store *store)
 // clang-format off
 PyTypeObject StoreType = {
     PyVarObject_HEAD_INIT(NULL, 0)
-    .tp_name = "native.core.Store",
+    .tp_name = "replicated_exchange.native.core.Store",
     .tp_basicsize = sizeof(Store),
     .tp_flags = Py_TPFLAGS_DEFAULT | Py_TPFLAGS_HAVE_GC,
     .tp_new = store_new,

@@ -170,7 +170,7 @@ static PyObject *orders_marshalled(OuchOrders *self, PyObject *Py_UNUSED(ignored
 // clang-format off
 PyTypeObject OuchOrdersType = {
     PyVarObject_HEAD_INIT(NULL, 0)
-    .tp_name = "native.core.OuchOrders",
+    .tp_name = "replicated_exchange.native.core.OuchOrders",
     .tp_basicsize = sizeof(OuchOrders),
     .tp_flags = Py_TPFLAGS_DEFAULT,
     .tp_new = orders_new,

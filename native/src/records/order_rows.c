@@ -525,7 +525,7 @@ static void rows_dealloc(OrderRows *self)
 // clang-format off
 PyTypeObject OrderRowsType = {
     PyVarObject_HEAD_INIT(NULL, 0)
-    .tp_name = "native.core.OrderRows",
+    .tp_name = "replicated_exchange.native.core.OrderRows",
     .tp_basicsize = sizeof(OrderRows),
     .tp_flags = Py_TPFLAGS_DEFAULT,
     .tp_new = rows_new,

@@ -6,12 +6,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from oms.accounts.corporate_action_entitlements import ActionPrices, ActionTerms
-from oms.accounts.cost import Holding
-from oms.accounts.ledger import Ledger
-from oms.accounts.limits import stored
-from oms.state.corporate_actions import AppliedAction, Rights
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionPrices, ActionTerms
+from replicated_exchange.oms.accounts.cost import Holding
+from replicated_exchange.oms.accounts.ledger import Ledger
+from replicated_exchange.oms.accounts.limits import stored
+from replicated_exchange.oms.state.corporate_actions import AppliedAction, Rights
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 
 def action_rows(state: ExchangeState) -> Iterator[tuple[Any, ...]]:

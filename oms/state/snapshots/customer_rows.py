@@ -14,13 +14,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
-from oms.accounts.limits import Limits, stored
-from oms.commands import as_tuples
-from oms.state.big_dict import BigDict
-from oms.state.customers import IdleAccount, Standing, idle_account
-from oms.state.customers_idle import let_tables_find_customers
-from oms.state.exchange_state import ExchangeState
-from oms.state.reference_data import Account
+from replicated_exchange.oms.accounts.limits import Limits, stored
+from replicated_exchange.oms.commands import as_tuples
+from replicated_exchange.oms.state.big_dict import BigDict
+from replicated_exchange.oms.state.customers import IdleAccount, Standing, idle_account
+from replicated_exchange.oms.state.customers_idle import let_tables_find_customers
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.reference_data import Account
 
 _SPLIT: Final = 1
 _KIND: Final = 2

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from oms.accounts.fee_rates import Schedule
-from oms.accounts.ledger import Ledger
-from oms.accounts.limits import stored
+from replicated_exchange.oms.accounts.fee_rates import Schedule
+from replicated_exchange.oms.accounts.ledger import Ledger
+from replicated_exchange.oms.accounts.limits import stored
 
 
 def fee_values(ledger: Ledger) -> tuple[Any, ...]:

@@ -6,15 +6,15 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import Final
 
-from matching.types import LASTING, OrderType, Side
-from oms.accounts.ledger import Ledger, Position
-from oms.events import OrdStatus
-from oms.linked_orders import LinkRole
-from oms.state.exchange_state import ExchangeState
-from oms.state.names import NAMES_NO_ORDER
-from oms.state.order_state import LinkedOrder, Order, SpecialOrder, floor_of
-from oms.state.sessions import Session
-from oms.state.trading_state import Listing
+from replicated_exchange.matching.types import LASTING, OrderType, Side
+from replicated_exchange.oms.accounts.ledger import Ledger, Position
+from replicated_exchange.oms.events import OrdStatus
+from replicated_exchange.oms.linked_orders import LinkRole
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.names import NAMES_NO_ORDER
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder, floor_of
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.trading_state import Listing
 
 _FILLED: Final = (OrdStatus.FILLED,)
 _NOT_FILLED: Final = (OrdStatus.CANCELED, OrdStatus.EXPIRED)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from oms.accounts.ledger import Before, Ledger, Sweep
-from oms.accounts.margin import ONE_RATE, MarginRules, OwnMargin, Rates
-from oms.accounts.margin_calls import Call
-from oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.accounts.ledger import Before, Ledger, Sweep
+from replicated_exchange.oms.accounts.margin import ONE_RATE, MarginRules, OwnMargin, Rates
+from replicated_exchange.oms.accounts.margin_calls import Call
+from replicated_exchange.oms.price import HIGHEST_PRICE
 
 
 def margin_values(ledger: Ledger) -> tuple[Any, ...]:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from oms.accounts.limits import stored
-from oms.state.trading_state import ANY_PRICE, Listing, Move, Quote
+from replicated_exchange.oms.accounts.limits import stored
+from replicated_exchange.oms.state.trading_state import ANY_PRICE, Listing, Move, Quote
 
 
 def mark_rows(listings: Mapping[str, Listing]) -> Iterator[tuple[Any, ...]]:

@@ -22,17 +22,17 @@ from typing import Annotated, Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from matching.types import OrderType, Side, TimeInForce
-from oms.events import OrdStatus
-from oms.linked_orders import ORDERS_OF
-from oms.state.compact import CompactOrders
-from oms.state.exchange_state import ExchangeState
-from oms.state.names import AN_ORDER
-from oms.state.order_state import LinkedOrder, Order, SpecialOrder
-from oms.state.parts import Part, batches, take_counted
-from oms.state.sessions import Session
-from oms.state.trading_state import Listing, Orders
-from oms.terms import NO_TERMS, Terms
+from replicated_exchange.matching.types import OrderType, Side, TimeInForce
+from replicated_exchange.oms.events import OrdStatus
+from replicated_exchange.oms.linked_orders import ORDERS_OF
+from replicated_exchange.oms.state.compact import CompactOrders
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.names import AN_ORDER
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder
+from replicated_exchange.oms.state.parts import Part, batches, take_counted
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.trading_state import Listing, Orders
+from replicated_exchange.oms.terms import NO_TERMS, Terms
 
 Count: TypeAlias = Annotated[int, msgspec.Meta(ge=0)]
 

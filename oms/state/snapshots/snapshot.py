@@ -40,52 +40,60 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from oms.accounts.ledger import Ledger, Security
-from oms.accounts.limit_sums import DAY_LOSS, DaySums
-from oms.accounts.limits import NO_LIMITS, Limits, stored
-from oms.accounts.quote_guard import QuoteGuard
-from oms.accounts.statuses import Statuses
-from oms.credentials import Swap, command_without_secrets, stand_in, users_without_secrets
-from oms.state.approvals import Proposals
-from oms.state.arrears import Arrears
-from oms.state.auctions import Auctions
-from oms.state.audit_trees import AuditTrees
-from oms.state.bookings import Bookings
-from oms.state.cancels import Cancels
-from oms.state.clearing import Clearing
-from oms.state.closes import Closes
-from oms.state.competition import Competition
-from oms.state.corporate_action_adjustments import Adjustments
-from oms.state.dates import Dates
-from oms.state.disks import ShortDisks
-from oms.state.dividends import Dividends
-from oms.state.exchange_state import ExchangeState
-from oms.state.fair_access import FairAccess, LockedHalts
-from oms.state.firm_actions import FirmActions
-from oms.state.identifiers import Identifiers
-from oms.state.indices import Indices
-from oms.state.kyc import Kyc
-from oms.state.kyc_findings import KycFindings
-from oms.state.linked_orders import OrderLists
-from oms.state.mark_rules import MarkRules
-from oms.state.operator_tasks import Tasks, row_without_secrets
-from oms.state.partition_summaries import Summaries
-from oms.state.partitions import Partitions
-from oms.state.parts import Part, batches, take
-from oms.state.payments import Payments
-from oms.state.price_protection import PriceProtection
-from oms.state.price_protection_rules import ProtectionRules
-from oms.state.quarantine import Quarantine
-from oms.state.receivables import Receivables
-from oms.state.reference_data import Account, Instrument
-from oms.state.restores import Restores
-from oms.state.routing import Routing
-from oms.state.sessions import Session
-from oms.state.signups import Signups
-from oms.state.snapshots.corporate_action_rows import action_rows, restore_action_rows
-from oms.state.snapshots.customer_rows import customer_rows, restore_customers
-from oms.state.snapshots.fee_rows import fee_values, restore_fees
-from oms.state.snapshots.margin_rows import (
+from replicated_exchange.oms.accounts.ledger import Ledger, Security
+from replicated_exchange.oms.accounts.limit_sums import DAY_LOSS, DaySums
+from replicated_exchange.oms.accounts.limits import NO_LIMITS, Limits, stored
+from replicated_exchange.oms.accounts.quote_guard import QuoteGuard
+from replicated_exchange.oms.accounts.statuses import Statuses
+from replicated_exchange.oms.credentials import (
+    Swap,
+    command_without_secrets,
+    stand_in,
+    users_without_secrets,
+)
+from replicated_exchange.oms.state.approvals import Proposals
+from replicated_exchange.oms.state.arrears import Arrears
+from replicated_exchange.oms.state.auctions import Auctions
+from replicated_exchange.oms.state.audit_trees import AuditTrees
+from replicated_exchange.oms.state.bookings import Bookings
+from replicated_exchange.oms.state.cancels import Cancels
+from replicated_exchange.oms.state.clearing import Clearing
+from replicated_exchange.oms.state.closes import Closes
+from replicated_exchange.oms.state.competition import Competition
+from replicated_exchange.oms.state.corporate_action_adjustments import Adjustments
+from replicated_exchange.oms.state.dates import Dates
+from replicated_exchange.oms.state.disks import ShortDisks
+from replicated_exchange.oms.state.dividends import Dividends
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.fair_access import FairAccess, LockedHalts
+from replicated_exchange.oms.state.firm_actions import FirmActions
+from replicated_exchange.oms.state.identifiers import Identifiers
+from replicated_exchange.oms.state.indices import Indices
+from replicated_exchange.oms.state.kyc import Kyc
+from replicated_exchange.oms.state.kyc_findings import KycFindings
+from replicated_exchange.oms.state.linked_orders import OrderLists
+from replicated_exchange.oms.state.mark_rules import MarkRules
+from replicated_exchange.oms.state.operator_tasks import Tasks, row_without_secrets
+from replicated_exchange.oms.state.partition_summaries import Summaries
+from replicated_exchange.oms.state.partitions import Partitions
+from replicated_exchange.oms.state.parts import Part, batches, take
+from replicated_exchange.oms.state.payments import Payments
+from replicated_exchange.oms.state.price_protection import PriceProtection
+from replicated_exchange.oms.state.price_protection_rules import ProtectionRules
+from replicated_exchange.oms.state.quarantine import Quarantine
+from replicated_exchange.oms.state.receivables import Receivables
+from replicated_exchange.oms.state.reference_data import Account, Instrument
+from replicated_exchange.oms.state.restores import Restores
+from replicated_exchange.oms.state.routing import Routing
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.signups import Signups
+from replicated_exchange.oms.state.snapshots.corporate_action_rows import (
+    action_rows,
+    restore_action_rows,
+)
+from replicated_exchange.oms.state.snapshots.customer_rows import customer_rows, restore_customers
+from replicated_exchange.oms.state.snapshots.fee_rows import fee_values, restore_fees
+from replicated_exchange.oms.state.snapshots.margin_rows import (
     credit_steps,
     margin_values,
     own_margins,
@@ -93,25 +101,25 @@ from oms.state.snapshots.margin_rows import (
     restore_margin,
     restore_own_margins,
 )
-from oms.state.snapshots.mark_rows import mark_rows, restore_marks
-from oms.state.snapshots.order_parts import OrderLoader, indexes, order_parts
-from oms.state.snapshots.snapshot_v4 import (
+from replicated_exchange.oms.state.snapshots.mark_rows import mark_rows, restore_marks
+from replicated_exchange.oms.state.snapshots.order_parts import OrderLoader, indexes, order_parts
+from replicated_exchange.oms.state.snapshots.snapshot_v4 import (
     digest_orders,
     held_prices,
     released_places,
     restore_released_orders,
 )
-from oms.state.stop_losses import StopEdges
-from oms.state.trades import Bust, Trades
-from oms.state.trading_day import TradingDay
-from oms.state.trading_state import DayStatistics, Listing
-from oms.state.users import Users
-from oms.state.venue_fills import VenueFills
-from oms.state.waiting_commands import Waiting
-from oms.state.watchlists import Watchlists
-from oms.state.work import Work
-from oms.state.work_quotas import Debts
-from oms.version import RULES, RULES_VERSION, Rules
+from replicated_exchange.oms.state.stop_losses import StopEdges
+from replicated_exchange.oms.state.trades import Bust, Trades
+from replicated_exchange.oms.state.trading_day import TradingDay
+from replicated_exchange.oms.state.trading_state import DayStatistics, Listing
+from replicated_exchange.oms.state.users import Users
+from replicated_exchange.oms.state.venue_fills import VenueFills
+from replicated_exchange.oms.state.waiting_commands import Waiting
+from replicated_exchange.oms.state.watchlists import Watchlists
+from replicated_exchange.oms.state.work import Work
+from replicated_exchange.oms.state.work_quotas import Debts
+from replicated_exchange.oms.version import RULES, RULES_VERSION, Rules
 
 SNAPSHOT_VERSION: Final = 5
 ROWS_PER_PART = 2_000

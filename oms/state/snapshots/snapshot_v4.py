@@ -19,14 +19,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, compress
 from typing import Any, Final
 
-from oms.state.exchange_state import ExchangeState
-from oms.state.names import AN_ORDER
-from oms.state.order_state import Order, SpecialOrder
-from oms.state.parts import Part, batches, take
-from oms.state.sessions import Session
-from oms.state.snapshots.order_parts import put_in_place, remember_special
-from oms.state.trading_state import Listing, Orders
-from oms.terms import Terms
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.names import AN_ORDER
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder
+from replicated_exchange.oms.state.parts import Part, batches, take
+from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.snapshots.order_parts import put_in_place, remember_special
+from replicated_exchange.oms.state.trading_state import Listing, Orders
+from replicated_exchange.oms.terms import Terms
 
 _HASHED_TOGETHER: Final = 2_000
 """Orders hashed as one group of columns."""

@@ -4,17 +4,23 @@ from __future__ import annotations
 
 from typing import Final, cast
 
-from matching.types import PEGGED, is_within
-from oms.events import AdjustmentCause, CancelReason, Event, EventKind, TradingState
-from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import LinkedOrder, Order, SpecialOrder
-from oms.state.trading_state import Listing
-from oms.state.work import JobKind
-from oms.state.work_progress import Progress, Stage
-from oms.trading import fair_access_delays, reports, routing
-from oms.trading.fees import charged
-from oms.trading.linked_orders import note_end
-from oms.trading.special.units import RESERVE_UNITS, room_of_a_command
+from replicated_exchange.matching.types import PEGGED, is_within
+from replicated_exchange.oms.events import (
+    AdjustmentCause,
+    CancelReason,
+    Event,
+    EventKind,
+    TradingState,
+)
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.state.work_progress import Progress, Stage
+from replicated_exchange.oms.trading import fair_access_delays, reports, routing
+from replicated_exchange.oms.trading.fees import charged
+from replicated_exchange.oms.trading.linked_orders import note_end
+from replicated_exchange.oms.trading.special.units import RESERVE_UNITS, room_of_a_command
 
 LINKED: Final = int(CancelReason.LINKED)
 TRADE_THROUGH: Final = int(CancelReason.TRADE_THROUGH)

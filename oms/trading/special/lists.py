@@ -6,17 +6,22 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from matching.types import is_within
-from oms.events import CancelReason, EventKind, OrdStatus
-from oms.linked_orders import LinkRole
-from oms.state.order_state import LinkedOrder, Order, SpecialOrder
-from oms.state.trading_state import COLLECTING
-from oms.trading import exit_sizes, fair_access_delays, reports, stop_losses
-from oms.trading.linked_orders import end_list, keeps_exits, others_of, start_holding
-from oms.trading.special.changes import LINKED, Changes
-from oms.trading.special.units import MEETING_UNITS
-from oms.trading.turn_rules import edge_of_band, may_rest
-from oms.trading.work import CANCEL_UNITS
+from replicated_exchange.matching.types import is_within
+from replicated_exchange.oms.events import CancelReason, EventKind, OrdStatus
+from replicated_exchange.oms.linked_orders import LinkRole
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder
+from replicated_exchange.oms.state.trading_state import COLLECTING
+from replicated_exchange.oms.trading import exit_sizes, fair_access_delays, reports, stop_losses
+from replicated_exchange.oms.trading.linked_orders import (
+    end_list,
+    keeps_exits,
+    others_of,
+    start_holding,
+)
+from replicated_exchange.oms.trading.special.changes import LINKED, Changes
+from replicated_exchange.oms.trading.special.units import MEETING_UNITS
+from replicated_exchange.oms.trading.turn_rules import edge_of_band, may_rest
+from replicated_exchange.oms.trading.work import CANCEL_UNITS
 
 _POSITION_REDUCED: Final = int(CancelReason.POSITION_REDUCED)
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
-from oms.state.order_state import SpecialOrder
-from oms.state.trading_state import TRADING
-from oms.state.work_progress import BestPrices, PegRound
-from oms.trading import routing_protection
-from oms.trading.fair_access_commitments import stands_still
-from oms.trading.special.turns import Turns
-from oms.trading.special.units import PEG_UNITS
-from oms.trading.turn_rules import price_of_peg
+from replicated_exchange.oms.state.order_state import SpecialOrder
+from replicated_exchange.oms.state.trading_state import TRADING
+from replicated_exchange.oms.state.work_progress import BestPrices, PegRound
+from replicated_exchange.oms.trading import routing_protection
+from replicated_exchange.oms.trading.fair_access_commitments import stands_still
+from replicated_exchange.oms.trading.special.turns import Turns
+from replicated_exchange.oms.trading.special.units import PEG_UNITS
+from replicated_exchange.oms.trading.turn_rules import price_of_peg
 
 _PEGS_TOGETHER: Final = 64
 

@@ -7,7 +7,7 @@ from functools import partial
 from itertools import islice
 from typing import Final, cast
 
-from matching.types import (
+from replicated_exchange.matching.types import (
     Barred,
     Executed,
     PegType,
@@ -17,16 +17,16 @@ from matching.types import (
     is_within,
     opposite_side,
 )
-from oms.compiled import shares_within, sweep_in_core, trades_plainly
-from oms.events import CancelReason, EventKind, Liquidity
-from oms.state.order_state import Order, terms_of
-from oms.state.trading_state import TRADING
-from oms.state.work_progress import MatchProgress
-from oms.trading import exit_sizes, reports, routing, routing_protection
-from oms.trading.linked_orders import keeps_exits
-from oms.trading.marks import note_trade
-from oms.trading.special.changes import CHECK, PROBE, VOLATILITY_HALT
-from oms.trading.special.units import (
+from replicated_exchange.oms.compiled import shares_within, sweep_in_core, trades_plainly
+from replicated_exchange.oms.events import CancelReason, EventKind, Liquidity
+from replicated_exchange.oms.state.order_state import Order, terms_of
+from replicated_exchange.oms.state.trading_state import TRADING
+from replicated_exchange.oms.state.work_progress import MatchProgress
+from replicated_exchange.oms.trading import exit_sizes, reports, routing, routing_protection
+from replicated_exchange.oms.trading.linked_orders import keeps_exits
+from replicated_exchange.oms.trading.marks import note_trade
+from replicated_exchange.oms.trading.special.changes import CHECK, PROBE, VOLATILITY_HALT
+from replicated_exchange.oms.trading.special.units import (
     COUNT_UNITS,
     LEVELS_PER_COUNT,
     MEETING_UNITS,
@@ -35,7 +35,7 @@ from oms.trading.special.units import (
     ROUTE_UNITS,
     TRIGGER_UNITS,
 )
-from oms.trading.special.venues import Venues
+from replicated_exchange.oms.trading.special.venues import Venues
 
 _ADDED: Final = int(Liquidity.ADDED)
 _ADDED_HIDDEN: Final = int(Liquidity.ADDED_HIDDEN)

@@ -4,18 +4,37 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.types import BUY, PEGGED, Side, is_within, opposite_side
-from oms.events import AdjustmentCause, CancelReason, OrdStatus, RejectReason
-from oms.state.fair_access import Ticket
-from oms.state.order_state import LinkedOrder, Order, SpecialOrder
-from oms.state.trading_state import TRADING
-from oms.state.work_progress import MatchProgress
-from oms.trading import fair_access_delays, reports, routing, routing_protection, stop_losses
-from oms.trading.holds import hold_for_turn
-from oms.trading.special.changes import CHECK, END, LINKED, PROBE, REFRESH, SWEEP, TRADE_THROUGH
-from oms.trading.special.sweeps import Sweeps, needed_qty
-from oms.trading.special.units import TURN_UNITS
-from oms.trading.turn_rules import may_rest, may_wait_for_an_auction, residual_reason, worst_price
+from replicated_exchange.matching.types import BUY, PEGGED, Side, is_within, opposite_side
+from replicated_exchange.oms.events import AdjustmentCause, CancelReason, OrdStatus, RejectReason
+from replicated_exchange.oms.state.fair_access import Ticket
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder
+from replicated_exchange.oms.state.trading_state import TRADING
+from replicated_exchange.oms.state.work_progress import MatchProgress
+from replicated_exchange.oms.trading import (
+    fair_access_delays,
+    reports,
+    routing,
+    routing_protection,
+    stop_losses,
+)
+from replicated_exchange.oms.trading.holds import hold_for_turn
+from replicated_exchange.oms.trading.special.changes import (
+    CHECK,
+    END,
+    LINKED,
+    PROBE,
+    REFRESH,
+    SWEEP,
+    TRADE_THROUGH,
+)
+from replicated_exchange.oms.trading.special.sweeps import Sweeps, needed_qty
+from replicated_exchange.oms.trading.special.units import TURN_UNITS
+from replicated_exchange.oms.trading.turn_rules import (
+    may_rest,
+    may_wait_for_an_auction,
+    residual_reason,
+    worst_price,
+)
 
 _CLEARED_MAX: Final = 64
 """The orders of each kind that a turn examines in advance for halted owners. The sweep cancels

@@ -5,8 +5,8 @@ from __future__ import annotations
 import sys
 from typing import Final
 
-from oms.state import work
-from oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 TURN_UNITS: Final = 40
 MEETING_UNITS: Final = 25

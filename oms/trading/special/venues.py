@@ -5,15 +5,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from matching.types import BUY, PEGGED, SELL
-from oms.events import CancelReason
-from oms.state.order_state import Order
-from oms.state.trading_state import TRADING
-from oms.state.work_progress import MatchProgress
-from oms.trading import routing, routing_protection, stop_losses
-from oms.trading.special.changes import PROBE, SWEEP, TRADE_THROUGH
-from oms.trading.special.lists import Lists
-from oms.trading.special.units import ROUTE_UNITS
+from replicated_exchange.matching.types import BUY, PEGGED, SELL
+from replicated_exchange.oms.events import CancelReason
+from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.trading_state import TRADING
+from replicated_exchange.oms.state.work_progress import MatchProgress
+from replicated_exchange.oms.trading import routing, routing_protection, stop_losses
+from replicated_exchange.oms.trading.special.changes import PROBE, SWEEP, TRADE_THROUGH
+from replicated_exchange.oms.trading.special.lists import Lists
+from replicated_exchange.oms.trading.special.units import ROUTE_UNITS
 
 
 class Venues(Lists):

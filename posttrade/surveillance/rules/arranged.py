@@ -8,11 +8,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from posttrade.surveillance.alerts import Finding
-from posttrade.surveillance.facts import Activity, Placed, usual
-from posttrade.surveillance.parameters import MILLISECOND_NS, SECOND_NS, WashTrades
-from posttrade.surveillance.rules.habits import Hint
-from posttrade.surveillance.rules.pairs import Pair, Washes
+from replicated_exchange.posttrade.surveillance.alerts import Finding
+from replicated_exchange.posttrade.surveillance.facts import Activity, Placed, usual
+from replicated_exchange.posttrade.surveillance.parameters import (
+    MILLISECOND_NS,
+    SECOND_NS,
+    WashTrades,
+)
+from replicated_exchange.posttrade.surveillance.rules.habits import Hint
+from replicated_exchange.posttrade.surveillance.rules.pairs import Pair, Washes
 
 _WHOLE_PERCENT: Final = 90
 _COUNTERPARTIES_MAX: Final = 2

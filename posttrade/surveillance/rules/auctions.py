@@ -5,10 +5,15 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import NamedTuple
 
-from posttrade.surveillance.alerts import Finding, Step, side_name
-from posttrade.surveillance.facts import Activity, Instrument, Withdrawal, bought_by
-from posttrade.surveillance.parameters import AuctionSpoofing
-from posttrade.surveillance.rules.habits import Hint
+from replicated_exchange.posttrade.surveillance.alerts import Finding, Step, side_name
+from replicated_exchange.posttrade.surveillance.facts import (
+    Activity,
+    Instrument,
+    Withdrawal,
+    bought_by,
+)
+from replicated_exchange.posttrade.surveillance.parameters import AuctionSpoofing
+from replicated_exchange.posttrade.surveillance.rules.habits import Hint
 
 
 class Feint(NamedTuple):

@@ -6,8 +6,13 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from posttrade.surveillance.alerts import Finding, Step, money, percent
-from posttrade.surveillance.parameters import DAY_NS, UNIT, PassThrough, Structuring
+from replicated_exchange.posttrade.surveillance.alerts import Finding, Step, money, percent
+from replicated_exchange.posttrade.surveillance.parameters import (
+    DAY_NS,
+    UNIT,
+    PassThrough,
+    Structuring,
+)
 
 MOVES_KEPT: Final = 32
 _TRAIL_KEPT: Final = 16

@@ -12,10 +12,29 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
-from posttrade.surveillance.alerts import JOINED, Finding, Step, money, percent, side_name
-from posttrade.surveillance.facts import DISCONNECT, FILLS_KEPT, Activity, Fill, Instrument, Placed
-from posttrade.surveillance.parameters import MILLISECOND_NS, SECOND_NS, Layering, Parameters
-from posttrade.surveillance.rules.habits import Hint
+from replicated_exchange.posttrade.surveillance.alerts import (
+    JOINED,
+    Finding,
+    Step,
+    money,
+    percent,
+    side_name,
+)
+from replicated_exchange.posttrade.surveillance.facts import (
+    DISCONNECT,
+    FILLS_KEPT,
+    Activity,
+    Fill,
+    Instrument,
+    Placed,
+)
+from replicated_exchange.posttrade.surveillance.parameters import (
+    MILLISECOND_NS,
+    SECOND_NS,
+    Layering,
+    Parameters,
+)
+from replicated_exchange.posttrade.surveillance.rules.habits import Hint
 
 ORDERS_MAX: Final = 64
 """Of a party's resting orders, a case looks at the newest ones."""

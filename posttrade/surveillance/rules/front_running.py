@@ -5,9 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from posttrade.surveillance.alerts import Finding, Step, money, percent
-from posttrade.surveillance.facts import Activity, Fill, Instrument, bought_by
-from posttrade.surveillance.parameters import MILLISECOND_NS, SECOND_NS, FrontRunning
+from replicated_exchange.posttrade.surveillance.alerts import Finding, Step, money, percent
+from replicated_exchange.posttrade.surveillance.facts import Activity, Fill, Instrument, bought_by
+from replicated_exchange.posttrade.surveillance.parameters import (
+    MILLISECOND_NS,
+    SECOND_NS,
+    FrontRunning,
+)
 
 SLICES_KEPT: Final = 50
 

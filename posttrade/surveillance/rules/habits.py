@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from posttrade.surveillance.alerts import Finding, in_order
-from posttrade.surveillance.parameters import DAY_NS
+from replicated_exchange.posttrade.surveillance.alerts import Finding, in_order
+from replicated_exchange.posttrade.surveillance.parameters import DAY_NS
 
 HINTS_KEPT: Final = 20
 _STEPS_KEPT: Final = 12

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from oms.events import Event
-from oms.events.kyc import NO_ACCOUNT, KycFindingReported, KycState
-from posttrade.surveillance.alerts import Finding, Step
+from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.events.kyc import NO_ACCOUNT, KycFindingReported, KycState
+from replicated_exchange.posttrade.surveillance.alerts import Finding, Step
 
 
 def finding_of(event_seq: int, time_ns: int, event: Event) -> Finding:

@@ -5,10 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from posttrade.surveillance.alerts import Finding, Step, money, percent
-from posttrade.surveillance.facts import Activity, Instrument, bought_by, usual
-from posttrade.surveillance.parameters import MILLISECOND_NS, SECOND_NS, MarkingTheClose
-from posttrade.surveillance.rules.habits import Hint
+from replicated_exchange.posttrade.surveillance.alerts import Finding, Step, money, percent
+from replicated_exchange.posttrade.surveillance.facts import Activity, Instrument, bought_by, usual
+from replicated_exchange.posttrade.surveillance.parameters import (
+    MILLISECOND_NS,
+    SECOND_NS,
+    MarkingTheClose,
+)
+from replicated_exchange.posttrade.surveillance.rules.habits import Hint
 
 
 class _Push(NamedTuple):

@@ -8,9 +8,14 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from posttrade.surveillance.alerts import Finding, Step, money, percent
-from posttrade.surveillance.parameters import SECOND_NS, UNIT, OneSidedLosses, WashTrades
-from posttrade.surveillance.rules.habits import Hint
+from replicated_exchange.posttrade.surveillance.alerts import Finding, Step, money, percent
+from replicated_exchange.posttrade.surveillance.parameters import (
+    SECOND_NS,
+    UNIT,
+    OneSidedLosses,
+    WashTrades,
+)
+from replicated_exchange.posttrade.surveillance.rules.habits import Hint
 
 TRADES_KEPT: Final = 16
 _RING_PERCENT: Final = 20

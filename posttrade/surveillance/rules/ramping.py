@@ -5,9 +5,9 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import Final
 
-from posttrade.surveillance.alerts import Finding, money
-from posttrade.surveillance.facts import Activity, Fill
-from posttrade.surveillance.parameters import MILLISECOND_NS, SECOND_NS, Ramping
+from replicated_exchange.posttrade.surveillance.alerts import Finding, money
+from replicated_exchange.posttrade.surveillance.facts import Activity, Fill
+from replicated_exchange.posttrade.surveillance.parameters import MILLISECOND_NS, SECOND_NS, Ramping
 
 _PRICE_BEFORE: Final = attrgetter("price_before")
 

@@ -8,10 +8,15 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from posttrade.surveillance.alerts import MOVES_THE_PRICE, Finding, money, percent
-from posttrade.surveillance.facts import Activity, Fill, Instrument
-from posttrade.surveillance.parameters import SECOND_NS, FrontRunning, Ramping
-from posttrade.surveillance.rules.habits import Hint
+from replicated_exchange.posttrade.surveillance.alerts import (
+    MOVES_THE_PRICE,
+    Finding,
+    money,
+    percent,
+)
+from replicated_exchange.posttrade.surveillance.facts import Activity, Fill, Instrument
+from replicated_exchange.posttrade.surveillance.parameters import SECOND_NS, FrontRunning, Ramping
+from replicated_exchange.posttrade.surveillance.rules.habits import Hint
 
 _MOVER_STEPS: Final = 3
 

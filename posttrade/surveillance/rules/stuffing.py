@@ -5,9 +5,9 @@ from __future__ import annotations
 from itertools import islice
 from math import isqrt
 
-from posttrade.surveillance.alerts import Finding, percent
-from posttrade.surveillance.facts import PULLED_KEPT, Activity, Instrument
-from posttrade.surveillance.parameters import QuoteStuffing
+from replicated_exchange.posttrade.surveillance.alerts import Finding, percent
+from replicated_exchange.posttrade.surveillance.facts import PULLED_KEPT, Activity, Instrument
+from replicated_exchange.posttrade.surveillance.parameters import QuoteStuffing
 
 
 def _baseline(instrument: Instrument, rule: QuoteStuffing) -> tuple[float, float, int] | None:

@@ -10,11 +10,11 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import Final
 
-from matching.types import BUY, TimeInForce
-from protocols import ouch50_codes as codes
-from protocols import ouch50_messages as ouch
 from replicated_exchange.market.floor import Floor
 from replicated_exchange.market.messages import Cancel, Enter, Report, ReportKind
+from replicated_exchange.matching.types import BUY, TimeInForce
+from replicated_exchange.protocols import ouch50_codes as codes
+from replicated_exchange.protocols import ouch50_messages as ouch
 
 WINDOW: Final = 2_000
 """With this many orders unanswered the traders pause."""

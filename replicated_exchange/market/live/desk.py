@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from exchange.config.simulated_traders import SEATS
-from matching.types import BUY, SELL
-from oms.events import TradingState
-from oms.price import parse_price
-from oms.state.reference_data import Instrument
+from replicated_exchange.exchange.config.simulated_traders import SEATS
 from replicated_exchange.market.floor import Floor
 from replicated_exchange.market.messages import Trade
 from replicated_exchange.market.population import Accounts, populate
 from replicated_exchange.market.scenario import Scenario
+from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.price import parse_price
+from replicated_exchange.oms.state.reference_data import Instrument
 
 _ACCOUNTS: Final = Accounts(*(seat.account for seat in SEATS.values()))
 _STATES: Final = {

@@ -12,20 +12,20 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
-from cluster.machine import system
-from cluster.server.http_library import CLIENT_ERRORS, aiohttp
-from cluster.settings import Address
-from cluster.waits import wait_at_most
-from exchange.config.simulated_traders import SEATS
-from exchange.output import listed
-from oms.events import TradingState
-from protocols import ouch50, soupbintcp
 from replicated_exchange.clients.ouch_client import LoginRejected, OuchClient
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import CLIENT_ERRORS, aiohttp
+from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.exchange.config.simulated_traders import SEATS
+from replicated_exchange.exchange.output import listed
 from replicated_exchange.market.live.blotter import WINDOW, Blotter, CannotTrade
 from replicated_exchange.market.live.desk import Character, Desk, Listing, Tick
 from replicated_exchange.market.live.prices import Prices
 from replicated_exchange.market.messages import Cancel, Enter, SetState
 from replicated_exchange.market.scenario import Scenario
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.protocols import ouch50, soupbintcp
 
 USUAL_SYMBOLS: Final = 20
 """Without a choice, this many instruments are traded."""

@@ -8,11 +8,11 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from cluster.tools.admin import NoQuorum, Unreachable
-from exchange.config.file import Config
-from exchange.output import listed
-from oms.events import TradingState
+from replicated_exchange.cluster.tools.admin import NoQuorum, Unreachable
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import listed
 from replicated_exchange.market.messages import SetState
+from replicated_exchange.oms.events import TradingState
 from replicated_exchange.play.entries import Obstacle
 from replicated_exchange.play.market import Market
 from replicated_exchange.play.requests import Action

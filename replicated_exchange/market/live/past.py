@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import closing
 
-from cluster.machine import system
-from exchange.config.file import Config, reference_data
-from exchange.config.process_table import MARKET_DATA
-from marketdata.candles.aggregation import MINUTE_S, Candle, join
-from marketdata.candles.store import CandleStore, Minute, file_name
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.config.file import Config, reference_data
+from replicated_exchange.exchange.config.process_table import MARKET_DATA
 from replicated_exchange.market.history import history
 from replicated_exchange.market.messages import SECOND_NS, Trade
 from replicated_exchange.market.population import REALISTIC_PACE
+from replicated_exchange.marketdata.candles.aggregation import MINUTE_S, Candle, join
+from replicated_exchange.marketdata.candles.store import CandleStore, Minute, file_name
 
 
 def write_past(config: Config, seed: int, seconds: int) -> None:

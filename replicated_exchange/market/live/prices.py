@@ -9,12 +9,12 @@ from collections.abc import Callable, Collection, Sequence
 from itertools import cycle
 from typing import Any, Final
 
-from cluster.machine import system
-from cluster.server.http_library import CLIENT_ERRORS, aiohttp
-from cluster.settings import Address
-from marketdata.http.quotes import MAX_SYMBOLS
-from marketdata.http.ticks import HEARTBEAT_S
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import CLIENT_ERRORS, aiohttp
+from replicated_exchange.cluster.settings import Address
 from replicated_exchange.market.live.desk import Listing, Tick
+from replicated_exchange.marketdata.http.quotes import MAX_SYMBOLS
+from replicated_exchange.marketdata.http.ticks import HEARTBEAT_S
 
 _AGAIN_S: Final = 0.25
 _REQUEST_S: Final = 5.0

@@ -11,14 +11,14 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
-from cluster.machine import system
-from cluster.server.http_library import aiohttp
-from cluster.server.small_files import write_file
-from exchange import log
-from exchange.config.file import Config
-from exchange.processes import started_mark_path
-from exchange.traders_status import NAME, status_path, write_status
 from replicated_exchange.clients.tasks import cancel
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.exchange import log
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.processes import started_mark_path
+from replicated_exchange.exchange.traders_status import NAME, status_path, write_status
 from replicated_exchange.market.live.driver import Access, Driver, Plan
 from replicated_exchange.market.live.halts import Halts
 

@@ -11,11 +11,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, TypeVar
 
-from cluster.access import EVERYBODY, Role
-from cluster.codec import GRANT
-from cluster.machine import system
-from cluster.tools import admin
-from exchange.commands.nodes import (
+from replicated_exchange.cluster.access import EVERYBODY, Role
+from replicated_exchange.cluster.codec import GRANT
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands.nodes import (
     act,
     act_in_parts,
     act_or_fail,
@@ -25,24 +25,34 @@ from exchange.commands.nodes import (
     on_nodes,
     proposals_in,
 )
-from exchange.commands.payments import payment_limit_of
-from exchange.commands.users.sessions import reload_lines
-from exchange.config import simulated_traders
-from exchange.config.file import Config
-from exchange.config.members import LARGEST_QUANTITY, LARGEST_VALUE
-from exchange.config.process_table import OUCH, Process
-from exchange.config.simulated_traders import ACCOUNTS, PASSWORD_FILE, SESSIONS
-from exchange.http_client import CONNECT_ERRORS, get_json, is_ready, reload_gateway
-from exchange.output import counted, listed
-from exchange.processes import writing_to
-from exchange.traders_status import guard_of
-from gateway.control import Refused
-from oms.accounts.limits import AccountType
-from oms.commands import AddReferenceData, AdjustPositions, CommandKind, RemoveSessions
-from oms.price import format_cents
-from oms.state.replicated_configuration import ReplicatedConfiguration
-from oms.state.users import web_session
+from replicated_exchange.exchange.commands.payments import payment_limit_of
+from replicated_exchange.exchange.commands.users.sessions import reload_lines
+from replicated_exchange.exchange.config import simulated_traders
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.members import LARGEST_QUANTITY, LARGEST_VALUE
+from replicated_exchange.exchange.config.process_table import OUCH, Process
+from replicated_exchange.exchange.config.simulated_traders import ACCOUNTS, PASSWORD_FILE, SESSIONS
+from replicated_exchange.exchange.http_client import (
+    CONNECT_ERRORS,
+    get_json,
+    is_ready,
+    reload_gateway,
+)
+from replicated_exchange.exchange.output import counted, listed
+from replicated_exchange.exchange.processes import writing_to
+from replicated_exchange.exchange.traders_status import guard_of
+from replicated_exchange.gateway.control import Refused
 from replicated_exchange.market.live.blotter import CannotTrade
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import (
+    AddReferenceData,
+    AdjustPositions,
+    CommandKind,
+    RemoveSessions,
+)
+from replicated_exchange.oms.price import format_cents
+from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
+from replicated_exchange.oms.state.users import web_session
 
 CASH: Final = 100_000_000 * 10_000
 """Of each account, in 1/10,000."""

@@ -16,9 +16,9 @@ import msgpack
 import pytest
 from recorded_logs import GRANT, OPERATE
 
-from cluster.codec import pack, unpack
-from oms.commands import CommandKind
-from oms.state_machine import ExchangeStateMachine
+from replicated_exchange.cluster.codec import pack, unpack
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 Script = list[tuple[int, tuple[tuple, ...]]]
 """The time and the commands of each entry."""

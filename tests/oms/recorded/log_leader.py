@@ -10,13 +10,13 @@ from itertools import groupby
 import msgspec
 from recorded_logs import OPERATE, Entry, Log, Node, digests_of
 
-from cluster import codec
-from cluster.codec import pack
-from oms.commands import CommandKind
-from oms.version import RULES_VERSION
+from replicated_exchange.cluster import codec
+from replicated_exchange.cluster.codec import pack
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.version import RULES_VERSION
 
 try:
-    from oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
+    from replicated_exchange.oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
 except ModuleNotFoundError:  # release 4fe7170
     OPERATOR_COMMANDS = SUBMITTED_COMMANDS = ()
 

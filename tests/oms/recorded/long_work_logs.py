@@ -13,15 +13,15 @@ from random import Random
 from log_leader import Leader, by_operator
 from recorded_logs import GRANT, OPERATE
 
-from matching.types import OrderType, PegType, Side, TimeInForce
-from oms.commands import CHANNEL_BITS
-from oms.commands import CommandKind as Kind
-from oms.events import EventKind, OrderAccepted, TradingState, sessions
-from oms.events.clearing import OF_THE_LEDGER
-from oms.events.routing import OF_THE_ROUTER
-from oms.events.users import TO_WEB_GATEWAYS
-from oms.terms import Instruction, Terms
-from oms.version import RULES_VERSION
+from replicated_exchange.matching.types import OrderType, PegType, Side, TimeInForce
+from replicated_exchange.oms.commands import CHANNEL_BITS
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import EventKind, OrderAccepted, TradingState, sessions
+from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.oms.version import RULES_VERSION
 
 BUY, SELL = int(Side.BUY), int(Side.SELL)
 DAY, GTC, IOC, FOK = TimeInForce.DAY, TimeInForce.GTC, TimeInForce.IOC, TimeInForce.FOK

@@ -38,9 +38,25 @@ _QUICK = "not slow and not long and not processes and not embedded and not servi
 _WHERE = "import oms.version as v; print(v.RULES_VERSION, v.__file__)"
 
 
+def _has_new_names(python: str) -> bool:
+    """The releases up to 0.4 install each layer under a top-level name."""
+    line = [python, "-P", "-c", "import replicated_exchange.oms"]
+    return subprocess.run(line, capture_output=True, check=False).returncode == 0
+
+
 def run(python: str, *arguments: object, folder: Path) -> subprocess.CompletedProcess[str]:
     """Run another Python without this tree's code, and let it write only to `folder`."""
-    environment = os.environ | {"PYTHONPATH": str(FOLDER), "PYTHONDONTWRITEBYTECODE": "1"}
+    has_new_names = _has_new_names(python)
+    if not has_new_names:
+        for file in FOLDER.glob("*.py"):
+            text = file.read_text().replace("from replicated_exchange import ", "import ")
+            (folder / file.name).write_text(text.replace("from replicated_exchange.", "from "))
+    recorder = FOLDER if has_new_names else folder
+    environment = os.environ | {
+        "PYTHONSAFEPATH": "1",
+        "PYTHONPATH": str(recorder),
+        "PYTHONDONTWRITEBYTECODE": "1",
+    }
     command = [python, *map(str, arguments)]
     return subprocess.run(
         command, cwd=folder, env=environment, stdout=subprocess.PIPE, text=True, check=False
@@ -63,7 +79,7 @@ def capture(python: str, tests: Sequence[object], most_commands: int, folder: Pa
 
 def replay(python: str, *files: Path, folder: Path) -> Recording:
     output = folder / "output"
-    run(python, FOLDER / "release_side.py", output, *files, folder=folder).check_returncode()
+    run(python, "-m", "release_side", output, *files, folder=folder).check_returncode()
     return read(output)
 
 
@@ -72,7 +88,7 @@ def record(python: str, tests: Sequence[str], folder: Path) -> list[str]:
     found = run(python, "-c", _WHERE, folder=folder)
     found.check_returncode()
     rules, version_file = found.stdout.strip().split(maxsplit=1)
-    root, path = Path(version_file).parents[1], path_of(int(rules))
+    root, path = Path(version_file).resolve().parents[1], path_of(int(rules))
     if FOLDER.is_relative_to(root):
         sys.exit(f"{python} runs this tree: name the Python of a release")
     logs = read(path).logs if path.exists() else {}

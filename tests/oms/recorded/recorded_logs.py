@@ -13,15 +13,17 @@ from typing import NamedTuple
 
 import msgpack
 
-from cluster.codec import BATCH_VERSION, pack, unpack
-from cluster.replica import Replica
-from marketdata.feed import ItchFeed
+from replicated_exchange.cluster.codec import BATCH_VERSION, pack, unpack
+from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.marketdata.feed import ItchFeed
 
 try:
-    from exchange.service.replicated import ExchangeService
+    from replicated_exchange.exchange.service.replicated import ExchangeService
 except ModuleNotFoundError:
     try:
-        from exchange.service import ExchangeService  # releases d73f73d and 21407493
+        from replicated_exchange.exchange.service import (
+            ExchangeService,  # releases d73f73d and 21407493
+        )
     except ModuleNotFoundError:
         ExchangeService = None  # release 4fe7170
 

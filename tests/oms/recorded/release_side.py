@@ -22,8 +22,8 @@ from captured_commands import capturing
 from log_leader import KINDS, by_operator, log_of
 from recorded_logs import Log, Recording, write
 
-import oms
-from oms.version import RULES_VERSION
+from replicated_exchange import oms
+from replicated_exchange.oms.version import RULES_VERSION
 
 Timed = Iterable[tuple[int, tuple]]
 
@@ -82,7 +82,7 @@ def sources() -> Iterator[tuple[str, Callable[[], Log]]]:
 
 
 def main(output: str, scripts: str, names: str = "") -> None:
-    tests = Path(oms.__file__).parents[1] / "tests"
+    tests = Path(oms.__file__).resolve().parents[1] / "tests"
     sys.path += map(str, (tests, tests / "oms", tests / "money"))
     logs = {}
     if names:

@@ -9,8 +9,8 @@ from unittest.mock import patch
 
 from recorded_logs import FOLDER, Log, Node, first_difference
 
-import native
-from oms.version import RULES
+from replicated_exchange import native
+from replicated_exchange.oms.version import RULES
 
 HINTS = FOLDER / "noticed-by.json"
 """For each flip, the log to try first. It only saves time."""

@@ -15,9 +15,9 @@ import pytest
 from recorded_logs import GRANT, Node, first_difference, path_of, read
 from rule_switches import UNREACHABLE, flips, noticing_log, python_node
 
-import native
-from oms.commands import CommandKind
-from oms.version import OLDEST_RULES_VERSION, RULES_VERSION
+from replicated_exchange import native
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.version import OLDEST_RULES_VERSION, RULES_VERSION
 
 RELEASED = [
     rules
