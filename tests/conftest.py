@@ -62,8 +62,9 @@ MAY_START_AN_EXCHANGE = {PROCESSES, *OWN_TARGETS}
 DEFAULT_HEARTBEATS = {"default_heartbeats", "chaos", "interop"}
 CALM = {"cluster.heartbeat_ms": "50", "cluster.suspect_after_ms": "400"}
 """With the default heartbeats, nodes that wait would use a sixth of the suite's CPU time."""
-NEVER_CALM = {"cluster", "sites"}
-"""Folders whose subject is the failure of nodes."""
+TESTS = Path(__file__).parent
+NEVER_CALM = TESTS / "cluster"
+"""The folder whose subject is the failure of nodes."""
 RARE_COLLECTIONS = (50_000, 10, 10)
 """Python would scan the young objects 70 times as often. Each test file ends with a collection."""
 DESCRIPTORS_NEEDED = 4_096
@@ -96,6 +97,16 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="replace the expected output of stories by that of the program",
     )
     parser.addoption("--core", type=Path, help="fail unless this file is the compiled core in use")
+
+
+def pytest_collect_directory(path: Path) -> None:
+    """A test imports the helpers of its own folder, and of the folder above it."""
+    if (
+        path.parent.parent == TESTS
+        and path.name != "__pycache__"
+        and str(path.parent) not in sys.path
+    ):
+        sys.path.append(str(path.parent))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -335,7 +346,7 @@ def calm_heartbeats(request: pytest.FixtureRequest) -> None:
         is_marked = any(each.name in DEFAULT_HEARTBEATS for each in request.node.iter_markers())
         for key in CALM:
             local.COMMON_CHANGES.pop(key, None)
-        if not is_marked and request.path.parent.name not in NEVER_CALM:
+        if not is_marked and NEVER_CALM not in request.path.parents:
             local.COMMON_CHANGES.update(CALM)
 
 

@@ -4,7 +4,7 @@ LOCAL := not docker and not chaos and not interop and not services
 # A further condition on the markers of tests: make test-services MARKS="not long"
 MARKS  ?=
 AND_MARKS = $(if $(MARKS), and ($(MARKS)))
-TWINNED := tests/oms tests/protocols tests/gateway/test_ouch_*.py tests/gateway/test_fix_*.py tests/gateway/test_compiled_*.py tests/marketdata tests/posttrade/test_compiled_*.py tests/cluster/test_build.py tests/cluster/test_compiled_*.py
+TWINNED := tests/oms tests/protocols tests/gateway/ouch tests/gateway/fix tests/gateway/test_compiled_*.py tests/marketdata tests/posttrade/test_compiled_*.py tests/cluster/machine/test_build.py tests/cluster/test_compiled_*.py
 
 ROUNDS ?= 20
 BACKUPS ?= 20
@@ -76,7 +76,7 @@ test-views: $(VENV)/.test  ## one long seed of the whole exchange (ROUNDS=20, SE
 	$(BIN)/exchange dev simulate --whole --seed $(SEED) --seeds 1 --rounds $(ROUNDS) $(ARGS)
 
 test-backups: $(VENV)/.test  ## backups under load, and every view of each (BACKUPS=20, SEED=1)
-	VIEWS_BACKUPS=$(BACKUPS) VIEWS_SEED=$(SEED) $(PYTEST) -s tests/views/test_restored_views.py $(ARGS)
+	VIEWS_BACKUPS=$(BACKUPS) VIEWS_SEED=$(SEED) $(PYTEST) -s tests/harness/whole/test_restored_views.py $(ARGS)
 
 test-guides: $(VENV)/.guides  ## the commands of the guides, also the installation with pipx and uv
 	$(PYTEST) tests/guides $(ARGS)
@@ -110,7 +110,7 @@ test-services: services $(VENV)/.services  ## the tests against these servers
 
 test-sqlite: services $(VENV)/.test  ## the tests of all packages that have SQL, with the lowest SQLite
 	$(BIN)/python tests/services/lowest_sqlite.py -m pytest $(WORKERS) -m "$(LOCAL) and not (long or drill or mutation)$(AND_MARKS)" \
-	  tests/posttrade tests/marketdata tests/web tests/views tests/exchange tests/cluster/test_database.py $(ARGS)
+	  tests/posttrade tests/marketdata tests/gateway/web tests/harness/whole tests/exchange tests/cluster/storage/test_database.py $(ARGS)
 
 test-kubernetes: services $(VENV)/.test  ## the Helm chart, also with new certificates and a restore (as root)
 	KUBERNETES_LONG=1 $(PYTEST) -n0 tests/deploy/test_helm_chart.py tests/deploy/test_kubernetes*.py $(ARGS)
@@ -122,13 +122,13 @@ bench-kafka: services $(VENV)/.services  ## the events that the bridge publishes
 	PYTHONPATH=. $(BIN)/python tests/measure_kafka_bridge.py
 
 test-alerts: services $(VENV)/.test  ## Prometheus on a healthy exchange, then faults and recovery: 12 minutes
-	ALERTS_HEALTHY_SECONDS=$(or $(HEALTHY_SECONDS),360) $(PYTEST) -n0 -s tests/exchange/test_alerts_fire.py $(ARGS)
+	ALERTS_HEALTHY_SECONDS=$(or $(HEALTHY_SECONDS),360) $(PYTEST) -n0 -s tests/exchange/monitoring/test_alerts_fire.py $(ARGS)
 
 test-settlement: services $(VENV)/.services  ## five days with traders and kills during settlement, on SQLite and PostgreSQL
-	SETTLEMENT_DAYS=5 SETTLEMENT_TRADES=$(or $(TRADES),300) $(PYTEST) -n0 -s tests/posttrade/test_settlement_days.py $(ARGS)
+	SETTLEMENT_DAYS=5 SETTLEMENT_TRADES=$(or $(TRADES),300) $(PYTEST) -n0 -s tests/posttrade/clearing/test_settlement_days.py $(ARGS)
 
 test-clearing: $(VENV)/.test  ## seeded runs of 12 days against a model of plain sums (RUNS=200)
-	CLEARING_SEEDS=$(or $(RUNS),200) $(PYTEST) -n0 tests/posttrade/test_clearing_runs.py $(ARGS)
+	CLEARING_SEEDS=$(or $(RUNS),200) $(PYTEST) -n0 tests/posttrade/clearing/test_clearing_runs.py $(ARGS)
 
 bench-clearing: $(VENV)/.runtime  ## net and settle a day of 1,000,000 trades among 10,000 accounts
 	$(BIN)/python -m bench.clearing $(ARGS)
@@ -189,7 +189,7 @@ mutation: $(VENV)/.runtime  ## each safety rule taken out: is it noticed? (minut
 
 site-drill: TRIALS = 10
 site-drill: $(VENV)/.test  ## lose one of two sites that are 30 ms apart (TRIALS=10; as root)
-	SITE_TRIALS=$(TRIALS) $(PYTEST) -s -m "processes and not services" tests/sites/test_site_drill.py $(ARGS)
+	SITE_TRIALS=$(TRIALS) $(PYTEST) -s -m "processes and not services" tests/cluster/sites/test_site_drill.py $(ARGS)
 
 soak: $(VENV)/.runtime  ## full load, no fault, no election (SOAK_SECONDS=1800)
 	$(BIN)/exchange dev bench soak --seconds $(SOAK_SECONDS) --json

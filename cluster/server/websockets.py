@@ -84,7 +84,7 @@ def _new_frame(message: bytes, opcode: int) -> bytes:
 
     These frames are written past aiohttp. That needs a socket without compression, and an aiohttp
     that writes each of its own frames without an await in it: pyproject.toml bounds the version,
-    and tests/cluster/test_websockets.py checks the behavior."""
+    and tests/cluster/server/test_websockets.py checks the behavior."""
     length = len(message)
     if length < 126:
         head = bytes((0x80 | opcode, length))

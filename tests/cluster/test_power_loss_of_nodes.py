@@ -1,5 +1,5 @@
 """The power of a whole node goes at any moment: snapshots, day files, votes and journal, of three
-real nodes through an eventful day. See test_power_loss.py."""
+real nodes through an eventful day. See storage/test_power_loss.py."""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@
 
 records what that release gives. The guides' commands run in three parts, with free ports and with
 --json. `exchange up` starts the single processes of the guide to three machines. The commands of
-the guide to two sites are not typed here: tests/sites uses their old names.
+the guide to two sites are not typed here: tests/cluster/sites uses their old names.
 
     python tests/exchange/released_commands.py RELEASE/.venv/bin/python --list COMMIT
 

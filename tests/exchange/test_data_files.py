@@ -1,7 +1,7 @@
 """The table of files, and backup, verify, restore, rescue and reset on a stopped exchange.
 
-The folders are those of release d73f73d. tests/views/test_restored_views.py runs every process of
-this program, and fails for a file that has no kind.
+The folders are those of release d73f73d. tests/harness/whole/test_restored_views.py runs every
+process of this program, and fails for a file that has no kind.
 """
 
 from __future__ import annotations

@@ -21,8 +21,10 @@ def fresh_allowance(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture(autouse=True)
-def closed_stores(abandoned_stores: None) -> None:
-    """Most tests of the gateways end without stopping their gateway."""
+def closed_stores(request: pytest.FixtureRequest) -> None:
+    """Most tests end without stopping their gateway. Those of the web share a running one."""
+    if request.path.parent.name != "web":
+        request.getfixturevalue("abandoned_stores")
 
 
 @pytest.fixture(params=["compiled", "python"])

@@ -1,4 +1,5 @@
-"""Plays the stories of FIX sessions (tests/fix/*.txt) against the order entry of the gateway.
+"""Plays the stories of FIX sessions (tests/gateway/fix/*.txt) against the order entry of the
+gateway.
 
     -> 35=D|34=2|11=a|...     CLIENT1 sends; 2-> is CLIENT2. What is not given of 8, 9, 49, 56, 52
                               and 10 is added. The connection is made when it is not there.

@@ -1,4 +1,5 @@
-"""Plays the stories of OUCH sessions (tests/ouch/*.txt) against the order entry of the gateway.
+"""Plays the stories of OUCH sessions (tests/gateway/ouch/*.txt) against the order entry of the
+gateway.
 
     -> login [from=N] [session=S] [user=U] [password=P]      OUCH1 connects and logs in
     -> EnterOrder user_ref_num=1 ...                         a message (ouch_text.py)

@@ -40,7 +40,7 @@ OF_OPTIONS = {"impliedVolatility", "greeks"}
 
 @pytest.mark.parametrize(("method", "path", "model"), REQUESTS)
 def test_each_field_of_a_request_is_in_the_table(method: str, path: str, model: type) -> None:
-    """tests/web/test_alpaca_fields.py shows that the gateway does what the table says."""
+    """tests/gateway/web/test_alpaca_fields.py shows that the gateway does what the table says."""
     names = {name.replace("symbol_or_symbols", "symbols") for name in model.model_fields}
     assert names - defined(method, path) == set()
 

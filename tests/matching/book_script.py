@@ -1,4 +1,5 @@
-"""The language of tests/books/*.txt: commands for books in, what happened and the books out.
+"""The language of tests/matching/books/*.txt: commands for books in, what happened and the books
+out.
 
     enter ID SIDE PRICE QUANTITY [GTC|IOC|FOK]     a limit order, DAY unless it says otherwise
     enter ID SIDE market QUANTITY [FOK] [collar PRICE]

@@ -18,7 +18,7 @@ from replicated_exchange.matching.types import BookOrder, OrderType, Side, TimeI
 CHECKED = SimpleNamespace(OrderBook=CheckedBook, MatchNumbers=MatchNumbers)
 
 
-@pytest.mark.parametrize("story", read_stories("books"), ids=str)
+@pytest.mark.parametrize("story", read_stories("matching/books"), ids=str)
 def test_story_is_what_the_naive_book_gives(story, check_story):
     check_story(story, lambda commands: ScriptPlayer(CHECKED).play(commands))
 

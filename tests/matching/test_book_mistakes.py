@@ -22,7 +22,7 @@ from support.stories import Story, read_stories
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCE = (ROOT / "matching" / "order_book.py").read_text(encoding="utf-8")
-STORIES = {story.name: story for story in read_stories("books")}
+STORIES = {story.name: story for story in read_stories("matching/books")}
 
 MISTAKES = (*MISTAKES_OF_TRADING, *MISTAKES_OF_UPKEEP)
 NO_MISTAKE = Mistake("none", "", ())

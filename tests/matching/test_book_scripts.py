@@ -1,4 +1,5 @@
-"""The stories of the order book, tests/books/*.txt: book_script.py defines their commands."""
+"""The stories of the order book, tests/matching/books/*.txt: book_script.py defines their
+commands."""
 
 from __future__ import annotations
 
@@ -7,6 +8,6 @@ from book_script import ScriptPlayer
 from support.stories import read_stories
 
 
-@pytest.mark.parametrize("story", read_stories("books"), ids=str)
+@pytest.mark.parametrize("story", read_stories("matching/books"), ids=str)
 def test_story(story, check_story):
     check_story(story, lambda commands: ScriptPlayer().play(commands))

@@ -1,7 +1,7 @@
 """Each field and parameter that Alpaca defines for the routes of `/v2`, and what happens to it.
 
-tests/web/test_alpaca_fields.py sends each of them. tests/interop/test_alpaca_models.py checks that
-the table has all fields of alpaca-py's requests.
+tests/gateway/web/test_alpaca_fields.py sends each of them. tests/interop/test_alpaca_models.py
+checks that the table has all fields of alpaca-py's requests.
 """
 
 from __future__ import annotations

@@ -1,0 +1,43 @@
+"""The pages about FIX show pieces of stories, and name only stories and settings that exist."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import fields
+from pathlib import Path
+
+import pytest
+from support.stories import read_stories
+
+from replicated_exchange.exchange.config.members import DropCopySessionSection
+from replicated_exchange.exchange.config.sections import Addresses, Fix
+from replicated_exchange.exchange.config.trading_day import TradingDaySection
+from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
+
+ROOT = Path(__file__).parents[3]
+STORIES = {story.name: story for story in read_stories("gateway/fix")}
+PAGE = "".join(
+    (ROOT / "docs" / part / "fix.md").read_text(encoding="utf-8")
+    for part in ("connect", "reference")
+)
+EXAMPLES = re.findall(r"<!-- (\w+) -->\n```\n(.*?)```", PAGE, re.DOTALL)
+assert EXAMPLES, "the pages mark each example with the name of its story"
+SECTIONS = (Addresses, Fix, TradingDaySection, FixSessionSettings, DropCopySessionSection)
+
+
+@pytest.mark.parametrize(("name", "example"), EXAMPLES, ids=[name for name, _ in EXAMPLES])
+def test_an_example_is_a_piece_of_a_story(name, example):
+    played = "".join(f"{line}\n" for line in STORIES[name].expected)
+    assert example in played, f"{STORIES[name].place} does not have these lines"
+
+
+def test_every_story_of_the_test_cases_exists():
+    named = set(re.findall(r"^(?:\|[^|]*){3}\| `(\w+)` \|$", PAGE, re.MULTILINE))
+    assert named
+    assert named <= set(STORIES), sorted(named - set(STORIES))
+
+
+def test_every_other_name_is_a_story_or_a_setting():
+    named = set(re.findall(r"`(?:\w+\.)?([a-z]+(?:_[a-z0-9]+)+)`", PAGE))
+    settings = {field.name for section in SECTIONS for field in fields(section)}
+    assert named <= settings | set(STORIES), sorted(named - settings - set(STORIES))
