@@ -170,10 +170,8 @@ def test_help_version_and_the_completion_of_names_load_no_command():
     groups = [name for name, each in all_commands().items() if isinstance(each, click.Group)]
     helps = [f"{name} --help" for name in command_index.GROUPS]
     loaded = loaded_by("--help", "--version", *helps, completions=["", *groups])
-    assert not among(
-        loaded,
-        {*_HEAVY, "asyncio", "cluster", "oms", "replicated_exchange.exchange.commands", "harness"},
-    )
+    ours = ("cluster", "oms", "exchange.commands", "commands", "harness")
+    assert not among(loaded, {*_HEAVY, "asyncio", *(f"replicated_exchange.{n}" for n in ours)})
 
 
 @pytest.mark.slow

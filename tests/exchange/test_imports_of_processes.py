@@ -26,7 +26,7 @@ SERVICES = {
     "operations": "replicated_exchange.gateway.operations.server",
 }
 UNUSED = {
-    "harness",
+    "replicated_exchange.harness",
     "replicated_exchange.embedded",
     "psycopg",
     "boto3",

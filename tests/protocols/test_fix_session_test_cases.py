@@ -1,7 +1,7 @@
 """The cases of the published FIX session test cases that a message alone decides, in every version.
 
 Each case keeps its number. Cases about sequence numbers, times and connections are the session's:
-the scripts beside this file.
+the stories in tests/gateway/fix.
 """
 
 from __future__ import annotations
