@@ -92,7 +92,7 @@ _VERDICTS: Final = frozenset({
 """Permanent refusals that only a leader sends. Any other may come from a node that is old or
 broken, and counts only when a majority of the nodes has sent one."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class ConnectionState(StrEnum):
@@ -431,7 +431,7 @@ class ClusterClient:
 
     async def _report_waiting(self) -> None:
         while True:
-            await asyncio.sleep(_REPORT_AFTER_S)
+            await asyncio.tasks.sleep(_REPORT_AFTER_S)
             if self.may_follow is not None:
                 continue
             states = (
@@ -738,7 +738,7 @@ class ClusterClient:
         while link is None:
             if self._loop.time() > deadline_s:
                 raise TimeoutError("no node can be reached")
-            await asyncio.sleep(0.01)
+            await asyncio.tasks.sleep(0.01)
             link = self._link_to_ask(node_id)
         query_id = self._next_query
         self._next_query += 1

@@ -23,12 +23,12 @@ Only `now_ns` and `log_reached` are on the path of an order.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange import native
 from replicated_exchange.cluster.guarded_clock import duration_text
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.runtime import Network, Runtime, Timer
 
 MESSAGES: Final = ("clock_request", "clock")
@@ -46,7 +46,7 @@ _DRIFT: Final = 2_000
 slew a clock by at most 500 ppm."""
 _NS_PER_MS: Final = 1_000_000
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Distance(NamedTuple):

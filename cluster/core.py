@@ -9,7 +9,6 @@ Time, network and disk come from a Runtime, so the simulation runs this same cod
 
 from __future__ import annotations
 
-import logging
 import random
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -46,7 +45,7 @@ from replicated_exchange.cluster.storage.segment import JournalError
 from replicated_exchange.cluster.traces import NodeTrace
 from replicated_exchange.cluster.upgrades import Upgrades
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class SitePart(Site, WaitingSite, Protocol):

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import fcntl
 import json
-import logging
 import os
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
@@ -26,7 +25,7 @@ from replicated_exchange.cluster.settings import Address
 FILE_NAME: Final = "nodes.json"
 _VERSION: Final = 1
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Learned(NamedTuple):

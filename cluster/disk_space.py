@@ -8,11 +8,11 @@ gives the reasons.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.cluster.identity import listed
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.runtime import Runtime, Timer
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
 from replicated_exchange.cluster.ticks import until_tick_s
@@ -32,7 +32,7 @@ ABSENCE_S: Final = 5.0
 """A node stays in the list for this long without a report, so a reconnect or a new leader does not
 let orders in for a moment."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Reserve:

@@ -10,7 +10,6 @@ and passes over further marks; the tool then sets a new one (cluster/tools/admin
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -18,6 +17,7 @@ from operator import attrgetter
 from typing import Final
 
 from replicated_exchange.cluster.codec import MARK_STATE, NO_HASH, ClientFrame, pack_commands
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.forks import Done
 from replicated_exchange.cluster.replica import Replica, StateMark
 from replicated_exchange.cluster.runtime import Runtime, Timer
@@ -35,7 +35,7 @@ _SPACING_MAX_S: Final = 1.0
 _LOOK_EVERY_S: Final = 0.02
 _MARK_PREFIX: Final = pack_commands([(MARK_STATE, "")])[:-1]
 
-_of_hashes = LimitedLog(logging.getLogger(__name__))
+_of_hashes = LimitedLog(system.logger(__name__))
 
 
 def hash_beside_loop(runtime: Runtime, service: Service, done: Done) -> None:

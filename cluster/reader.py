@@ -8,7 +8,6 @@ only while no follower can serve it. docs/connect/events.md is the guide.
 from __future__ import annotations
 
 import asyncio
-import logging
 import ssl
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
@@ -33,6 +32,7 @@ from replicated_exchange.cluster.directory import note_members, voters_among
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable, no_node_answers
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.kept_connections import QueryConnection, borrowed
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.resolver import Resolver
 from replicated_exchange.cluster.server.tls import dial_options, reason
 from replicated_exchange.cluster.service import Event
@@ -59,7 +59,7 @@ _Record: TypeAlias = tuple[int, int, int, int, int, Sequence[tuple[int, Event]]]
 """The log index, the epoch, the time, the first event that is given (else the last one), the last
 event, and the numbered events."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class ReadBatch(NamedTuple):
@@ -250,7 +250,9 @@ class EventReader:
                 if not stays:
                     return
                 if gathers:
-                    await asyncio.sleep(self._gather_s * (_LONGER_GATHERING if is_large else 1))
+                    await asyncio.tasks.sleep(
+                        self._gather_s * (_LONGER_GATHERING if is_large else 1)
+                    )
                     connection.send(FrameKind.NEXT)
         finally:
             connection.abort()
@@ -384,7 +386,7 @@ class Search:
             nodes = ", ".join(map(str, sorted(self.answering)))
             raise NoQuorum(f"no node has a leader; nodes that answer: {nodes}{details}")
         self._next_round()
-        await asyncio.sleep(min(max(_PAUSE_S, waited_s / 4), _PAUSE_S_MAX))
+        await asyncio.tasks.sleep(min(max(_PAUSE_S, waited_s / 4), _PAUSE_S_MAX))
 
     def _next_round(self) -> None:
         self.answering.clear()

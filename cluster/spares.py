@@ -56,7 +56,7 @@ class NameClaim:
         try:
             while not (await asyncio.wait([starting], timeout=_POLL_S))[0]:
                 if client.may_follow is False and self._is_spare:
-                    await asyncio.sleep(_AGAIN_S)
+                    await asyncio.tasks.sleep(_AGAIN_S)
                     client.claim_again(client.claim)
                 elif client.may_follow is False and not self.follows_single:
                     client.claim_again(Claim.AFTER_ANY)

@@ -21,4 +21,4 @@ def until_tick_s(now_s: float, period_s: float) -> float:
 
 def next_tick(period_s: float) -> Awaitable[None]:
     """Sleep until the next multiple of the period."""
-    return asyncio.sleep(until_tick_s(asyncio.get_running_loop().time(), period_s))
+    return asyncio.tasks.sleep(until_tick_s(asyncio.get_running_loop().time(), period_s))

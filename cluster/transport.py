@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Final
 
@@ -36,6 +35,7 @@ from replicated_exchange.cluster.identity import (
     PeerRemoved,
     read_introduction,
 )
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import PEER_STALL_FACTOR
 from replicated_exchange.cluster.resolver import Resolver
 from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
@@ -74,7 +74,7 @@ _PING: Final = frame({"type": "ping"})
 _PING_BODY: Final = _PING[4:]
 _WELCOME: Final = {"type": "welcome"}
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 _of_strangers = LimitedLog(logger)
 
 
@@ -213,14 +213,14 @@ class PeerNetwork:
             while peer_id in self._links:
                 self._has_lost_link.clear()
                 await self._has_lost_link.wait()
-            await asyncio.sleep(pause_s)
+            await asyncio.tasks.sleep(pause_s)
         self._dialling.discard(peer_id)
 
     async def _ask_if_removed(self) -> None:
         """No peer dials a node that was removed while it was down. So a node asks the peers that
         should have dialled it. A node of a new exchange cannot have been removed."""
         while True:
-            await asyncio.sleep(_ASK_EVERY_S)
+            await asyncio.tasks.sleep(_ASK_EVERY_S)
             for peer_id in self._peers:
                 is_missing = peer_id > self.node_id and peer_id not in self._links
                 if is_missing and peer_id in self._addresses and self._members.cluster_id:
@@ -270,7 +270,7 @@ class PeerNetwork:
             is_in_doubt = now_s - heard_s > _SILENCE_S / 2
             pause_s = _DOUBT_EVERY_S if is_in_doubt else until_tick_s(now_s, _PING_EVERY_S)
             expected_s = now_s + pause_s
-            await asyncio.sleep(pause_s)
+            await asyncio.tasks.sleep(pause_s)
             now_s = loop.time()
             # A stall of this loop is not silence of the peers, and its cause, a long log entry, may
             # stall them for longer. The usual lateness of timers is not a stall.

@@ -72,7 +72,7 @@ class RulesCheck:
         OldProgram."""
         pause_s = _POLL_S
         while not self._has_passed:
-            await asyncio.sleep(pause_s)
+            await asyncio.tasks.sleep(pause_s)
             pause_s = min(2 * pause_s, _LONGEST_POLL_S)
             await self.ask(is_patient=True)
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from replicated_exchange.exchange import VERSION, command_index
+from replicated_exchange.exchange import VERSION, command_index, streams
 from replicated_exchange.exchange.command_list import COMMANDS
 from replicated_exchange.exchange.loading import loading
 
@@ -38,7 +38,7 @@ _in_other_groups: Final[dict[str, click.Command]] = {}
 """Commands by their two words. Their modules need not import the module of their group."""
 
 
-class _Group(click.Group):
+class _Group(streams.Command, click.Group):
     """A group that finds its commands by their full names."""
 
     group_class = type
@@ -52,6 +52,8 @@ class _Group(click.Group):
         is_bare = not args or (args[0].startswith("-") and args[0] not in ctx.help_option_names)
         if self.default_command and is_bare and not ctx.resilient_parsing:
             args = [self.default_command, *args]
+        if not args and self.no_args_is_help and not hasattr(click.exceptions, "NoArgsIsHelpError"):
+            streams.show_help(ctx)  # click 8.1 would print it itself
         return super().parse_args(ctx, args)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
@@ -174,7 +176,7 @@ def _show_version(ctx: click.Context, param: click.Parameter, is_wanted: bool) -
         from replicated_exchange import native
 
         build = f"\nThe core is not compiled: {native.WHY_NOT}" if native.WHY_NOT else ", compiled"
-        click.echo(f"{ctx.info_name}, version {VERSION}{build}")
+        streams.echo(f"{ctx.info_name}, version {VERSION}{build}")
         ctx.exit()
 
 

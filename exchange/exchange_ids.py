@@ -6,7 +6,6 @@ folder. A gateway records in its folder which exchange its stores belong to.
 
 from __future__ import annotations
 
-import logging
 import os
 import sqlite3
 from contextlib import closing, suppress
@@ -38,7 +37,7 @@ from replicated_exchange.exchange.data_files import ASIDE, STORE_FILE
 FILE_NAME: Final = "exchange-id"
 _VERSION: Final = 1
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 def configured_exchange(config: Config) -> str:

@@ -10,6 +10,7 @@ from typing import Final
 
 import click
 
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.command_tree import cli
 
 _EXIT_USAGE: Final = 2
@@ -19,17 +20,28 @@ _EXIT_INTERRUPTED: Final = 130
 def exit_code_of(words: Sequence[str] | None = None) -> int:
     """Run `exchange WORDS`; None stands for the arguments of this process."""
     try:
-        code = cli.main(words, prog_name="exchange", standalone_mode=False)
+        code = _invoke(words)
     except click.exceptions.Exit as error:
         code = error.exit_code
     except click.ClickException as error:
-        error.show()
+        error.show(streams.stderr())
         code = _EXIT_USAGE
     except SystemExit:  # the end of a completion
         raise
     except BaseException as error:  # the only other catch-all is in wiring/running.py
         code = _explain(error)
     return code if isinstance(code, int) else 0
+
+
+def _invoke(words: Sequence[str] | None) -> object:
+    if not streams.GIVEN.get():
+        return cli.main(words, prog_name="exchange", standalone_mode=False)
+    # click's `main` writes to the streams of the process, and replaces them after a broken pipe.
+    try:
+        with cli.make_context("exchange", list(words or ())) as context:
+            return cli.invoke(context)
+    except BrokenPipeError:
+        return 1
 
 
 def _explain(error: BaseException) -> int:
@@ -87,6 +99,6 @@ def _explain(error: BaseException) -> int:
                 os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
             return end(f"{error}. Make room on the disk, or write to another one", 1)
         case Exception():
-            traceback.print_exception(error)
+            traceback.print_exception(error, file=streams.stderr())
             return end(f"this is a bug in `exchange`: {error!r}", options.EXIT_BUG)
     raise error

@@ -8,7 +8,6 @@ a start only notices whether it is empty.
 from __future__ import annotations
 
 import faulthandler
-import logging
 import os
 import tempfile
 from collections.abc import Iterator
@@ -25,7 +24,7 @@ if TYPE_CHECKING:
 
 IF_ALL_STOP: Final = f"If the nodes stop again at each start, see {RUNBOOK}"
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 @contextmanager

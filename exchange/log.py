@@ -20,6 +20,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final, Protocol
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.plain_text import plain
 
 FILE_BYTES: Final = 64 << 20
@@ -31,7 +32,7 @@ _FLUSH_S: Final = 2.0
 """How long an ending process waits for a blocked target."""
 _STDERR: Final = 2
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Target(Protocol):

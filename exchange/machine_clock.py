@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import logging
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -35,7 +34,7 @@ _LOOK_S: Final = 1.0
 _ASK_S: Final = 5.0
 """During a jump. Each question costs a node a TLS handshake."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 @contextmanager
@@ -126,7 +125,7 @@ class _Watch:
                 status = await admin.status(address, node_id=node, tls=tls)
                 if status["ready"] and self.clock.state.jump_ns and self._name != f"node-{node}":
                     hear_leader(status)
-        await asyncio.sleep(_ASK_S)
+        await asyncio.tasks.sleep(_ASK_S)
 
 
 def _notes(config: Config) -> list[Path]:

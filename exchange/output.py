@@ -19,6 +19,7 @@ from typing import Any, Final, NamedTuple
 import click
 
 from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.config.file import FILE_NAME, Config
 from replicated_exchange.exchange.config.keys import keys_of, several
 from replicated_exchange.exchange.config.location import nearest_folder
@@ -69,12 +70,12 @@ def print_json(facts: Any) -> None:
     missing = context.meta.get("missing_partitions", list)() if context else []
     if missing and isinstance(facts, dict):
         facts = {"missing_partitions": missing} | facts
-    click.echo(json.dumps(facts, default=str))
+    streams.echo(json.dumps(facts, default=str))
 
 
 def say(sentence: str) -> None:
     """Progress goes to stderr; stdout is for the result."""
-    print(plain(sentence), file=sys.stderr, flush=True)
+    print(plain(sentence), file=streams.stderr(), flush=True)
 
 
 def warn(sentence: str) -> None:
@@ -133,11 +134,11 @@ def print_table(
     shown = styled(title, columns, rows, zone_of or shown_zone)
     tell(shown.title)
     # In a pipe, keep each row on one line.
-    width = shutil.get_terminal_size().columns if sys.stdout.isatty() else 250
-    is_utf8 = (sys.stdout.encoding or "utf-8").lower().startswith("utf")
+    width = shutil.get_terminal_size().columns if streams.stdout().isatty() else 250
+    is_utf8 = (streams.stdout().encoding or "utf-8").lower().startswith("utf")
     if is_utf8 and (lines := shown.plain_lines(width)):  # rich takes 30 ms to load
-        click.secho(lines[0], bold=True)
-        click.echo("\n".join(lines[1:]))
+        streams.echo(click.style(lines[0], bold=True))
+        streams.echo("\n".join(lines[1:]))
         return
     from rich import box, table
     from rich.console import Console
@@ -148,7 +149,7 @@ def print_table(
         grid.add_column(heading, overflow="fold", justify="right" if is_right else "left")
     for row in shown.rows:
         grid.add_row(*map(Text, row))
-    Console(highlight=False, width=width).print(grid)
+    Console(file=streams.stdout(), force_jupyter=False, highlight=False, width=width).print(grid)
 
 
 def shown_zone() -> tzinfo | None:
@@ -160,7 +161,7 @@ def shown_zone() -> tzinfo | None:
 
 def tell(sentence: str) -> None:
     """Print a line that may contain untrusted text on stdout."""
-    click.echo(plain(sentence))
+    streams.echo(plain(sentence))
 
 
 def listed(names: Sequence[str]) -> str:

@@ -12,7 +12,6 @@ can open this socket (mode 0600).
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 import socket
 from collections.abc import Awaitable, Callable, Iterator, Mapping
@@ -20,6 +19,8 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
+
+from replicated_exchange.cluster.machine import system
 
 if TYPE_CHECKING:
     from replicated_exchange.cluster.server.http_library import web
@@ -29,7 +30,7 @@ FILE_NAME: Final = "control.sock"
 _MAX_BODY_BYTES: Final = 4_096
 _SHUTDOWN_TIMEOUT_S: Final = 0.5
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Refused(Exception):

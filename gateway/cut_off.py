@@ -5,13 +5,12 @@ Such a process does not learn of revocations, and the operators may have withdra
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.machine import system
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class CutOffMonitor:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Awaitable, Callable
 from datetime import tzinfo
 from typing import Any, Final
@@ -14,7 +13,7 @@ from replicated_exchange.oms.calendar import Calendar, TradeDateFacts
 REFRESH_S: Final = 5.0
 """A gateway learns of a change of the zone within this time."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Dates:
@@ -43,5 +42,5 @@ class Dates:
     async def follow(self) -> None:
         """Refresh the calendar until canceled."""
         while True:
-            await asyncio.sleep(REFRESH_S)
+            await asyncio.tasks.sleep(REFRESH_S)
             await self.refresh()

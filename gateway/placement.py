@@ -30,7 +30,7 @@ class Placement:
     async def follow(self) -> None:
         """Refresh until canceled."""
         while True:
-            await asyncio.sleep(REFRESH_S)
+            await asyncio.tasks.sleep(REFRESH_S)
             await self.refresh()
 
     async def refresh(self) -> bool:

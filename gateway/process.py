@@ -6,7 +6,6 @@ Each protocol supplies its order entry and its connections.
 from __future__ import annotations
 
 import asyncio
-import logging
 import resource
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
@@ -37,7 +36,7 @@ from replicated_exchange.gateway.ticker import Ticker
 
 _AHEAD: Final = (Refusal.NOT_YET, Refusal.OTHER_HISTORY)
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 _CLOSE_TIMEOUT_S = 2.0
 _PROGRESS_S = 5.0
@@ -408,7 +407,7 @@ async def _until(is_done: Callable[[], bool], timeout_s: float) -> bool:
     while system.monotonic() < deadline_s:
         if is_done():
             return True
-        await asyncio.sleep(_POLL_S)
+        await asyncio.tasks.sleep(_POLL_S)
     return is_done()
 
 

@@ -12,12 +12,12 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import logging
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.gateway.order_entry import BaseOrderEntry, PastEvent
 
@@ -35,7 +35,7 @@ _NO_LEADER: Final = (
     "the gateway cannot reach the exchange; try again when the exchange has a leader"
 )
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Changes(NamedTuple):
@@ -141,7 +141,7 @@ class Reloader:
             if is_end and next_seq > self._order_entry.last_event_seq:
                 return past
             if is_end:
-                await asyncio.sleep(_AGAIN_S)
+                await asyncio.tasks.sleep(_AGAIN_S)
 
 
 def _merge(running: Any, wanted: Any, field: str) -> tuple[dict[str, Any], Changes]:

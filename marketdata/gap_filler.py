@@ -7,13 +7,13 @@ the leader's position is authoritative.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Coroutine
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.marketdata.nodes import Nodes
 from replicated_exchange.marketdata.receiver import FeedReceiver
 
-log = logging.getLogger(__name__)
+log = system.logger(__name__)
 
 
 class GapFiller:

@@ -105,10 +105,10 @@ async def _fetch(
 
 async def send_heartbeats(writer: asyncio.StreamWriter) -> None:
     """Send a client's heartbeats until the connection is lost."""
-    await asyncio.sleep(HEARTBEAT_S)
+    await asyncio.tasks.sleep(HEARTBEAT_S)
     while not writer.is_closing():
         writer.write(soupbintcp.CLIENT_HEARTBEAT_PACKET)
-        await asyncio.sleep(HEARTBEAT_S)
+        await asyncio.tasks.sleep(HEARTBEAT_S)
 
 
 async def _receive(stream: asyncio.StreamReader, silence_s: float) -> Snapshot:

@@ -29,7 +29,7 @@ async def next_levels(nodes: Nodes) -> Levels:
     """Wait for the next whole second at which the leader answers."""
     while True:
         # A timer may fire a moment early, and must not read one second twice.
-        await asyncio.sleep(INTERVAL_S * 1.01 - system.time() % INTERVAL_S)
+        await asyncio.tasks.sleep(INTERVAL_S * 1.01 - system.time() % INTERVAL_S)
         if (levels := await nodes.indices()) is not None:
             return levels
 

@@ -10,7 +10,6 @@ An inconsistent feed is a bug: the books stop, and `on_failure` receives a FeedE
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Protocol
 
@@ -43,7 +42,7 @@ CATCH_UP_S = 3 * POSITION_INTERVAL_S
 BUSY_SHARE = 0.1
 """Maximum share of the time spent fetching messages from before this process started."""
 
-log = logging.getLogger(__name__)
+log = system.logger(__name__)
 
 
 class Follower(Protocol):
@@ -239,7 +238,7 @@ class LiveBooks:
                 while depth.next_sequence_number < page.next_sequence_number:
                     if system.monotonic() > deadline_s:
                         return False
-                    await asyncio.sleep(0.005)
+                    await asyncio.tasks.sleep(0.005)
                 # The page would undo the later trades of a book that was listed meanwhile.
                 if len(depth.books) != watched or not take_page(depth, page, asked_at):
                     return False

@@ -7,7 +7,6 @@ block's payload is a sequence of messages as in BinaryFILE.
 
 from __future__ import annotations
 
-import logging
 from array import array
 from bisect import bisect_right
 from collections import deque
@@ -17,6 +16,7 @@ from typing import Final
 
 from replicated_exchange import native
 from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.storage.day_files import (
     BLOCK_BYTES,
     MAX_BYTES,
@@ -38,7 +38,7 @@ _MESSAGES_PER_CHUNK: Final = 256
 _BLOCKS_READ_AGAIN: Final = 16
 """Cached blocks. This many clients can read at different positions with one file read per block."""
 
-log = logging.getLogger(__name__)
+log = system.logger(__name__)
 
 
 class MessageStore:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Collection
 from itertools import chain, repeat
 from typing import Annotated, Any, Final, NamedTuple
@@ -12,6 +11,7 @@ import msgspec
 
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.gaps import Gap, Gaps
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.marketdata.depth import FeedError, MarketDepth
 from replicated_exchange.marketdata.feed import DatedMessage
 from replicated_exchange.marketdata.instrument_details import DetailsPage
@@ -29,7 +29,7 @@ PIECE_TIMEOUT_S: Final = 5.0
 """A node may be busy with a long auction, and after a timeout all pieces are read again."""
 RETRY_S: Final = 0.1
 
-log = logging.getLogger(__name__)
+log = system.logger(__name__)
 
 # The answers as they must arrive.
 _Positive = Annotated[int, msgspec.Meta(ge=1)]
@@ -155,7 +155,7 @@ class Nodes:
                     return depth
             except (FeedError, ItchError) as error:
                 log.error("node %d sent inconsistent books: %s", node_id, error)
-            await asyncio.sleep(RETRY_S)
+            await asyncio.tasks.sleep(RETRY_S)
         raise AssertionError("there are no nodes")
 
     async def _books_of(self, node_id: int, trades_kept: int) -> MarketDepth | None:

@@ -7,7 +7,6 @@ passwords, so that a second port does not double the rate at which passwords can
 from __future__ import annotations
 
 import asyncio
-import logging
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable
@@ -44,7 +43,7 @@ STALLED_S = 2.0
 PASSWORDS_S = 0.1
 """Interval at which waiting password checks are continued."""
 
-_of_strangers = LimitedLog(logging.getLogger(__name__))
+_of_strangers = LimitedLog(system.logger(__name__))
 
 
 @dataclass(slots=True)

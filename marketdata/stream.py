@@ -139,7 +139,7 @@ class _Replays:
             owed_s += (system.monotonic() - begun_s) * (1 / BUSY_SHARE - 1)
             pause_s = min(owed_s, HEARTBEAT_S) if owed_s >= SHORTEST_PAUSE_S else 0
             owed_s = 0 if pause_s else owed_s
-            await asyncio.sleep(pause_s)
+            await asyncio.tasks.sleep(pause_s)
 
 
 class ItchStream(SoupPort[Reader]):
@@ -216,7 +216,7 @@ class ItchStream(SoupPort[Reader]):
         """Answer a login. After a restart this process may be behind its former readers."""
         deadline_s = system.monotonic() + LOGIN_WAIT_S
         while not self._has_reached(wanted) and system.monotonic() < deadline_s:
-            await asyncio.sleep(RETRY_S)
+            await asyncio.tasks.sleep(RETRY_S)
             if reader.is_ended:
                 return
         books, position = self._books, None
@@ -363,7 +363,7 @@ class ItchStream(SoupPort[Reader]):
             self._failed_s[node_id] = asyncio.get_running_loop().time()
         if None in answers and first >= self._books.first_kept:
             self.place(reader)  # a node that is down may have them
-            await asyncio.sleep(RETRY_S)
+            await asyncio.tasks.sleep(RETRY_S)
             return
         self.counters.overtaken += 1
         self.withdraw(reader)

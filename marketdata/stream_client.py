@@ -94,7 +94,7 @@ async def read_stream(
         deadline_s = deadline_s or system.monotonic() + reconnect_s
         if attempt >= len(servers) and (not has_answered or system.monotonic() >= deadline_s):
             raise StreamError(f"ITCH at {server}: {reason or 'the server closed the connection'}")
-        await asyncio.sleep(RETRY_S)
+        await asyncio.tasks.sleep(RETRY_S)
 
 
 async def _packets(

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import logging
 import socket
 from collections import Counter, deque
 from collections.abc import Sequence
@@ -22,6 +21,7 @@ from contextlib import ExitStack, suppress
 from ipaddress import IPv4Address
 from typing import Any, Final
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.resolver import Resolver
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.marketdata.settings import unicast_lines
@@ -31,7 +31,7 @@ NO_ADDRESS: Final = "no_address"
 """The reason under which datagrams are counted while a receiver has no address or no route."""
 _SEND_BUFFER_BYTES: Final = 1 << 20
 
-log = logging.getLogger(__name__)
+log = system.logger(__name__)
 
 
 class _Receiver:
@@ -139,4 +139,4 @@ class UnicastSender:
                 if str(error) != reported:
                     log.warning("feed receiver %s cannot be reached yet: %s", name, error)
                 reported = str(error)
-            await asyncio.sleep(LOOK_UP_EVERY_S)
+            await asyncio.tasks.sleep(LOOK_UP_EVERY_S)

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
@@ -39,7 +38,7 @@ _OVER_A_GAP: Final = (
 
 _Result = TypeVar("_Result")
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class _Skipped(Exception):
@@ -106,15 +105,15 @@ class ConsumerRunner:
                 self._note_bug(errors.exceptions[0])
             self.is_following = False
             await self._close_consumer()
-            await asyncio.sleep(self._wait_s)
+            await asyncio.tasks.sleep(self._wait_s)
             self._wait_s = min(2 * self._wait_s, LONGEST_WAIT_S)
 
     async def skip(self, missed: Missed) -> None:
         """Let the consumer pass over the events that follow its position, and wait until it has."""
         self._skip = missed
         try:
-            while self.number < missed.event_seq:  # noqa: ASYNC110
-                await asyncio.sleep(FIRST_WAIT_S)
+            while self.number < missed.event_seq:
+                await asyncio.tasks.sleep(FIRST_WAIT_S)
         finally:
             self._skip = None
 

@@ -48,7 +48,7 @@ class HoldReporter:
 
     async def run(self) -> None:
         while True:
-            await asyncio.sleep(REPORT_EVERY_S)
+            await asyncio.tasks.sleep(REPORT_EVERY_S)
             for report in self._reports:
                 if (query := report()) is not None:
                     await self._nodes.tell_all(*query)

@@ -109,7 +109,7 @@ class Parts:
                 self._bugs[part.name] = bugs.sentence(error, cost), until_s
             else:
                 return
-            await asyncio.sleep(pause_s)
+            await asyncio.tasks.sleep(pause_s)
 
     def _problem_of(self, part: Part) -> str:
         sentence, until_s = self._bugs.get(part.name, ("", 0.0))

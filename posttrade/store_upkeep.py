@@ -4,7 +4,6 @@ old days into months, and removes old days."""
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Generator
 from contextlib import closing, suppress
 from functools import partial
@@ -34,7 +33,7 @@ _ORDERS_PER_PAGE: Final = 2_000
 _OWNER, _ORDER_ID = map(OrderListed._fields.index, ("owner", "order_id"))
 _Result = TypeVar("_Result")
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Caretaker:
@@ -68,7 +67,7 @@ class Caretaker:
     async def run(self) -> None:
         mended_at, due_s = 0, system.time() + _FIRST_REMOVAL_S
         while True:
-            await asyncio.sleep(_RETRY_S if self.problem else _POLL_S)
+            await asyncio.tasks.sleep(_RETRY_S if self.problem else _POLL_S)
             # The writer of an earlier release's store may be waiting for just this.
             may_join = self._writer.is_following or TOO_MANY_DAYS in self._writer.problem
             if self._location.postgres and may_join and system.time() >= self._joining_due_s:
@@ -102,7 +101,7 @@ class Caretaker:
         try:
             started_s = system.monotonic()
             while await self._call(next, steps, _END) is not _END:
-                await asyncio.sleep(max(system.monotonic() - started_s, retention.PAUSE_S))
+                await asyncio.tasks.sleep(max(system.monotonic() - started_s, retention.PAUSE_S))
                 started_s = system.monotonic()
         finally:
             self._thread.submit(steps.close)
@@ -187,4 +186,4 @@ class Caretaker:
                 raise Unavailable(
                     "the open orders will be corrected when the store is written again"
                 )
-            await asyncio.sleep(_POLL_S / 10)
+            await asyncio.tasks.sleep(_POLL_S / 10)

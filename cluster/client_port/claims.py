@@ -9,12 +9,12 @@ Time is counted in ticks, so a leader that was paused blames no holder for its o
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final, Generic, Protocol, TypeVar
 
 from replicated_exchange.cluster.codec import Claim
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.runtime import Runtime, Timer
 
 _TICK_S: Final = 0.1
@@ -24,7 +24,7 @@ _LEFT_TICKS: Final = 3
 """A holder that has only lost its connection is back by then."""
 _DEFERRED_TICKS: Final = 20
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Claimant(Protocol):

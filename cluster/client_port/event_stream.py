@@ -6,7 +6,6 @@ write buffer is queued for it.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
@@ -20,13 +19,14 @@ from replicated_exchange.cluster.client_port.event_frames import (
 from replicated_exchange.cluster.client_port.turns import Turns
 from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT, NOT_KEPT, Hello, Refusal
 from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.storage.event_store import EventStore, EventStoreError
 
 CATCH_UP_EVENTS: Final = 2000
 """Events that one step reads from the store."""
 _AUDIENCES_KEPT: Final = 20_000
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class _Audiences(dict[str, list["EventStream"]]):

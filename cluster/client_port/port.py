@@ -9,7 +9,6 @@ With TLS a client gives the name in its certificate (cluster/server/tls.py), or 
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Generator, Iterator
 from functools import partial
 from itertools import chain
@@ -72,6 +71,7 @@ from replicated_exchange.cluster.codec import (
 from replicated_exchange.cluster.core import NodeCore
 from replicated_exchange.cluster.fast_path import NO_FAST_PATH
 from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.replica import ClientRecord
 from replicated_exchange.cluster.runtime import Runtime
 from replicated_exchange.cluster.server.failures import report_failure
@@ -98,7 +98,7 @@ _LEAVING_MAX: Final = 64
 _WRITE_BUFFER_BYTES: Final = 4 << 20
 _REFUSALS_MAX: Final = 100
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 _invalid_log = LimitedLog(logger)
 _unidentified_log = LimitedLog(logger)
 

@@ -10,7 +10,6 @@ the service's categories has it.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
@@ -30,6 +29,7 @@ from replicated_exchange.cluster.codec import (
     some_events,
 )
 from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.runtime import Runtime
 from replicated_exchange.cluster.service import Service
 from replicated_exchange.cluster.status import CLOSE_ENTRIES
@@ -49,7 +49,7 @@ GATHER_S: Final = 0.002
 """New events gather for this long, which bounds the number of pieces for a reader at the end."""
 _SHORTEST_REST_S: Final = 0.001
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 def wanted_kinds(service: Service, request: Read) -> frozenset[int]:

@@ -6,7 +6,6 @@ fast, so that heartbeats continue while a disk is slow.
 
 from __future__ import annotations
 
-import logging
 from collections import deque
 from collections.abc import Callable
 from typing import Final
@@ -14,6 +13,7 @@ from typing import Final
 from replicated_exchange import native
 from replicated_exchange.cluster.codec import decode_raft_message
 from replicated_exchange.cluster.fast_path import NO_FAST_PATH
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.runtime import Message, Network, Runtime
 from replicated_exchange.cluster.storage.journal import FEW_BYTES, FlushJob, Journal
 
@@ -27,7 +27,7 @@ _THREAD_FLUSHES_MAX: Final = 100
 _WAITING_BYTES_MAX: Final = 32 << 20
 """A follower takes no more entries while this much waits for the disk."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class DiskGate:

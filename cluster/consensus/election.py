@@ -15,7 +15,6 @@ or has a longer log, denies the pre-vote.
 
 from __future__ import annotations
 
-import logging
 import random
 from collections.abc import Callable
 from typing import Final
@@ -27,6 +26,7 @@ from replicated_exchange.cluster.consensus.disk_gate import DiskGate
 from replicated_exchange.cluster.consensus.founding import Founding
 from replicated_exchange.cluster.consensus.raft import RaftCore
 from replicated_exchange.cluster.identity import Position
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.runtime import Message, Network
 from replicated_exchange.cluster.storage.journal import Journal
 
@@ -52,7 +52,7 @@ _PAUSE_MEMORY_S: Final = 10.0
 _CAMPAIGN_DOUBLINGS_MAX: Final = 5
 _ROUND_DOUBLINGS_MAX: Final = 4
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class ElectionTimer:

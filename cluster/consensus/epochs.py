@@ -11,7 +11,6 @@ Raft messages carry their epoch under the key "era"; "epoch" is that of a connec
 
 from __future__ import annotations
 
-import logging
 import random
 from collections.abc import Sequence
 from typing import Final, Protocol
@@ -20,6 +19,7 @@ from replicated_exchange import native
 from replicated_exchange.cluster.consensus.election import Elections
 from replicated_exchange.cluster.consensus.observer import Observer
 from replicated_exchange.cluster.consensus.voter_links import VoterLinks
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.member_view import MemberView
 from replicated_exchange.cluster.membership import Membership
 from replicated_exchange.cluster.replica import Replica
@@ -33,7 +33,7 @@ _OF_ONE_EPOCH: Final = frozenset({
     "position_request", "position",
 })  # fmt: skip
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Site(Protocol):

@@ -16,11 +16,11 @@ cannot tell a new exchange from the loss of their disks, so they look at what th
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
 from replicated_exchange.cluster.identity import Introductions, Position, nodes_text
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.member_view import MemberView
 from replicated_exchange.cluster.new_history import loss_between
 from replicated_exchange.cluster.replica import Replica
@@ -35,7 +35,7 @@ _NEW_EXCHANGE: Final = (
 Answers = Mapping[int, tuple[int, Position]]
 """The term and the end of the log of each other voter that has answered."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Founding:

@@ -19,7 +19,6 @@ A node that is not a voter takes no part in this. Its entries come from observer
 from __future__ import annotations
 
 import asyncio
-import logging
 import random
 from collections.abc import Callable
 from functools import partial
@@ -40,6 +39,7 @@ from replicated_exchange.cluster.consensus.snapshot_link import SnapshotLink
 from replicated_exchange.cluster.consensus.voter_links import VoterLinks
 from replicated_exchange.cluster.fast_path import NO_FAST_PATH
 from replicated_exchange.cluster.identity import Introductions
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import PEER_STALL_FACTOR, Pauses
 from replicated_exchange.cluster.member_view import MemberView
 from replicated_exchange.cluster.membership import Membership
@@ -63,7 +63,7 @@ _IDLE_HEARTBEAT: Final = 0.33
 """An idle leader's interval, as a share of the followers' timeout: they still hear three."""
 _IDLE_PERIOD_S_MAX: Final = 0.05
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Consensus:
@@ -309,7 +309,7 @@ class Consensus:
             if self._time() - reported_s > 1:
                 reported_s = self._time()
                 logger.info("replay: log entry %d of %d", self.applied_index, known)
-            await asyncio.sleep(0)
+            await asyncio.tasks.sleep(0)
         replayed = self.applied_index - first
         logger.info("replayed %d log entries in %.2f s", replayed, self._time() - started_s)
 

@@ -7,7 +7,6 @@ will do, because committed entries are the same everywhere.
 
 from __future__ import annotations
 
-import logging
 from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple
@@ -17,6 +16,7 @@ from replicated_exchange.cluster.consensus.guard import SafetyViolation
 from replicated_exchange.cluster.consensus.log_feed import ANSWER_ENTRIES_MAX, NO_TERM
 from replicated_exchange.cluster.consensus.raft import RaftCore
 from replicated_exchange.cluster.consensus.snapshot_link import SnapshotLink
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.new_history import TERM_STEP
 from replicated_exchange.cluster.runtime import Message, Network, Runtime
 from replicated_exchange.cluster.storage.epoch_entries import is_void
@@ -31,7 +31,7 @@ _ROUNDS_BEHIND_MAX: Final = 3
 _GATHER_S: Final = 0.005
 """Pause before the next request, which bounds the number of answers that a source sends."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class NodePosition(NamedTuple):

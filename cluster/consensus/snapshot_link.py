@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from typing import Any
 
@@ -10,6 +9,7 @@ from replicated_exchange.cluster.codec import CodecError
 from replicated_exchange.cluster.consensus import guard
 from replicated_exchange.cluster.consensus.election import ElectionTimer
 from replicated_exchange.cluster.consensus.raft import RaftCore
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.runtime import Message, Network, Runtime
 from replicated_exchange.cluster.settings import NodeSettings
 from replicated_exchange.cluster.snapshots.keeper import SnapshotKeeper
@@ -19,7 +19,7 @@ from replicated_exchange.cluster.snapshots.replay_check import Replay, ReplayChe
 from replicated_exchange.cluster.snapshots.transfer import DayFiles, SnapshotSender
 from replicated_exchange.cluster.snapshots.turns import Turns
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class SnapshotLink:

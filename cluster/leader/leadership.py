@@ -7,7 +7,6 @@ and is replicated while that one is applied.
 
 from __future__ import annotations
 
-import logging
 import random
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -51,7 +50,7 @@ _NEXT_SUCCESSOR_S: Final = 5.0
 _SUCCESSOR_LAG_MAX: Final = 100
 """Entries that the successor of a leader with a wrong clock may lack. Clients wait for them."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Clients(Protocol):

@@ -5,12 +5,12 @@ Each step is in the log, so whichever node leads next continues an interrupted c
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from replicated_exchange.cluster.consensus.member import Consensus
 from replicated_exchange.cluster.leader.leadership import Leadership
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.member_view import MemberView
 from replicated_exchange.cluster.membership import NOT_LEADING, Membership, change_command
 from replicated_exchange.cluster.node_plans import (
@@ -30,7 +30,7 @@ _BEHIND_S_MAX: Final = 0.3
 _BEHIND_ENTRIES_MAX: Final = 100
 """A node has caught up within these limits. Orders may wait while it fetches the rest."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class WaitingSite(Protocol):

@@ -1,32 +1,50 @@
-"""What a service takes from its machine: clocks, chance, threads, helper processes and disk syncs.
+"""What a service takes from its machine: clocks, chance, threads, helpers, disk syncs and a log.
 
 No other module of a service asks the operating system for these (tests/test_layers.py). The
 functions below ask the System of the current context. That is the real one, unless the service
 runs in an embedded exchange, which gives each service its own (replicated_exchange/embedded).
+
+A user's tests may patch the clocks and `asyncio.sleep` in the process that runs an embedded
+exchange or a client. So the clocks come from `real`, and coroutines call `asyncio.tasks.sleep`,
+which is the same function under a name that such a patch leaves alone.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import socket
 import subprocess
+import sys
 import threading
-import time as real
 from base64 import urlsafe_b64encode
 from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
 from contextvars import ContextVar
 from datetime import datetime, tzinfo
 from functools import partial
+from importlib.machinery import BuiltinImporter, ModuleSpec
+from importlib.util import module_from_spec
 from pathlib import Path
 from random import Random, SystemRandom
-from typing import Any, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.cluster.machine.cores import move_helper
 
-_STEADY: Final[int] = getattr(real, "CLOCK_BOOTTIME", real.CLOCK_MONOTONIC)
+if TYPE_CHECKING:
+    import time as _time
+
+    real = _time
+else:
+    # A second instance of the module `time`. No patch of the first reaches it, not even one that
+    # is active during this import.
+    real = module_from_spec(ModuleSpec("time", BuiltinImporter))
+    BuiltinImporter.exec_module(real)
+
+_STEADY: Final = getattr(real, "CLOCK_BOOTTIME", getattr(real, "CLOCK_MONOTONIC", None))
+"""Linux has the first and macOS the second. Windows has neither."""
 
 T = TypeVar("T")
 
@@ -46,13 +64,18 @@ class System:
     owns_process = has_lasting_files = True
     is_killed = False
     """Only an embedded service runs on after its kill."""
+    write_log: Callable[[logging.LogRecord], None] | None = None
+    """Gets the records from `log_level` on, in place of the loggers of the process."""
+    log_level = logging.WARNING
 
     def __init__(self) -> None:
         self.machine_time_ns: Callable[[], int] = real.time_ns
         self.time_ns: Callable[[], int] = real.time_ns
         self.monotonic: Callable[[], float] = real.monotonic
         self.monotonic_ns: Callable[[], int] = real.monotonic_ns
-        self.steady_ns: Callable[[], int] = partial(real.clock_gettime_ns, _STEADY)
+        self.steady_ns: Callable[[], int] = real.monotonic_ns
+        if _STEADY is not None and hasattr(real, "clock_gettime_ns"):
+            self.steady_ns = partial(real.clock_gettime_ns, _STEADY)
         self.thread_time_ns: Callable[[], int] = real.thread_time_ns
         self.chance: Random = SystemRandom()
 
@@ -64,7 +87,7 @@ class System:
             return ""
 
     def run(self, work: Coroutine[Any, Any, T], is_busy: bool = False) -> T:
-        if is_busy:
+        if is_busy and sys.platform != "win32":
             import uvloop  # noqa: PLC0415  most commands do without
 
             return uvloop.run(work)
@@ -123,7 +146,47 @@ def owns_process() -> bool:
     return _current().owns_process
 
 
+# --- the log ---
+
+
+class _Logger(logging.Logger):
+    """It is not registered with `logging`, so no configuration of the process changes it."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(name)
+        self._of_process = logging.getLogger(name)
+
+    def isEnabledFor(self, level: int) -> bool:
+        if (service := _current()).write_log is None:
+            return self._of_process.isEnabledFor(level)
+        return level >= service.log_level and not service.is_killed
+
+    def callHandlers(self, record: logging.LogRecord) -> None:
+        (_current().write_log or self._of_process.handle)(record)
+
+
+def logger(name: str) -> logging.Logger:
+    """The logger of a module. It writes to the log of the current System if that has one, and
+    otherwise to logging.getLogger(name)."""
+    return _Logger(name)
+
+
 # --- clocks ---
+
+
+def real_time_ns() -> int:
+    """The machine's wall clock, also during a trip of time-machine. That library replaces the C
+    function behind `real.time_ns`, and offers the original only during a trip."""
+    if (machine := sys.modules.get("_time_machine")) is None:
+        return real.time_ns()
+    try:
+        return int(machine.original_time_ns())
+    except ValueError:
+        now_ns = real.time_ns()
+    try:  # another thread may just have started a trip
+        return int(machine.original_time_ns())
+    except ValueError:
+        return now_ns
 
 
 def direct(clock: Callable[[], T]) -> Callable[[], T]:

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import logging
 import socket
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
@@ -42,7 +41,7 @@ _AGAIN_MAX_S: Final = 60.0
 """A process that ended is restarted after a delay, which doubles up to this limit whenever it ends
 again without a request."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 _of_facts = LimitedLog(logger)
 
 
@@ -189,4 +188,4 @@ async def _listen(bind: Address) -> socket.socket:
         except OSError as error:
             if error.errno != errno.EADDRINUSE or loop.time() > give_up_s:
                 raise
-        await asyncio.sleep(_RETRY_S)
+        await asyncio.tasks.sleep(_RETRY_S)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
@@ -53,7 +52,7 @@ if TYPE_CHECKING:
     from replicated_exchange.cluster.retention.keeper import Keeper
     from replicated_exchange.cluster.retention.source import ArchiveSource
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 _of_queries = LimitedLog(logger)
 
 

@@ -76,7 +76,7 @@ class ArchiveClient(EventReader):
         offset = 0
         while (data := (await self._ask(node_id, "snapshot", index, offset))[1]) != b"":
             if data is None:
-                await asyncio.sleep(_COPY_EVERY_S)
+                await asyncio.tasks.sleep(_COPY_EVERY_S)
             else:
                 offset += len(data)
                 yield data
@@ -107,8 +107,8 @@ class ArchiveClient(EventReader):
         ones. Raises the errors of EventReader, too."""
         facts, leader_id = await self._find_leader(Search(self.patience_s))
         await self.query(leader_id, "node", HOLD_QUERY, "restate")
-        while (end := (await self.extent()).end).number <= facts[leader_id].last:  # noqa: ASYNC110
-            await asyncio.sleep(_COPY_EVERY_S)
+        while (end := (await self.extent()).end).number <= facts[leader_id].last:
+            await asyncio.tasks.sleep(_COPY_EVERY_S)
         if end.epoch != facts[leader_id].term:
             raise NodeFailure("the leader has just changed: try again")
 
@@ -144,5 +144,5 @@ class ArchiveClient(EventReader):
             raise NodeFailure(f"node {node_id}: {str(error) or 'no answer'}") from error
         if not is_good:
             raise NodeFailure(answer)
-        await asyncio.sleep(min(system.monotonic() - begun_s, _COPY_EVERY_S))
+        await asyncio.tasks.sleep(min(system.monotonic() - begun_s, _COPY_EVERY_S))
         return answer

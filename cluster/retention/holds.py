@@ -5,12 +5,12 @@ A node stores no position. After a start it deletes nothing until each holder ha
 
 from __future__ import annotations
 
-import logging
 from dataclasses import dataclass
 from typing import Any, Final
 
 from replicated_exchange.cluster.disk_space import DiskSpace
 from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.runtime import Runtime, Timer
 from replicated_exchange.cluster.storage.event_store import EventStore
 
@@ -23,7 +23,7 @@ _SPARE_FILES: Final = 4
 """Readers lose their hold this many event files before twice the reserve is all that is free."""
 _LOOK: Final = "Start the post-trade process, or read the problem in its /status"
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 @dataclass(slots=True)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.cluster.disk_space import Reserve
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.retention.command_store import CommandStore
 from replicated_exchange.cluster.retention.feed import Feed
 from replicated_exchange.cluster.retention.holds import SHARE_OF_ROOM, Holds
@@ -19,7 +19,7 @@ _TICK_S: Final = 1.0
 _SNAPSHOT_PERIOD_NS: Final = 4 * 3600 * 10**9
 """While the archive is behind, one snapshot of each such period stays."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Archived(NamedTuple):

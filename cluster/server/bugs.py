@@ -23,7 +23,7 @@ RUNBOOK: Final = "docs/operate/runbooks.md, A process reports an internal error"
 COUNT_METRIC: Final = "exchange_internal_errors_total"
 TIME_METRIC: Final = "exchange_internal_error_timestamp_seconds"
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Bug(NamedTuple):

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import errno
 import io
-import logging
 import os
 import threading
 from collections.abc import Callable
@@ -27,7 +26,7 @@ _BLOCK_BYTES: Final = 4096
 
 T = TypeVar("T")
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class DiskReserve:

@@ -16,12 +16,13 @@ from __future__ import annotations
 import asyncio
 import errno
 import functools
-import logging
 import socket
 import ssl
 import traceback
 from collections.abc import Callable
 from typing import Any, Concatenate, Final, ParamSpec, TypeVar
+
+from replicated_exchange.cluster.machine import system
 
 _OF_THE_NETWORK: Final = (
     ConnectionError,
@@ -45,7 +46,7 @@ _NETWORK_ERRNOS: Final = frozenset(
 Of = TypeVar("Of", bound=asyncio.BaseProtocol)
 Arguments = ParamSpec("Arguments")
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 def stops_process(context: dict[str, Any]) -> bool:

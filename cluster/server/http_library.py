@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import os
 import sys
-from typing import Final
+from typing import Any, Final
 
 from replicated_exchange.cluster.machine import system
 
-__all__ = ["CLIENT_ERRORS", "aiohttp", "forget_servers", "web"]
+__all__ = ["CLIENT_ERRORS", "aiohttp", "forget_servers", "tcp_connector", "web"]
 
 _AUTHORITIES: Final = "SSL_CERT_FILE"
 """Where OpenSSL looks for the file of the machine's authorities, if it is set."""
@@ -43,6 +43,12 @@ CLIENT_ERRORS: Final = (aiohttp.ClientError, OSError)
 # The age of an idle connection is all that aiohttp's client does not take from the loop's clock. In
 # virtual time, the speed of the machine would decide whether it is used again.
 vars(aiohttp.connector)["monotonic"] = system.monotonic
+
+
+def tcp_connector(**options: Any) -> aiohttp.TCPConnector:
+    """The connector of a ClientSession. Where aiodns is installed, aiohttp's default resolver
+    starts a thread that never ends."""
+    return aiohttp.TCPConnector(resolver=aiohttp.ThreadedResolver(), **options)
 
 
 def forget_servers() -> None:

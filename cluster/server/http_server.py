@@ -44,9 +44,9 @@ ErrorPage = Callable[[web.BaseRequest, web.HTTPError], web.StreamResponse]
 Observer = Callable[[web.BaseRequest, web.StreamResponse | None, float], None]
 """Gets a request, its answer if there is one, and the seconds that it has taken."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 _of_strangers = LimitedLog(logger)
-_of_requests = logging.getLogger(f"{__name__}.requests")
+_of_requests = system.logger(f"{__name__}.requests")
 """aiohttp logs each request that it cannot read, with a traceback."""
 
 
@@ -236,7 +236,7 @@ class HttpServer:
                 quiet_s = now_s + _QUIET_S
             elif now_s >= quiet_s or len(self._connections) == sockets:
                 break
-            await asyncio.sleep(_QUIET_S / 5)
+            await asyncio.tasks.sleep(_QUIET_S / 5)
         for inner, requests in list(self._connections.items()):
             if inner not in self._busy:
                 requests.close_if_idle()

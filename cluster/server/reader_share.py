@@ -51,7 +51,7 @@ class ReaderShare:
         try:
             async with self._lock:
                 debt_s = self._paid_at_s - self._clock()
-                await asyncio.sleep(debt_s if debt_s >= _SHORTEST_PAUSE_S else 0.0)
+                await asyncio.tasks.sleep(debt_s if debt_s >= _SHORTEST_PAUSE_S else 0.0)
                 begun_s = self._clock()
                 try:
                     yield

@@ -15,7 +15,6 @@ object after the handshake, so an unauthenticated peer reaches none of the node'
 from __future__ import annotations
 
 import asyncio
-import logging
 import socket
 import ssl
 import stat
@@ -29,6 +28,7 @@ from typing import Any, Final, cast
 from replicated_exchange.cluster.access import CLIENT_PREFIX, OPERATOR, Names
 from replicated_exchange.cluster.codec import TOOL_PREFIX
 from replicated_exchange.cluster.errors import NOT_LISTENING
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
 from replicated_exchange.cluster.settings import Address, TlsSettings
 
@@ -42,7 +42,7 @@ _BACKLOG: Final = 100
 _ACCEPT_PAUSE_S: Final = 0.1
 _FOREIGN_ACCESS: Final = stat.S_IRWXG | stat.S_IRWXO
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class TlsError(OSError):
@@ -313,7 +313,7 @@ class Listener:
                 except OSError as error:
                     # Out of descriptors, or the peer has already disconnected.
                     self._refused("somebody", reason(error))
-                    await asyncio.sleep(_ACCEPT_PAUSE_S)
+                    await asyncio.tasks.sleep(_ACCEPT_PAUSE_S)
                     continue
                 task = loop.create_task(self._admit(accepted, f"{peer[0]}:{peer[1]}"))
                 task.add_done_callback(self._handshakes.leave)

@@ -11,13 +11,13 @@ The fence keeps its format, because the program of an earlier release may run on
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 from msgspec.structs import replace
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.sites.fence import WAIT_FACTOR, Fence, SmallFile
 from replicated_exchange.cluster.sites.messages import Activity, Pledge, Renew
 from replicated_exchange.cluster.storage.disk import Disk
@@ -26,7 +26,7 @@ FILE: Final = SmallFile("fence-activity", b"EXCHACTV", Activity)
 _WRITE_EVERY_S_MAX: Final = 1.0
 _HOLDERS_MAX: Final = 1_024
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class ActiveSite:

@@ -6,13 +6,13 @@ epoch only once, so one of them succeeds. Any of them repeats an attempt that ha
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Generator, Mapping
 from functools import partial
 from typing import Final, Protocol
 
 from replicated_exchange.cluster.core import NodeCore
 from replicated_exchange.cluster.identity import nodes_text
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.runtime import Runtime
 from replicated_exchange.cluster.sites import promotion
 from replicated_exchange.cluster.sites.fence import EPOCH_STEP, WITNESS
@@ -24,7 +24,7 @@ RETRY_S: Final = 5.0
 """An attempt has this long before another node starts the next one."""
 _AGAIN: Final = "The nodes of the site try again"
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 def readiness_problem(site: str, nodes: Mapping[int, Facts], witness: Facts | None) -> str:

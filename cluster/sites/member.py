@@ -12,7 +12,6 @@ whole.
 
 from __future__ import annotations
 
-import logging
 import math
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -90,7 +89,7 @@ _NO_LEASE: Final = "grants no lease on its port for clients"
 _NODES_CHANGE: Final = "a change of the nodes is under way: see `exchange cluster nodes list`"
 _OF_ANY_HISTORY: Final = frozenset({"era", *CLOCK_MESSAGES})
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 def links_of(core: NodeCore) -> Links:

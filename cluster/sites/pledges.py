@@ -10,7 +10,6 @@ or the withdrawal wins.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
@@ -18,10 +17,11 @@ from msgspec.structs import replace
 
 from replicated_exchange.cluster.codec import MEMBERS, batch_payload, decode_batch, unpack_commands
 from replicated_exchange.cluster.core import NodeCore
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.membership import Membership, membership_of
 from replicated_exchange.cluster.sites.messages import Facts, Pledge
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 def is_armed(membership: Membership) -> bool:

@@ -6,13 +6,13 @@ node obeys its own file. safety.py has the rules of a change.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
 from replicated_exchange.cluster.codec import RENUMBER, ClientFrame, encode_batch, pack_commands
 from replicated_exchange.cluster.core import NodeCore
 from replicated_exchange.cluster.identity import listed
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.membership import (
     NOT_LEADING,
     Member,
@@ -34,7 +34,7 @@ _UNDER_OLD_RULES: Final = (
     "of both sites and of the witness, and restart their processes"
 )
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Site(Protocol):

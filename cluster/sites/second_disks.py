@@ -7,11 +7,11 @@ applies it earlier, and no reader or receiver of the feed sees an event that a d
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Collection
 from typing import Final
 
 from replicated_exchange.cluster.core import NodeCore
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.membership import change_command
 from replicated_exchange.cluster.settings import WaitForDisk
 from replicated_exchange.cluster.sites.fence import quorum_of
@@ -20,7 +20,7 @@ from replicated_exchange.cluster.sites.pledges import Pledges, unapplied_members
 PATIENCE_S: Final = 1.0
 """The second site counts as disconnected when an entry has waited this long."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class SecondDisks:

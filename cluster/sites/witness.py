@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from pathlib import Path
 
@@ -20,7 +19,7 @@ from replicated_exchange.cluster.sites.messages import (
 from replicated_exchange.cluster.storage.disk import Disk
 from replicated_exchange.cluster.storage.segment import JournalError
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 def is_under_way(witness: Facts, site: str) -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -44,7 +43,7 @@ _CONNECTIONS_MAX: Final = 128
 _QUESTION_BYTES_MAX: Final = 8 << 10
 _UNREAD_BYTES_MAX: Final = 64 << 10
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 _of_strangers = LimitedLog(logger)
 
 

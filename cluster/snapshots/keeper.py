@@ -11,13 +11,13 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import logging
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.cluster.codec import NO_ROOM
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.replica import Replica
 from replicated_exchange.cluster.runtime import Runtime
 from replicated_exchange.cluster.snapshots.maker import Draft, snapshot_bytes, write_and_load
@@ -43,7 +43,7 @@ _TURN_OPEN_S: Final = 1.0
 _SMALL_BYTES: Final = 8 << 20
 """A smaller snapshot is over too soon to wait for a turn."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class SnapshotRefused(ValueError):

@@ -6,12 +6,12 @@ received a snapshot starts in the same way as one that was restarted.
 
 from __future__ import annotations
 
-import logging
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 from replicated_exchange.cluster.identity import NO_IDENTITY, Identity, check_identity
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.replica import Replica
 from replicated_exchange.cluster.service import Service
 from replicated_exchange.cluster.snapshots.install import install_received
@@ -37,7 +37,7 @@ from replicated_exchange.cluster.storage.segment import TEMPORARY_SUFFIX, Journa
 
 EVENTS = "events"
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class NodeFolders:

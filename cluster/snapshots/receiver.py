@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass
@@ -12,6 +11,7 @@ from typing import Any, Final
 from crc32c import crc32c
 
 from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.snapshots import install
 from replicated_exchange.cluster.snapshots.install import (
     MARKER,
@@ -34,7 +34,7 @@ from replicated_exchange.cluster.storage.disk import Disk, DiskFile
 _REPEAT_AFTER_S: Final = 0.25
 """A request without an answer is repeated after this time."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 @dataclass

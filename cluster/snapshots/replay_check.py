@@ -8,13 +8,13 @@ turn in the interval, and a check that outlasts the turn is ended.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from typing import Any, Final
 
 from replicated_exchange.cluster.hash_points import hash_beside_loop
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.replica import StateMark
 from replicated_exchange.cluster.runtime import Runtime
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
@@ -31,7 +31,7 @@ _DURABLE_EVERY_S: Final = 0.005
 Replay = Callable[[int, float], Replayed]
 """replay(index, limit_s): blocks, and runs beside the loop."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class ReplicaDiverged(Exception):

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-import logging
 import struct
 from collections.abc import Container, Iterable, Iterator
 from pathlib import Path
@@ -24,6 +23,7 @@ from typing import Any, Final, NamedTuple
 from crc32c import crc32c
 
 from replicated_exchange.cluster.codec import CodecError, pack, unpack
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.replica import Replica
 from replicated_exchange.cluster.service import NewerSnapshot, Service
 from replicated_exchange.cluster.storage.disk import Disk, number_in
@@ -43,7 +43,7 @@ _HASH_BYTES: Final = hashlib.sha256().digest_size
 _WRITE_BYTES: Final = 1 << 20
 _HEADER_BYTES_MAX: Final = 64 << 20
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class SnapshotError(JournalError):

@@ -22,7 +22,6 @@ mixed, since their blocks need not start at the same numbers.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import KW_ONLY, dataclass, field
@@ -44,7 +43,7 @@ DAY_FILES_SENT = 2_000
 FETCHING_S: Final = 5.0
 """A peer that has requested nothing for this long has stopped fetching."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 Message = dict[str, Any]
 Send = Callable[[int, Message], None]

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import os
 import sqlite3
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
@@ -51,7 +50,7 @@ Migration: TypeAlias = str | Callable[[sqlite3.Connection], None]
 Row = TypeVar("Row")
 Result = TypeVar("Result")
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class NewerFormat(sqlite3.DatabaseError):

@@ -32,7 +32,6 @@ checked when they are read, so the time of a start does not grow with the files.
 from __future__ import annotations
 
 import errno
-import logging
 import os
 import re
 import struct
@@ -49,6 +48,7 @@ from typing import Final, NamedTuple
 
 from crc32c import crc32c
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.storage.disk import Disk, DiskFile, NoSpace, is_full, number_in
 from replicated_exchange.cluster.storage.segment import JournalError
 
@@ -80,7 +80,7 @@ _PROBLEMS_TOLD: Final = 3
 _UNUSABLE: Final = "%s: the oldest item is now %d; unusable files are removed: %s"
 _ANY_KIND: Final = re.compile(r"[a-z]+-[0-9]+\.[a-z]+")
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class DayFileError(ValueError):

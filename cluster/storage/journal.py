@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import logging
 import queue
 import threading
 from collections.abc import Callable
@@ -39,7 +38,7 @@ from replicated_exchange.cluster.storage.segment import (
     encode_record,
 )
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 _CLOSE_TIMEOUT_S: Final = 5.0
 _TRIM_ENTRIES: Final = 512

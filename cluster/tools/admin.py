@@ -211,7 +211,7 @@ async def find_leader(addresses: Addresses, tls: Tls, wait_s: float = 0.5) -> in
             return max(ready, key=lambda node: facts[node]["term"])
         if is_late:
             raise NoQuorum(f"there is no leader; nodes that answer: {', '.join(map(str, facts))}")
-        await asyncio.sleep(0.005)
+        await asyncio.tasks.sleep(0.005)
 
 
 def _follow_a_silent_node(statuses: dict[int, dict[str, Any]]) -> bool:
@@ -376,7 +376,7 @@ async def transfer(
     while system.monotonic() < begun_s + _TRANSFER_S:
         if (new := await find_leader(addresses, tls, wait_s=_TRANSFER_S)) != old:
             return old, new, system.monotonic() - begun_s
-        await asyncio.sleep(0.005)
+        await asyncio.tasks.sleep(0.005)
     raise NoQuorum(f"node {old} is still the leader after {_TRANSFER_S} s")
 
 
@@ -395,7 +395,7 @@ async def take_snapshot(address: Address, node_id: int, *, tls: Tls = None) -> d
                 raise ValueError(facts["snapshot_problem"])
             if is_there or facts["snapshots_taken"] > before["snapshots_taken"]:
                 return {name: facts[name] for name in facts if name.startswith("snapshot_")}
-            await asyncio.sleep(0.05)
+            await asyncio.tasks.sleep(0.05)
     except Unreachable as error:
         raise CommonCause(f"it stopped while taking a snapshot; see its log ({error})") from error
     except ValueError as error:
@@ -419,7 +419,7 @@ async def check_replay(address: Address, node_id: int, *, tls: Tls = None) -> in
             facts = await status(address, node_id=node_id, tls=tls)
             if not facts["replay_check_running"]:
                 break
-            await asyncio.sleep(0.05)
+            await asyncio.tasks.sleep(0.05)
     except Unreachable as error:
         raise CommonCause(f"it stopped during the replay check; see its log ({error})") from error
     if facts["replay_check_index"] < index or facts["replay_check_problem"]:
@@ -447,7 +447,7 @@ async def state_hash(
         found = dict(zip(nodes, await asyncio.gather(*map(wait, nodes)), strict=True))
         if _PASSED_OVER not in found.values() or system.monotonic() > give_up_s:
             break
-        await asyncio.sleep(_AGAIN_S * attempt)
+        await asyncio.tasks.sleep(_AGAIN_S * attempt)
     marks = {node: mark for node, mark in found.items() if mark != _PASSED_OVER}
     return {node: marks.get(node) for node in addresses}
 
@@ -483,7 +483,7 @@ async def _hash_at(
             mark = await ask(("mark", mark_id), timeout_s=max(_SOON_S, timeout_s - waited_s))
             if mark is not None or is_over:
                 return None if mark is None else (mark[0], mark[2])
-            await asyncio.sleep(0.02)
+            await asyncio.tasks.sleep(0.02)
     except Unreachable:
         return None
     except ValueError as error:

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-import click
-
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.output import joined, wants_json
 
@@ -13,7 +12,7 @@ from replicated_exchange.exchange.output import joined, wants_json
 def announce_takeover(config: Config, *, as_copy: bool = False) -> dict[str, list[str]]:
     """Print one line for each destination, without secrets, and return the same for --json."""
     if lines := [*_of_readers(config), *_others(config)]:
-        click.echo(_warning(config, lines, as_copy), err=wants_json())
+        streams.echo(_warning(config, lines, as_copy), err=wants_json())
     return {"outside_destinations": lines}
 
 

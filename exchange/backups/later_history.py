@@ -122,6 +122,6 @@ async def _listen(config: Config, exchange_id: str) -> tuple[Activity, bool]:
         first = await look()
         if system.time_ns() - first.renewed_ns > _RECENT_NS:
             return first, False
-        await asyncio.sleep(_LISTEN_S)
+        await asyncio.tasks.sleep(_LISTEN_S)
         second = await look()
         return (second, True) if second.renewed_ns > first.renewed_ns else (first, False)

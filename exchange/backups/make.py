@@ -793,4 +793,4 @@ async def _take_snapshot(config: Config, node_id: int) -> int:
                 raise BackupError(f"node {node_id}: {error}") from error
         if system.monotonic() > deadline_s:
             raise BackupError(f"node {node_id} has no snapshot of entry {wanted} yet")
-        await asyncio.sleep(_LOOK_EVERY_S)
+        await asyncio.tasks.sleep(_LOOK_EVERY_S)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import click
 from click.shell_completion import get_completion_class
 
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import cli, verb
 
 
@@ -18,7 +19,7 @@ def show_help(words: tuple[str, ...]) -> None:
         name, command, rest = ctx.command.resolve_command(ctx, rest)
         assert command is not None, "an unknown command raises UsageError"
         ctx = click.Context(command, parent=ctx, info_name=name)
-    click.echo(ctx.get_help())
+    streams.echo(ctx.get_help())
 
 
 @verb(cli, "completion", "exchange completion bash >> ~/.bashrc")
@@ -35,4 +36,4 @@ def completion(shell: str) -> None:
     """
     script = get_completion_class(shell)
     assert script is not None, f"click completes {shell}"
-    click.echo(script(cli, {}, "exchange", "_EXCHANGE_COMPLETE").source())
+    streams.echo(script(cli, {}, "exchange", "_EXCHANGE_COMPLETE").source())

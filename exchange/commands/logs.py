@@ -12,6 +12,7 @@ import click
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import (
     COUNT,
     Failed,
@@ -85,8 +86,9 @@ def logs(config: Config, processes: tuple[str, ...], follow: bool, lines: int) -
         with contextlib.suppress(KeyboardInterrupt):
             while True:
                 for name, line in merged(readers):
-                    print(f"{plain(name):<{width}} | {plain(line)}" if width else plain(line))
-                sys.stdout.flush()
+                    prefix = f"{plain(name):<{width}} | " if width else ""
+                    print(prefix + plain(line), file=streams.stdout())
+                streams.stdout().flush()
                 if not follow or _has_reader_gone():
                     return
                 system.sleep(_POLL_S)
@@ -110,5 +112,5 @@ def _has_reader_gone() -> bool:
     """Whether stdout is a pipe whose other end was closed, as by `head`."""
     poll = select.poll()
     with contextlib.suppress(OSError):  # the output of an embedded command is not a file
-        poll.register(sys.stdout, select.POLLERR | select.POLLHUP)
+        poll.register(streams.stdout(), select.POLLERR | select.POLLHUP)
     return bool(poll.poll(0))

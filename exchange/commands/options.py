@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import copy
 import difflib
-import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import tzinfo
 from functools import partial, wraps
@@ -17,6 +16,7 @@ import click
 from replicated_exchange.cluster.codec import REASON_LENGTH
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools.admin import Unreachable, exchange_of_majority
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.command_tree import cli as cli  # noqa: PLC0414
 from replicated_exchange.exchange.commands import partition_scope
 from replicated_exchange.exchange.commands.parameters import Command, Option, wants_help
@@ -280,21 +280,23 @@ class Unanswered(click.Abort):
 def confirm(yes: bool, question: str, otherwise: str) -> None:
     """Ask, unless --yes was given. Raises ExitWith if the answer is no."""
     try:
-        if not yes and not click.confirm(question, err=True):
+        if not yes and not streams.confirm(question):
             raise Failed(otherwise)
     except click.Abort:
-        if not sys.stdin.isatty():
-            click.echo("\nthis needs a confirmation, but there is no terminal: add --yes", err=True)
+        if not streams.stdin().isatty():
+            streams.echo(
+                "\nthis needs a confirmation, but there is no terminal: add --yes", err=True
+            )
             raise Unanswered from None
         raise
 
 
 def read_password() -> str:
     """Prompt twice on a terminal; otherwise read the first line of stdin."""
-    if sys.stdin.isatty():
+    if streams.stdin().isatty():
         return str(click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
     with reraised(ValueError, click.UsageError):
-        return first_line(sys.stdin.buffer.readline(_LONGEST_PASSWORD_LINE))
+        return first_line(streams.stdin().buffer.readline(_LONGEST_PASSWORD_LINE))
 
 
 @contextlib.contextmanager

@@ -13,6 +13,7 @@ from typing import Any, Final
 import click
 from click.types import FloatParamType, IntParamType
 
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.typed_numbers import is_identifier, ungrouped
 
 _NO_UTF_8: Final = re.compile(r"[\ud800-\udfff]")
@@ -73,7 +74,7 @@ emptiable_option = partial(click.option, cls=Option, may_be_empty=True)
 """An option for which "" has a meaning, such as the removal of a value."""
 
 
-class Command(click.Command):
+class Command(streams.Command):
     """The class of all commands. It refuses values that are empty or not UTF-8, and reads numbers
     with separators."""
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -10,6 +9,7 @@ import click
 
 from replicated_exchange.cluster.errors import Unreachable
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.nodes import act, ask, end_if_waiting, proposals_in
 from replicated_exchange.exchange.commands.options import Function, confirm, yes_option
 from replicated_exchange.exchange.config.file import Config
@@ -46,7 +46,7 @@ def payment_options(function: Function) -> Function:
 
 def is_terminal() -> bool:
     """Whether a person can answer a question."""
-    return sys.stdin is not None and sys.stdin.isatty()
+    return streams.stdin() is not None and streams.stdin().isatty()
 
 
 def ask_about(warnings: Sequence[str], question: str, otherwise: str, *, yes: bool) -> None:

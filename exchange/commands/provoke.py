@@ -298,7 +298,7 @@ async def _taken(config: Config, session: str, fault: Fault, earlier: set[int]) 
         new = (row for row in rows if row["number"] not in earlier and row["name"] == fault.name)
         if (row := next(new, None)) is not None and row["state"] != "submitted":
             return row
-        await asyncio.sleep(_POLL_S)
+        await asyncio.tasks.sleep(_POLL_S)
     raise Failed(
         f"the gateway of {session} has not reported the fault within {_ANSWER_S:.0f} s: see "
         "`exchange sim provoke list`"

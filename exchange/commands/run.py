@@ -15,6 +15,7 @@ import click
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.tls import is_node_name
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands import options
 from replicated_exchange.exchange.commands.options import (
     EXIT_USAGE,
@@ -297,7 +298,7 @@ def healthcheck(url: str, timeout_s: float) -> None:
     from replicated_exchange.exchange.healthcheck import check
 
     try:
-        click.echo(check(url, timeout_s))
+        streams.echo(check(url, timeout_s))
     except ValueError as error:
         raise click.UsageError(str(error)) from error
     except OSError as error:

@@ -7,7 +7,6 @@ import logging
 import os
 import select
 import signal
-import sys
 import threading
 from datetime import tzinfo
 from typing import TYPE_CHECKING, Any
@@ -16,6 +15,7 @@ import click
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.extras import missing_extra
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.dates import local_calendar
 from replicated_exchange.exchange.commands.options import (
     EXIT_BUG,
@@ -61,12 +61,13 @@ def top(config: Config, symbol: str | None, interval: float, once: bool) -> int:
     if not interval >= 0:  # click takes "nan" for a number in the range
         raise click.UsageError("--interval must be a number from 0.5 to 5")
     # The screen has the problems.
-    logging.getLogger("replicated_exchange.cluster").addHandler(logging.NullHandler())
+    if system.owns_process():
+        logging.getLogger("replicated_exchange.cluster").addHandler(logging.NullHandler())
     if once:
         return system.run(_print_once(config, local_calendar(config).zone, symbol, interval))
     if wants_json():
         raise click.UsageError("--json needs --once")
-    if not (sys.stdin.isatty() and sys.stdout.isatty()):
+    if not (streams.stdin().isatty() and streams.stdout().isatty()):
         raise click.UsageError("the full screen needs a terminal: add --once for text or JSON")
     return system.run(_show(config, local_calendar(config).zone, symbol, interval))
 
@@ -115,14 +116,19 @@ async def _print_once(config: Config, zone: tzinfo, symbol: str | None, interval
         if symbol is not None:
             symbol = _known(symbol, await monitor.market(None, 1, 1))
         await monitor.cluster()
-        await asyncio.sleep(interval_s)
+        await asyncio.tasks.sleep(interval_s)
         cluster, market = await asyncio.gather(
             monitor.cluster(), monitor.market(symbol, _DEPTH, _DEPTH)
         )
     if wants_json():
         print_json(cluster | market)
     else:
-        console = Console(highlight=False, width=None if sys.stdout.isatty() else _WIDTH)
+        console = Console(
+            file=streams.stdout(),
+            force_jupyter=False,
+            highlight=False,
+            width=None if streams.stdout().isatty() else _WIDTH,
+        )
         for line in panels.report(cluster, market, zone, min(console.width, _WIDTH), _DEPTH):
             line.rstrip()
             console.print(line, soft_wrap=True)

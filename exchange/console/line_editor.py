@@ -100,7 +100,7 @@ class LineEditor(Completer):
                 app.renderer.erase()
                 print(news, end="", flush=True)
                 app.invalidate()
-            await asyncio.sleep(self._look_s)
+            await asyncio.tasks.sleep(self._look_s)
 
     def get_completions(self, document: Document, _: CompleteEvent) -> Iterator[Completion]:
         *before, typed = document.text_before_cursor.lower().split(" ")

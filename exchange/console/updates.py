@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable
 from typing import Any, Final
 
-from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.exchange.console.gateways import Gateways
 from replicated_exchange.protocols.event_positions import Position, later
 
@@ -42,7 +42,7 @@ class Updates(threading.Thread):
 
     async def _follow(self) -> None:
         timeout = aiohttp.ClientTimeout(total=_SILENCE_S)
-        async with aiohttp.ClientSession(timeout=timeout) as http:
+        async with aiohttp.ClientSession(connector=tcp_connector(), timeout=timeout) as http:
             while True:
                 for url in self._gateways.urls:
                     with contextlib.suppress(aiohttp.ClientError, OSError, ValueError):
@@ -51,7 +51,7 @@ class Updates(threading.Thread):
                 if not self._is_interrupted:
                     self._is_interrupted = True
                     self._on_note("order updates are interrupted: fills are not shown at present")
-                await asyncio.sleep(_RETRY_S)
+                await asyncio.tasks.sleep(_RETRY_S)
 
     async def _read(self, http: Any, url: str) -> None:
         gateways = self._gateways

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Generator, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
@@ -17,7 +17,7 @@ from replicated_exchange.posttrade.consumer import Unavailable
 
 _PATIENCE_S: Final = 10.0
 
-_of_members = LimitedLog(logging.getLogger(__name__))
+_of_members = LimitedLog(system.logger(__name__))
 
 
 def seen_by(process: Process, config: Config) -> Config:

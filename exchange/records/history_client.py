@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.settings import Address
 
 PATIENCE_S: Final = 1_800.0
@@ -30,7 +30,7 @@ async def _get(
     host = "127.0.0.1" if address.host == "0.0.0.0" else address.host
     timeout = aiohttp.ClientTimeout(connect=5.0, sock_read=_SILENCE_S)
     async with (
-        aiohttp.ClientSession(timeout=timeout) as session,
+        aiohttp.ClientSession(connector=tcp_connector(), timeout=timeout) as session,
         session.get(f"http://{host}:{address.port}/history/{path}", params=query) as response,
     ):
         if response.status != 200:
@@ -81,7 +81,7 @@ async def _described(address: Address, name: str) -> dict[str, Any]:
         except HistoryError as error:
             if "is being written" not in str(error) or system.monotonic() > end_s:
                 raise
-        await asyncio.sleep(0.1)
+        await asyncio.tasks.sleep(0.1)
 
 
 def _sha256_of(path: Path) -> str:

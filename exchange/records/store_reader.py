@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import logging
 import threading
 from collections.abc import Callable, Generator, Mapping
 from concurrent.futures import Future
@@ -33,7 +32,7 @@ _SILENCE_S: Final = 3_600.0
 """The sums of many years may take this long before their first row."""
 _THREADS_MAX: Final = 16
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 def store_asker(

@@ -3,17 +3,17 @@ the result, so all nodes agree."""
 
 from __future__ import annotations
 
-import logging
 from datetime import UTC
 from typing import Final
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.oms.calendar import Calendar, zone_named
 from replicated_exchange.oms.commands import CommandKind, StartTradeDate
 from replicated_exchange.oms.settlement_dates import plus_days
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading.dates import reached_date
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 _DAY_NS: Final = 86_400 * 10**9
 

@@ -8,12 +8,12 @@ OUTAGE_S without a leader, or without a gateway connected to the leader.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.cluster.codec import TOOL_PREFIX
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.oms.commands.kinds import Command, CommandKind
 from replicated_exchange.oms.commands.market import PostponePhases
 from replicated_exchange.oms.events.codes import TradingState
@@ -26,7 +26,7 @@ OUTAGE_S: Final = 5
 """Failovers take less than a second. Gateways reject orders that have waited this long
 (gateway/outage.py)."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 @dataclass

@@ -149,7 +149,7 @@ class Top(App[None]):
                 self._cluster = facts
                 self._history.append(facts["rates_per_s"])
                 self._redraw()
-            await asyncio.sleep(started_s + self._interval_s - system.monotonic())
+            await asyncio.tasks.sleep(started_s + self._interval_s - system.monotonic())
 
     async def _follow_market(self) -> None:
         while True:

@@ -82,7 +82,7 @@ class Collector:
         for gateway in self._gateways:
             if gateway.process.client_id in answering:  # the other one of a pair has no requests
                 self.problems.pop(gateway.name, None)
-        await asyncio.sleep(_SETTLE_S)
+        await asyncio.tasks.sleep(_SETTLE_S)
         await asyncio.gather(*map(self._read_node, self._nodes))
         if all(node.name in self.problems for node in self._nodes):
             problems = [self.problems[node.name] for node in self._nodes]

@@ -54,5 +54,5 @@ async def _is_level(reader: EventReader, follower: ConsumerRunner) -> bool:
         end = (await reader.extent()).end.number
     except (ClientRefused, NoQuorum, Unreachable):
         return False
-    await asyncio.sleep(2 * HistoryWriter.pause_s)
+    await asyncio.tasks.sleep(2 * HistoryWriter.pause_s)
     return follower.position is not None and follower.position.number >= end

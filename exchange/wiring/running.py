@@ -76,7 +76,7 @@ _THREAD_SWITCH_S = 0.001
 """A part of the post-trade process waits this long for the GIL after each call of its database,
 while another part computes. Python's 5 ms would let one busy part hold up all others."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class CannotStart(Exception):
@@ -314,7 +314,9 @@ async def _log_differences(config: Config, process: Process, service: Any) -> No
     held, wait_s, accounts = None, _POLL_S, config.by_name("accounts")
     try:
         while held is None:
-            await asyncio.sleep(wait_s)  # a node that has just started may lack the last entries
+            await asyncio.tasks.sleep(
+                wait_s
+            )  # a node that has just started may lack the last entries
             wait_s = min(2 * wait_s, _LONGEST_POLL_S)
             if process.kind is NODE:
                 held = outline(service.state)

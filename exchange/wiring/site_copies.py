@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import sqlite3
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -81,7 +80,7 @@ _UNCOMPARED: Final = (
     "served meanwhile, its changes to the %s are missing until it runs: start it"
 )
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class _Label(NamedTuple):
@@ -358,7 +357,7 @@ class SiteCopies:
         while True:
             await self._round()
             own = self._notifications
-            await asyncio.sleep(max(_ROUND_S, own.copy_s / _SHARE if own else 0))
+            await asyncio.tasks.sleep(max(_ROUND_S, own.copy_s / _SHARE if own else 0))
 
     async def take_over(self) -> None:
         """Call it before the service starts."""
@@ -371,7 +370,7 @@ class SiteCopies:
                 text = "the latest %s of the other site follow when its post-trade process runs"
                 logger.warning(text, NOTIFICATIONS)
                 break
-            await asyncio.sleep(_POLL_S)
+            await asyncio.tasks.sleep(_POLL_S)
             await self._round(takes_over=True)
         async with self._turn:
             self._is_serving = True
@@ -472,6 +471,6 @@ async def left_behind(config: Config, site: str, leader_id: int) -> list[str]:
             left = [subject for subject in left if not await has_followed(subject)]
             if not left or system.monotonic() > deadline_s:
                 return left
-            await asyncio.sleep(_POLL_S)
+            await asyncio.tasks.sleep(_POLL_S)
     finally:
         notes.close()

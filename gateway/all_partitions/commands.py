@@ -294,7 +294,7 @@ async def await_followers(
             if system.monotonic() > deadline_s:
                 problem = "its relay does not deliver" if late else "it is still busy"
                 return f"partition {number}: {problem}, see `exchange status`"
-            await asyncio.sleep(pause_s)
+            await asyncio.tasks.sleep(pause_s)
             pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
 
     targets = [number for number in targets or partitions.nodes if posted.keys() != {number}]

@@ -7,11 +7,11 @@ which CompIDs exist. The session reports errors in the Logon of a known client
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Container
 from dataclasses import dataclass, field
 from typing import Annotated, Final, Generic, Protocol, TypeVar
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.admission.addresses import objection
 from replicated_exchange.cluster.server.admission.password_checks import (
     RIGHT,
@@ -33,7 +33,7 @@ from replicated_exchange.protocols.fix_validation import printable
 
 CLOSE_TIMEOUT_S: Final = 10
 """For a client to answer a Logout or to close the connection (FIX 4.4, volume 2, Logout)."""
-_of_strangers = LimitedLog(logging.getLogger(__name__))
+_of_strangers = LimitedLog(system.logger(__name__))
 
 
 @dataclass(slots=True)

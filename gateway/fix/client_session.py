@@ -23,7 +23,6 @@ stays queued ahead of the OpenSession, and its reports belong to the new period.
 
 from __future__ import annotations
 
-import logging
 from collections import deque
 from collections.abc import Iterator
 from datetime import tzinfo
@@ -31,6 +30,7 @@ from itertools import takewhile
 from typing import NamedTuple, Protocol
 
 from replicated_exchange import native
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.fix.application.dialects import DIALECTS, Dialect
 from replicated_exchange.gateway.fix.application.open_requests import Listings, Notes
 from replicated_exchange.gateway.fix.application.request_templates import (
@@ -60,7 +60,7 @@ from replicated_exchange.protocols.fix import (
 )
 from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Unanswered:

@@ -27,7 +27,6 @@ if the client resends it after a crash.
 from __future__ import annotations
 
 import dataclasses
-import logging
 from collections.abc import Awaitable, Collection, Mapping
 from functools import partial
 from operator import attrgetter
@@ -36,6 +35,7 @@ from typing import Any, Final
 from replicated_exchange import native
 from replicated_exchange.cluster.client import COMMANDS_PER_FRAME, ClusterClient, EventBatch
 from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT, pack
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.gateway.audience import Numbered, audience_of, events_by_reader
@@ -129,7 +129,7 @@ from replicated_exchange.protocols.fix import (
 )
 from replicated_exchange.protocols.fix_validation import printable
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 _SESSION_OPENED: Final = int(EventKind.SESSION_OPENED)
 _SESSION_REFUSED: Final = int(EventKind.SESSION_REFUSED)

@@ -12,7 +12,6 @@ returns after further starts still learns the cause. A restored folder has neith
 
 from __future__ import annotations
 
-import logging
 from pathlib import Path
 from typing import Final
 
@@ -28,7 +27,7 @@ FILE_NAME: Final = "unsynced"
 _CAUSE: Final = "machine-failed"
 _MAGIC: Final = b"FIXBOOT 1"
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 def open_folder(folder: Path, stores: list[Path], *, syncs: bool) -> bool:

@@ -12,7 +12,6 @@ makes the gateway repeat more reports after a reset that it demands (redelivery.
 from __future__ import annotations
 
 import json
-import logging
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -20,6 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.small_files import is_missing_or_empty, write_file
 from replicated_exchange.gateway.fix.checksum_line import checked, with_checksum
 from replicated_exchange.protocols.fix_dictionary import VERSIONS
@@ -28,7 +28,7 @@ FILE_NAME: Final = "receipts"
 _MAGIC: Final = b"FIXRECEIPTS 1"
 _REQUEST_ID: Final = "RECEIPT-"
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 @dataclass(slots=True)

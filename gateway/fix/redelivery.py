@@ -12,11 +12,11 @@ was stored in another FIX version than that of the Logon is made again from its 
 from __future__ import annotations
 
 import asyncio
-import logging
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeAlias
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.gateway.fix.application.dialects import DIALECTS
 from replicated_exchange.gateway.fix.application.failed_reports import report_or_news
@@ -43,7 +43,7 @@ _INCOMPLETE: Final = news(
 AskForEvents: TypeAlias = Callable[[int], Awaitable[Any]]
 """Returns the nodes' answer to the query for a session's events from this number on."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 def first_missing(store: SessionStore, receipt: Receipt, most: int) -> tuple[int, bool]:

@@ -158,7 +158,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
 
     async def _take_late_receipts(self) -> None:
         for pause_s in _AFTER_START_S:
-            await asyncio.sleep(pause_s)
+            await asyncio.tasks.sleep(pause_s)
             await self._take_receipts()
 
     async def _keep_receipts(self, every_s: float) -> None:
@@ -166,7 +166,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
             self._write_receipts()
             if self._notes is not None:
                 self._notes.send()
-            await asyncio.sleep(every_s)
+            await asyncio.tasks.sleep(every_s)
 
     def _write_receipts(self) -> None:
         receipts = self._fix.receipts
@@ -212,7 +212,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
     async def _follow_names(self) -> None:
         while True:
             await self._names.read()
-            await asyncio.sleep(_NAMES_S)
+            await asyncio.tasks.sleep(_NAMES_S)
 
     async def _end_clients(self) -> None:
         for query in filter(None, (self._currency_query, self._names_query)):

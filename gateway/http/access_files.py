@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import gzip
 import heapq
-import logging
 import os
 import zlib
 from collections import deque
@@ -24,6 +23,7 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import Meta
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server.small_files import write_file
 
@@ -85,7 +85,7 @@ def _files(folder: Path, series: str) -> list[Path]:
     return sorted([*plain, *(each for each in packed if each.with_suffix("") not in plain)])
 
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Series:

@@ -7,7 +7,6 @@ lines into bounded queues, and a thread writes them, so a slow or full disk dela
 from __future__ import annotations
 
 import asyncio
-import logging
 import re
 from collections import deque
 from collections.abc import Iterator
@@ -54,7 +53,7 @@ _BEFORE_THE_LIMIT: Final = (Code.NOT_AUTHENTICATED, Code.CUT_OFF)
 _UNREADABLE: Final = "UNKNOWN"
 """The method of the request that aiohttp makes up for bytes that are not HTTP."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 _encode: Final = msgspec.json.Encoder().encode
 
 

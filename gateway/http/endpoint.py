@@ -311,7 +311,7 @@ class Endpoints:
         for _ in range(100):
             if self._has_seen(text):
                 return
-            await asyncio.sleep(0.01)
+            await asyncio.tasks.sleep(0.01)
         raise ApiError(Code.BEHIND, headers={"Retry-After": "1"})
 
     def _has_seen_event(self, text: str) -> bool:

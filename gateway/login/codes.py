@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import hmac
-import logging
 from base64 import b32encode
 from collections.abc import Callable
 from contextlib import suppress
@@ -26,7 +25,7 @@ DIGITS: Final = 6
 _RECOVERY_BYTES: Final = 10
 """Nobody can search 80 bits, so a fast hash without a salt protects them."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Proof(NamedTuple):

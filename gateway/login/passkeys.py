@@ -6,7 +6,6 @@ The nodes keep the time of each passkey's last challenge, and accept only a late
 
 from __future__ import annotations
 
-import logging
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
@@ -37,7 +36,7 @@ _TIMEOUT_MS: Final = 300_000
 _ASSERTION: Final = "passkey"
 _VERIFIED: Final = structs.UserVerificationRequirement.REQUIRED
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Signed(NamedTuple):

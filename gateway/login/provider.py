@@ -13,7 +13,7 @@ from urllib.parse import quote_plus, urlencode
 import msgspec
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.server.known_hosts import is_protected
 from replicated_exchange.gateway.login.id_tokens import Expected, Refused, subject_in
 from replicated_exchange.gateway.login.settings import LoginSettings
@@ -165,7 +165,7 @@ class Provider:
         method, body = "GET" if form is None else "POST", b""
         headers = _HEADERS | (headers or {})
         async with (
-            aiohttp.ClientSession() as http,
+            aiohttp.ClientSession(connector=tcp_connector()) as http,
             http.request(
                 method, url, data=form, headers=headers, ssl=self._tls, allow_redirects=False
             ) as response,

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import hmac
-import logging
 from typing import Final
 
 import msgspec
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.known_hosts import is_same_origin
 from replicated_exchange.cluster.server.limited_log import LimitedLog
@@ -25,7 +25,7 @@ from replicated_exchange.oms.state.users import User
 CALLBACK: Final = "/v1/login/callback"
 _PURPOSE: Final = "login through the provider"
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class LoginOptions(msgspec.Struct):

@@ -223,7 +223,7 @@ class Clearing:
                     (ledger,) = await self._ask("clearing_position")
                     if ledger["event_seq"] >= end and not ledger["is_settling"]:
                         return True
-                    await asyncio.sleep(_POLL_S)
+                    await asyncio.tasks.sleep(_POLL_S)
         return False
 
 

@@ -18,7 +18,7 @@ import msgspec
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.replica import Action
-from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.spares import IS_READY, WAITS
 from replicated_exchange.cluster.tools.topology import LAG_S_MAX, topology
@@ -159,7 +159,9 @@ class Overview:
 
     async def start(self) -> None:
         """Be ready to ask."""
-        self._http = aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=_TIMEOUT_S))
+        self._http = aiohttp.ClientSession(
+            connector=tcp_connector(), timeout=aiohttp.ClientTimeout(total=_TIMEOUT_S)
+        )
 
     async def close(self) -> None:
         """End all connections."""

@@ -110,7 +110,7 @@ class Sampler:
         """Measure at each multiple of SAMPLE_S, until canceled."""
         before = Reading(0.0, {})
         while True:
-            await asyncio.sleep(SAMPLE_S - system.time() % SAMPLE_S)
+            await asyncio.tasks.sleep(SAMPLE_S - system.time() % SAMPLE_S)
             now = await self.read()
             await self.take(before, now)
             before = now

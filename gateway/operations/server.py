@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
@@ -94,7 +93,7 @@ _BURST: Final = 300
 _READS: Final = ("GET", "HEAD")
 _PAGES: Final = {"/": Path(__file__).parent / "page", "/web/page/": PAGE}
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 _Words = Annotated[str, Meta(max_length=200)]
 _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import marshal
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -10,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange import native
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.admission.addresses import objection
 from replicated_exchange.cluster.server.admission.password_checks import RIGHT, PasswordChecks
@@ -27,7 +27,7 @@ from replicated_exchange.protocols.soupbintcp import (
     normalized_credential,
 )
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 _rejection_log = LimitedLog(logger)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
@@ -12,6 +11,7 @@ from typing import Annotated, Protocol
 from replicated_exchange import native
 from replicated_exchange.cluster.access import Names
 from replicated_exchange.cluster.client import COMMANDS_PER_FRAME
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.failures import reports_disk_errors
 from replicated_exchange.cluster.server.limited_log import LimitedLog
@@ -37,7 +37,7 @@ from replicated_exchange.protocols.soupbintcp import (
     end_of_packet,
 )
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 _of_strangers = LimitedLog(logger)
 
 NS_PER_MS = 1_000_000

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import logging
 import marshal
 from collections import deque
 from collections.abc import Collection
@@ -24,6 +23,7 @@ from replicated_exchange import native
 from replicated_exchange.cluster.client import EventBatch
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server.connection_slots import eviction_candidate
 from replicated_exchange.gateway.audience import Numbered, events_by_reader
@@ -67,7 +67,7 @@ from replicated_exchange.protocols.soupbintcp import (
     normalized_credential,
 )
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 _SESSION_OPENED = int(EventKind.SESSION_OPENED)
 _SESSION_REFUSED = int(EventKind.SESSION_REFUSED)
@@ -184,7 +184,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
                     raise
                 if problem != str(error):  # a role may be granted later
                     logger.warning("the nodes refuse this gateway: %s", problem := str(error))
-                await asyncio.sleep(_ASK_AGAIN_S)
+                await asyncio.tasks.sleep(_ASK_AGAIN_S)
         await self._learn_restores()
         for session in list(self.sessions.values()):
             if not session.event_seq or self._days.is_useless(session.event_seq):

@@ -6,7 +6,6 @@ gateway rebuilds it from the cluster's events.
 
 from __future__ import annotations
 
-import logging
 import marshal
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -14,9 +13,10 @@ from typing import Any, Final, NamedTuple
 
 from crc32c import crc32c
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 REBUILT: Final = "The gateway rebuilds it from the events that the nodes still keep"
 MARSHAL_VERSION: Final = 2

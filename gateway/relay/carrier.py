@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
@@ -22,7 +21,7 @@ _NEW_CLIENT_S: Final = 5.0
 _AGAIN_S: Final = 0.02
 _LONGEST_PAUSE_S: Final = 0.5
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 @dataclass(slots=True)
@@ -73,7 +72,7 @@ class Carrier:
             finally:
                 self.is_level = False
                 await client.close()
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.tasks.sleep(_LOOK_S)
 
     def _on_batch(self, batch: EventBatch) -> None:
         if batch.events:
@@ -110,7 +109,7 @@ class Carrier:
                         if TakeMessages(0, "", *page).is_last:  # under load it is never level
                             self._level_s = asked_s
                     else:  # long work keeps the partition from taking them
-                        await asyncio.sleep(pause_s)
+                        await asyncio.tasks.sleep(pause_s)
                         pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
                     continue
             except (TimeoutError, ValueError) as error:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -28,7 +27,7 @@ from replicated_exchange.oms.state.partitions import wait_text
 
 _FACTS_S: Final = 1.0
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -10,7 +10,6 @@ therefore waits until the venue's prices show its result, and later reports wait
 
 from __future__ import annotations
 
-import logging
 import re
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -21,6 +20,7 @@ from pathlib import Path
 from typing import Annotated, Final, NamedTuple
 
 from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.gateway.fix.session_layer.settings import FixVersion
 from replicated_exchange.gateway.fix.session_layer.store import (
@@ -61,7 +61,7 @@ _REJECTED: Final = "8"
 _DUPLICATE: Final = "6"  # OrdRejReason(103)
 _DECIMAL: Final = re.compile(r"[0-9]{1,9}(\.[0-9]{0,18})?")
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 @dataclass(slots=True)

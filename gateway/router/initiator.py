@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterable, Iterator
 from typing import Final, Protocol
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.gateway.fix.session_layer.session import (
     HEARTBEAT,
@@ -39,7 +39,7 @@ INTERNAL_ERROR: Final = "the router has had an internal error"
 _NUMBERS: Final = (34, 36, 7, 16, 45)
 _DEFAULT_APPL_VER_ID: Final = 1137, 9  # FIX 5.0 SP2
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Application(Protocol):

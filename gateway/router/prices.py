@@ -3,11 +3,11 @@ of which the router has a doubt."""
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Sequence
 from itertools import islice
 from typing import Final
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.router.initiator import Initiator
 from replicated_exchange.gateway.router.subscriptions import ALL, Subscriptions
 from replicated_exchange.gateway.router.venue_book import (
@@ -42,7 +42,7 @@ here nor in NOT_TRADING are notices, which change nothing."""
 _TOP_OF_BOOK, _PRICE_DEPTH = "1", "2"  # MDBookType(1021)
 _USUAL_ROUND_LOT: Final = 100
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class VenuePrices:

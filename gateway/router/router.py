@@ -3,11 +3,11 @@ messages out."""
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.gateway.router.children import Child, Counters, VenueChildren
 from replicated_exchange.gateway.router.initiator import INTERNAL_ERROR, Initiator, NoStore
@@ -35,7 +35,7 @@ _OF_THE_CHILD: Final = ("8", "11", "13", "18", "22", "23", "24", "26", "27")
 _OF_THE_INSTRUMENT: Final = ("1", "2", "4", "16", "19")
 """Unknown, closed, too late, outside the band, or without a reference price."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Venue:

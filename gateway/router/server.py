@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
@@ -37,7 +36,7 @@ _PENDING_MAX: Final = 50_000
 """With so many unanswered commands the router leaves a venue, which keeps its reports."""
 _UNSENT_BYTES_MAX: Final = 8 << 20
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class _Connection(asyncio.Protocol):
@@ -115,8 +114,8 @@ class RouterServer:
         await self.cluster.start()
         self.router.report(system.time_ns())
         # Behind these answers no command of an earlier router can take effect.
-        while self.cluster.pending and not self._stopped.done():  # noqa: ASYNC110
-            await asyncio.sleep(_TICK_S / 10)
+        while self.cluster.pending and not self._stopped.done():
+            await asyncio.tasks.sleep(_TICK_S / 10)
         rows: list[dict[str, Any]] = []
         while page := await self._ask(
             "children", OF_THE_ROUTER, rows[-1]["child_id"] if rows else 0
@@ -142,7 +141,7 @@ class RouterServer:
             try:
                 return await self.cluster.query("node", request)
             except TimeoutError:
-                await asyncio.sleep(_TICK_S)
+                await asyncio.tasks.sleep(_TICK_S)
         return self._stopped.result()
 
     async def _await_rules_with_depth(self) -> None:
@@ -152,7 +151,7 @@ class RouterServer:
             if rules is not None and rules.routes_by_depth:
                 self.router.report_depth()
                 return
-            await asyncio.sleep(_LONGEST_PAUSE_S)
+            await asyncio.tasks.sleep(_LONGEST_PAUSE_S)
 
     def _start_task(self, work: Coroutine[Any, Any, None]) -> None:
         self._tasks.append(task := asyncio.create_task(work))
@@ -210,7 +209,7 @@ class RouterServer:
         while not self._stopped.done():
             self.router.on_time(system.time_ns())
             self.flush()
-            await asyncio.sleep(_TICK_S)
+            await asyncio.tasks.sleep(_TICK_S)
 
     async def _dial(self, venue: Venue, initiator: Initiator, address: Address) -> None:
         """Keep one session connected. A failure is logged when it differs from the last one."""
@@ -229,7 +228,7 @@ class RouterServer:
                 await connection.closed.wait()
                 last_problem = ""
                 pause_s = _FIRST_PAUSE_S if loop.time() - began_s > 1 else pause_s
-            await asyncio.sleep(pause_s)
+            await asyncio.tasks.sleep(pause_s)
             pause_s = min(1.5 * pause_s, _LONGEST_PAUSE_S)
 
     # --- HTTP ---

@@ -3,12 +3,12 @@ are repeated at a bounded rate."""
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import Final, NamedTuple
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.router.initiator import Initiator
 from replicated_exchange.gateway.router.venue_book import BID, OFFER
 from replicated_exchange.oms.submissions import VENUE_LEVELS
@@ -28,7 +28,7 @@ before, the router prefers full refreshes."""
 _SNAPSHOT, _SUBSCRIBE, _UNSUBSCRIBE = 0, 1, 2  # SubscriptionRequestType(263)
 _DUPLICATE_ID, _BAD_DEPTH, _BAD_UPDATE_TYPE = "1", "5", "6"  # MDReqRejReason(281)
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class _Form(NamedTuple):

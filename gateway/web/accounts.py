@@ -192,7 +192,7 @@ class Accounts:
             before = last_key
             await self._ask(QueryAccountOrders(*head, name, session, last_key, ()), name, take)
             if not is_done and last_key == before:  # a partition has yet to learn of the account
-                await asyncio.sleep(_PAUSE_S)
+                await asyncio.tasks.sleep(_PAUSE_S)
 
     async def _ask(
         self, command: Command, name: str, on_event: Callable[[int, int, Event], None] | None = None
@@ -202,7 +202,7 @@ class Accounts:
             try:
                 request = self._entry.send(command, name)
             except NotSent:
-                await asyncio.sleep(_PAUSE_S)
+                await asyncio.tasks.sleep(_PAUSE_S)
             else:
                 request.on_event = on_event
                 await self._entry.answer(request, is_patient=True)

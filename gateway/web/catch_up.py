@@ -6,7 +6,6 @@ and accounts.py compares its open orders with those of the exchange.
 
 from __future__ import annotations
 
-import logging
 from contextlib import aclosing
 from typing import Final
 
@@ -21,7 +20,7 @@ from replicated_exchange.oms.events.table import Category
 _OLD_ROWS_TOGETHER: Final = 20_000
 _PROGRESS_S: Final = 5.0
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 async def catch_up(

@@ -93,7 +93,7 @@ class Downloads:
             now_s = system.monotonic()
             turn_s = max(self._free_s, now_s)
             self._free_s = turn_s + len(piece) / self._bytes_per_s
-            await asyncio.sleep(turn_s - now_s)
+            await asyncio.tasks.sleep(turn_s - now_s)
             async with asyncio.timeout(STALLED_S):
                 await response.write(piece)
 

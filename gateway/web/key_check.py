@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.server.small_files import is_missing_or_empty
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.gateway.http.tokens import read_or_make_key
@@ -37,7 +37,9 @@ async def check_keys(others: Mapping[str, Address], *files: Path) -> None:
     operators. One that does not answer has no clients whose logins could fail."""
     if not others:
         return
-    async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=_TIMEOUT_S)) as http:
+    async with aiohttp.ClientSession(
+        connector=tcp_connector(), timeout=aiohttp.ClientTimeout(total=_TIMEOUT_S)
+    ) as http:
         answers = await asyncio.gather(*(_ask(http, address) for address in others.values()))
     own = fingerprints(*files)
     for name, theirs in zip(others, answers, strict=True):

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -20,7 +19,7 @@ import msgspec
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.failures import report_failure
-from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.cluster.server.websockets import INTERVAL_MS
 from replicated_exchange.cluster.settings import Address
@@ -48,7 +47,7 @@ _CATCH_UP_POLLS: Final = 50
 
 _encode: Final = msgspec.json.encode
 _decode: Final = msgspec.json.decode
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 _of_ticks = LimitedLog(logger)
 
 
@@ -101,7 +100,7 @@ class MarketData:
     async def start(self) -> None:
         """Prepare for requests. The market-data process may start later."""
         self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=_CONNECTIONS),
+            connector=tcp_connector(limit=_CONNECTIONS),
             timeout=aiohttp.ClientTimeout(total=_ANSWER_S),
         )
         self._choice.start()
@@ -179,7 +178,9 @@ class MarketData:
                         _of_ticks.warning("ticks of %s: %r; trying again", url, error)
                     self.is_interrupted = True
                     await self._choice.check()
-                    await asyncio.sleep(pause_s * (0.5 + system.chance().randrange(1000) / 1000))
+                    await asyncio.tasks.sleep(
+                        pause_s * (0.5 + system.chance().randrange(1000) / 1000)
+                    )
                     pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
 
     async def _wait_until_level(self, url: str) -> None:
@@ -193,7 +194,7 @@ class MarketData:
                 return
             polls += status["ready"]
             self.is_interrupted = True
-            await asyncio.sleep(_CATCH_UP_POLL_S)
+            await asyncio.tasks.sleep(_CATCH_UP_POLL_S)
         self._sequence = 0
 
     async def _follow_once(self, url: str) -> None:

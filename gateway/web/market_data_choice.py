@@ -8,14 +8,14 @@ A process that is frozen or cut off from the feed closes no connection, so it is
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from enum import IntEnum
 from typing import Final, TypeVar
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.failures import report_failure
-from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.settings import Address
 
 NO_ANSWER: Final = (aiohttp.ClientError, TimeoutError, OSError)
@@ -23,7 +23,7 @@ CHECK_S: Final = 1.0
 """The pause between two checks, and the time that a process has for its answer."""
 
 T = TypeVar("T")
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class _Health(IntEnum):
@@ -94,7 +94,9 @@ class ProcessChoice:
 
     async def _watch(self) -> None:
         # With its own connections, a check does not wait behind the requests of clients.
-        async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=CHECK_S)) as session:
+        async with aiohttp.ClientSession(
+            connector=tcp_connector(), timeout=aiohttp.ClientTimeout(total=CHECK_S)
+        ) as session:
             before = _Health.SILENT
             while True:
                 checked, self._checked = self._checked, asyncio.Event()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from typing import Any, Final
@@ -11,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.gateway.http.errors import ApiError, Code
@@ -34,7 +33,7 @@ _CODES: Final = {
     503: Code.NO_POST_TRADE,
 }
 
-_of_requests = LimitedLog(logging.getLogger(__name__))
+_of_requests = LimitedLog(system.logger(__name__))
 
 
 class NotServed(ApiError):
@@ -113,7 +112,7 @@ class PostTrade:
     ) -> aiohttp.ClientResponse:
         if self._session is None:
             # The requests that a frozen process holds leave room for those to the other one.
-            connector = aiohttp.TCPConnector(
+            connector = tcp_connector(
                 limit=0, limit_per_host=_CONNECTIONS, ssl=settings.tls or True
             )
             self._session = aiohttp.ClientSession(
@@ -155,7 +154,7 @@ class PostTrade:
                     async with await self._request(settings, address, "GET", "/") as response:
                         await response.read()
                         return address
-                await asyncio.sleep(_PROBE_EVERY_S)
+                await asyncio.tasks.sleep(_PROBE_EVERY_S)
 
         probes = [asyncio.create_task(probe(each)) for each in (settings.address, spare)]
         try:

@@ -178,7 +178,7 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
         await self._site.end_streams()
 
     async def _before_closing(self) -> None:
-        await asyncio.sleep(self.settings.drain_s)
+        await asyncio.tasks.sleep(self.settings.drain_s)
 
     def _further_pages(self) -> dict[str, Callable[[web.Request], Awaitable[web.Response]]]:
         async def keys(request: web.Request) -> web.Response:

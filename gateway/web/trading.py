@@ -408,7 +408,7 @@ class Trading:
             left = [each for each in orders if each.key in open_orders]
             if not left or system.monotonic() >= until_s:
                 return left
-            await asyncio.sleep(_POLL_S)
+            await asyncio.tasks.sleep(_POLL_S)
 
     async def _canceled_before(
         self, account: str, name: str, symbol: str, request: Request | None
@@ -419,7 +419,7 @@ class Trading:
         while (use := await self.lookup.use_today(account, name)) is None:
             if request is None or system.monotonic() > until_s:
                 raise _result_unknown(name, request)
-            await asyncio.sleep(_POLL_S)
+            await asyncio.tasks.sleep(_POLL_S)
         answer = decode(use.event)
         if not isinstance(answer, OrdersCanceled) or answer.symbol != symbol:
             raise _name_used(name)

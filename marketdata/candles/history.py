@@ -8,7 +8,6 @@ that day, because an execution message does not repeat the order's price.
 from __future__ import annotations
 
 import asyncio
-import logging
 import sqlite3
 from array import array
 from collections.abc import Callable, Coroutine, Iterable
@@ -57,7 +56,7 @@ FEED_WAIT_S: Final = 10.0
 
 T = TypeVar("T")
 
-log = logging.getLogger(__name__)
+log = system.logger(__name__)
 
 
 class TradeHistory:
@@ -120,7 +119,7 @@ class TradeHistory:
         filling = asyncio.create_task(self._fill_gaps())
         try:
             while True:
-                await asyncio.sleep(INTERVAL_S)
+                await asyncio.tasks.sleep(INTERVAL_S)
                 await self._write()
         finally:
             filling.cancel()
@@ -185,7 +184,7 @@ class TradeHistory:
                     log.warning(text, self._path, stored, answer.next_sequence_number)
                     await self._do(CandleStore.clear)
                     break
-            await asyncio.sleep(INTERVAL_S)
+            await asyncio.tasks.sleep(INTERVAL_S)
         if (gap := self._nodes.gaps.around(stored - 1)) is not None:
             log.warning("%s is rolled back: %s", self._path, gap.describe("message", stored - 1))
             await self._do(lambda store: store.cut_back(gap.kept))
@@ -252,7 +251,7 @@ class TradeHistory:
                 await self._fill(gaps[-1])
             elif self.is_whole:
                 await self._has_new_gap.wait()
-            await asyncio.sleep(INTERVAL_S)
+            await asyncio.tasks.sleep(INTERVAL_S)
 
     async def _fill(self, gap: tuple[int, int]) -> None:
         first, end = gap
@@ -294,7 +293,7 @@ class TradeHistory:
                     if not await self._store_part(noted, gap, number):
                         return
                     gap = (number, end)
-            await asyncio.sleep(max(0.001, (system.monotonic() - begun_s) / BUSY_SHARE))
+            await asyncio.tasks.sleep(max(0.001, (system.monotonic() - begun_s) / BUSY_SHARE))
 
     async def _store_part(self, tape: TradeTape, gap: tuple[int, int], number: int) -> bool:
         """Store the trades of a gap up to message `number`; False if that fails."""

@@ -26,10 +26,10 @@ _PAUSE_S: Final = 0.05
 
 async def expire_candles(history: TradeHistory, nodes: Nodes, kept_days: int) -> None:
     """Remove old candles a few times a day, until it is canceled."""
-    await asyncio.sleep(_FIRST_ROUND_S)
+    await asyncio.tasks.sleep(_FIRST_ROUND_S)
     while True:
         await expire_once(history, nodes, int(system.time()) - kept_days * DAY_S)
-        await asyncio.sleep(_ROUND_S)
+        await asyncio.tasks.sleep(_ROUND_S)
 
 
 async def expire_once(history: TradeHistory, nodes: Nodes, before_s: int) -> None:
@@ -43,7 +43,7 @@ async def expire_once(history: TradeHistory, nodes: Nodes, before_s: int) -> Non
                 partial(expire, symbol=symbol, before_s=before_s, actions_s=actions_s)
             ):
                 history.version += 1
-        await asyncio.sleep(_PAUSE_S)
+        await asyncio.tasks.sleep(_PAUSE_S)
 
 
 def expire(store: CandleStore, symbol: str, before_s: int, actions_s: Iterable[int]) -> int:

@@ -10,7 +10,6 @@ longer have a message or a restore has undone one, it ends all sessions and read
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Collection, Coroutine, Sequence
 from functools import partial
 from typing import Final
@@ -44,7 +43,7 @@ CATCH_UP_S: Final = 1.0
 _STEP_S: Final = 0.005
 _INTERRUPTED: Final = "Market data was interrupted; log on and subscribe again"
 
-log = logging.getLogger(__name__)
+log = system.logger(__name__)
 
 
 class FeedFollower:
@@ -136,7 +135,7 @@ class FeedFollower:
     async def _follow(self, run: _Run) -> None:
         while True:
             if not self._cluster.is_level:
-                await asyncio.sleep(10 * _STEP_S)
+                await asyncio.tasks.sleep(10 * _STEP_S)
                 continue
             await run.start(self._max_waiting_trades, self._where)
             self._runs += 1
@@ -251,11 +250,11 @@ class _Run:
                 self.is_open = not self.broken.done()
             hub.wake()
             # The pause bounds the leader's work, however often pages become stale.
-            await asyncio.sleep(_STEP_S if is_taken else 10 * _STEP_S)
+            await asyncio.tasks.sleep(_STEP_S if is_taken else 10 * _STEP_S)
 
     async def _read_names(self, hub: Subscriptions) -> None:
         while True:
-            await asyncio.sleep(NAMES_S)
+            await asyncio.tasks.sleep(NAMES_S)
             await self._activity.rest()
             hub.market.take_names(await self._names.read())
             if hub.market.restated:
@@ -281,7 +280,7 @@ class _Run:
         while market.depth.next_sequence_number < page.next_sequence_number:
             if system.monotonic() > deadline_s:
                 return False
-            await asyncio.sleep(_STEP_S)
+            await asyncio.tasks.sleep(_STEP_S)
         return market.take_page(index, page, asked_at)
 
     async def _follow_revisions(self, hub: Subscriptions) -> None:

@@ -235,7 +235,7 @@ class TickStream:
         loop = asyncio.get_running_loop()
         seen, heartbeat_s = 0, loop.time() + HEARTBEAT_S
         while True:
-            await asyncio.sleep(SWEEP_S)
+            await asyncio.tasks.sleep(SWEEP_S)
             if self._view.version != seen:
                 seen = self._view.version
                 for topic, published in self._topics.items():

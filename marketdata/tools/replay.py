@@ -142,11 +142,11 @@ class Replay:
         interval_s = self._settings.heartbeat_ms / 1_000
         if has_ended:
             self._send(encode(self._session, self.progress.messages + 1))
-        await asyncio.sleep(0)
+        await asyncio.tasks.sleep(0)
         while (now_s := system.monotonic()) < end_s:
             if now_s >= self._sent_s + interval_s:
                 self._send(encode(self._session, self.progress.messages + 1))
-            await asyncio.sleep(min(end_s, self._sent_s + interval_s) - now_s)
+            await asyncio.tasks.sleep(min(end_s, self._sent_s + interval_s) - now_s)
 
     def _send(self, datagram: bytes) -> None:
         for line in self._lines:

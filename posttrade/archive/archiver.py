@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import json
-import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from datetime import tzinfo
@@ -69,7 +68,7 @@ _FAILOVER_S: Final = 3.0
 
 _Result = TypeVar("_Result")
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class ArchiverSettings(NamedTuple):
@@ -138,7 +137,7 @@ class Archiver:
             except (Unavailable, OSError) as error:
                 archive = None
                 self._note_problem(str(error))
-            await asyncio.sleep(self._wait_s)
+            await asyncio.tasks.sleep(self._wait_s)
             self._wait_s = min(2 * self._wait_s, LONGEST_WAIT_S)
 
     async def close(self) -> None:
@@ -327,7 +326,7 @@ class Archiver:
                 ends_copy = draft.first and self._last_own is not self._last
                 if is_wanted or ends_copy or draft.is_due(system.time_ns()):
                     return
-                await asyncio.sleep(_POLL_S)
+                await asyncio.tasks.sleep(_POLL_S)
             if facts.standing is not Standing.FOLLOWS and system.monotonic() - chosen_s > _STAY_S:
                 _, holdings = await self._nodes.holdings()
                 node_id, chosen_s = _best(holdings, first).node_id, system.monotonic()

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import logging
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from typing import Final, NamedTuple, TypeAlias
@@ -40,7 +39,7 @@ _RUN_EVENTS: Final = 4_096
 TimedEvent: TypeAlias = tuple[int, int, Event]
 """Number, time and event."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 async def supplement(nodes: Witnesses, first_event: int, last_event: int) -> dict[str, bytes]:

@@ -81,7 +81,7 @@ class NodeClient:
                 give_up_s = min(give_up_s, system.monotonic() + patience_s / 10)
             if State.WAITS not in states or system.monotonic() > give_up_s:
                 return answers
-            await asyncio.sleep(pause_s)
+            await asyncio.tasks.sleep(pause_s)
             pause_s = min(1.5 * pause_s, _LONGEST_POLL_S)
 
     async def _ask_one(self, node: int, request: tuple[int | str, ...]) -> Answer:

@@ -4,7 +4,6 @@ keeps their answers, and does nothing for an order or an event."""
 from __future__ import annotations
 
 import asyncio
-import logging
 from pathlib import Path
 from typing import Any, Final
 
@@ -30,7 +29,7 @@ _BUSY: Final = Answer(State.WAITS, "its signer is busy")
 
 _Request = tuple[Any, ...]
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class SigningNode(Node):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -26,7 +25,7 @@ if TYPE_CHECKING:
 
 _OTHER_TOPICS = "set another kafka.topic_prefix; these topics then keep their records"
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Bridge(Consumer):

@@ -7,7 +7,6 @@ are made when somebody asks for them.
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 import sys
 from collections.abc import Awaitable, Callable
@@ -57,7 +56,7 @@ _NO_PARQUET: Final = (
 """Members read this, so it has no command with the paths of this machine."""
 _Result = TypeVar("_Result")
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class _Entry(NamedTuple):
@@ -116,7 +115,7 @@ class HistoryService:
     async def run(self) -> None:
         done: dict[str, int] = {}
         while True:
-            await asyncio.sleep(RETRY_S if self.problem else INTERVAL_S)
+            await asyncio.tasks.sleep(RETRY_S if self.problem else INTERVAL_S)
             try:
                 await self._complete_days(done)
                 self.problem = ""

@@ -8,7 +8,6 @@ events then give the same rows.
 from __future__ import annotations
 
 import contextlib
-import logging
 import re
 from collections.abc import Callable, Sequence
 from datetime import date
@@ -38,7 +37,7 @@ CHECKPOINT_SHARE: Final = 0.02
 _KEPT_EVENT: Final = re.compile(r"follows event (\d+)")
 """In cluster.gaps.Gap.describe."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class HistoryWriter(SkippingConsumer):

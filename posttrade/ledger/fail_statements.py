@@ -7,7 +7,6 @@ A ledger that lacks events (gaps.py) only adds to what the nodes withhold, and c
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import groupby
@@ -17,6 +16,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from replicated_exchange.cluster.access import WITHHELD_QUERY
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.ticks import next_tick
 from replicated_exchange.oms.accounts.limits import clamped
 from replicated_exchange.oms.commands import Command, CommandKind, StateFails
@@ -42,7 +42,7 @@ _POLL_S: Final = 0.25
 _PATIENCE_S: Final = 10.0
 _AGAIN_S: Final = 1.0
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 def rows_of(fails: Iterable[OpenFail], absent: Mapping[tuple[str, str], int]) -> list[Row]:
@@ -244,11 +244,11 @@ class StatingFollower:
                 if problem != self._problem:
                     logger.warning("%s", problem)
                 self._problem, self._takes_receivables = problem, False
-                await asyncio.sleep(_AGAIN_S)
+                await asyncio.tasks.sleep(_AGAIN_S)
             else:
                 done, self._problem = found if is_confirmed else None, ""
                 if not is_confirmed:
-                    await asyncio.sleep(_AGAIN_S)
+                    await asyncio.tasks.sleep(_AGAIN_S)
 
     async def _confirm(self, found: OpenItems) -> bool:
         """Return False while the nodes run under rules 5, and so cannot take the statement."""

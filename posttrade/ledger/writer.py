@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-import logging
 from collections import deque
 from collections.abc import Mapping, Sequence
 from datetime import UTC, tzinfo
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import Position, ReadBatch
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.events import ClearingNoted, EventKind
@@ -43,7 +43,7 @@ EVENTS_PER_CHECKPOINT: Final = 10_000_000
 """Besides the checkpoint of each close, for an exchange that never closes."""
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class OpenItems(NamedTuple):

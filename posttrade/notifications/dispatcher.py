@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import sqlite3
 from functools import partial
 from typing import Any, Final
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.posttrade.consumer import Unavailable
@@ -32,7 +32,7 @@ _LOOK_S: Final = 1.0
 """`exchange users notifications` changes the file without waking the process."""
 _SURVEY_MS: Final = 5_000
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Dispatcher:
@@ -132,7 +132,7 @@ class Dispatcher:
                 delivery, failed = await self._database.run(work)
             except Unavailable as error:
                 self._database_problem = str(error)
-                await asyncio.sleep(_LOOK_S)
+                await asyncio.tasks.sleep(_LOOK_S)
             else:
                 self._counts["given_up_total"] += failed
                 return delivery

@@ -243,7 +243,7 @@ class Letters:
                     Unavailable, ClientRefused, Refusal, TimeoutError, ValueError
                 ):
                     await self._search_users(self._searched_ms)
-            await asyncio.sleep(_LOOK_S / 4)
+            await asyncio.tasks.sleep(_LOOK_S / 4)
 
     async def _search_users(self, started_ms: int) -> None:
         query = "SELECT user, address FROM letters WHERE kind IN (?, ?)"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import logging
 import ssl
 import textwrap
 from collections.abc import Collection
@@ -32,7 +31,7 @@ _AWAY: Final = "the exchange's mail server is not available"
 _FOOTER: Final = "To stop these mails, open Notifications on the exchange's trading page"
 _FOR_OFFICERS: Final = "To stop these mails, open Compliance, Notifications on the operations page."
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 def new_mail(key: str, sender: str, address: str, subject: str, now: datetime) -> EmailMessage:

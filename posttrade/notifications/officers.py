@@ -116,7 +116,7 @@ class Announcer:
 
     async def _follow_other(self, number: int, ask: AskAlerts) -> None:
         while True:
-            await asyncio.sleep(_OTHERS_S)
+            await asyncio.tasks.sleep(_OTHERS_S)
             try:
                 await self._look(ask)
                 self._problems.pop(number, None)
@@ -128,7 +128,7 @@ class Announcer:
     async def _follow_own(self) -> None:
         source, seen, level_s = self._surveillance, None, system.monotonic()
         while True:
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.tasks.sleep(_LOOK_S)
             waits = source.behind > _BEHIND_EVENTS and system.monotonic() < level_s + _BEHIND_S
             if waits or not source.is_following:
                 continue

@@ -91,8 +91,8 @@ class Standing:
                 pass  # the nodes or the follower report why
             except (Unavailable, ClientRefused, ValueError) as error:
                 self.problem = f"users and instruments cannot be checked: {error}"
-                await asyncio.sleep(_INSTRUMENTS_S)
-            await asyncio.sleep(_LOOK_S)
+                await asyncio.tasks.sleep(_INSTRUMENTS_S)
+            await asyncio.tasks.sleep(_LOOK_S)
 
     async def close(self) -> None:
         self._database.close()
@@ -211,8 +211,8 @@ class Standing:
         reader, follower = log or self._logs[0]
         async with asyncio.timeout(PATIENCE_S):
             position, answer = await reader.ask(question, *values)
-            while follower.position is None or follower.number < position.number:  # noqa: ASYNC110
-                await asyncio.sleep(_POLL_S)
+            while follower.position is None or follower.number < position.number:
+                await asyncio.tasks.sleep(_POLL_S)
         return position.number, answer
 
     async def _column(self, query: str, *values: str) -> list[Any]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from datetime import UTC, tzinfo
@@ -34,7 +33,7 @@ from replicated_exchange.posttrade.store.zones import calendar_in, save_changes
 
 _ALERT_S: Final = 3_600.0
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class StoreWriter(SkippingConsumer):

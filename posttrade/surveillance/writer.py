@@ -7,7 +7,6 @@ checkpoint. A start continues at the last one. The same events then raise the sa
 from __future__ import annotations
 
 import contextlib
-import logging
 import sqlite3
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -39,7 +38,7 @@ CHECKPOINT_SHARE: Final = 0.01
 CHECKPOINT_DAYS: Final = 7
 """The first checkpoint of so many days stays, for a restore."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class AlertWriter(SkippingConsumer):

@@ -428,7 +428,7 @@ class AsyncTrader:
         """These instruments, or all. Raises ValueError."""
         listed = await self.instruments()
         if any(checked_text("symbol", symbol) not in listed for symbol in symbols):
-            await asyncio.sleep(_LIST_LAG_S)
+            await asyncio.tasks.sleep(_LIST_LAG_S)
             listed = await self.instruments()
         for symbol in symbols:
             if symbol not in listed:

@@ -234,7 +234,7 @@ class FixClient:
                     return
             if self._spare is not None:
                 self.address, self._spare = self._spare, self.address
-            await asyncio.sleep(RECONNECT_DELAY_S)
+            await asyncio.tasks.sleep(RECONNECT_DELAY_S)
 
     async def _keep_alive(self, connection: Connection) -> None:
         logon_due_s = system.monotonic() + self._heartbeat_s

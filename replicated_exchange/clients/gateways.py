@@ -194,7 +194,7 @@ class Gateways:
                         is_in_doubt = was_in_doubt or (is_in_doubt and again.is_in_doubt)
                         if not again.wait_s:
                             self.leave(url)
-                        await asyncio.sleep(again.wait_s or next(waits))
+                        await asyncio.tasks.sleep(again.wait_s or next(waits))
         except TimeoutError:
             self.leave(url)  # a short timeout must not keep the trader at a silent gateway
             problem = f"no result within {self.timeout_s:g} s; {problem}"

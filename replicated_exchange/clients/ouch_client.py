@@ -148,7 +148,7 @@ class OuchClient:
                     self._writer = None
             if self._at == at:
                 self._at += 1
-            await asyncio.sleep(self._pause_s)
+            await asyncio.tasks.sleep(self._pause_s)
 
     async def _talk(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         wanted = ("" if self._asks_for_any else self.session, self.next_number)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import logging
 from collections import deque
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
@@ -20,6 +19,7 @@ from replicated_exchange.clients.errors import ExchangeError, Rejected, Unavaila
 from replicated_exchange.clients.gateways import CONNECT_S, Gateways, OrderSocket, pauses
 from replicated_exchange.clients.orders import Orders, Update
 from replicated_exchange.clients.values import Book, Json, Quote, book_of, quote_of
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.http_library import aiohttp
 from replicated_exchange.protocols.event_positions import Position, later, reaches
 
@@ -34,7 +34,7 @@ _SYMBOLS_PER_REQUEST: Final = 1_000
 _NOT_KEPT: Final = 4410
 _POSITIONS: Final = ("HEARTBEAT", "SUBSCRIBED")
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class _Interrupted(Exception):
@@ -118,7 +118,7 @@ class Stream:
                 while True:
                     with suppress(_Interrupted):
                         return await self._read_again(sequence, self._recent_after)
-                    await asyncio.sleep(next(waits))
+                    await asyncio.tasks.sleep(next(waits))
         raise Unavailable(f"the updates after {sequence} cannot be read: {self._problem}")
 
     async def _read_again(self, after: Position, end: Position) -> tuple[list[Update], Position]:
@@ -168,7 +168,7 @@ class Stream:
                 if self._gateways.socket is not None:
                     self._gateways.socket.end()
                 self._gateways.socket, self._socket, self.is_connected = None, None, False
-            await asyncio.sleep(next(waits))
+            await asyncio.tasks.sleep(next(waits))
 
     def _use(self, url: str, socket: aiohttp.ClientWebSocketResponse, *, is_recent: bool) -> None:
         self._socket = socket

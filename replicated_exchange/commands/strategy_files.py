@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import sys
 import traceback
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -14,6 +13,7 @@ import click
 
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.cluster.machine.extras import how_to_install
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import (
     EXIT_USAGE,
     FILE,
@@ -144,7 +144,10 @@ def facts_of(strategy: type[Strategy]) -> dict[str, Any]:
 
 
 def prints_beside_json() -> contextlib.AbstractContextManager[object]:
-    return contextlib.redirect_stdout(sys.stderr) if wants_json() else contextlib.nullcontext()
+    """Keep the strategy's own prints out of the JSON, if both would go to the same stream."""
+    if wants_json() and not streams.GIVEN.get():
+        return contextlib.redirect_stdout(streams.stderr())
+    return contextlib.nullcontext()
 
 
 @contextlib.contextmanager
@@ -187,7 +190,7 @@ def _print_trace(error: BaseException) -> None:
         for frame in trace.stack
         if not frame.filename.startswith((_OURS, "<frozen ", contextlib.__file__))
     ]
-    sys.stderr.writelines(trace.format())
+    streams.stderr().writelines(trace.format())
     if isinstance(error, ModuleNotFoundError) and error.name and error.name.isidentifier():
         package = _PACKAGES.get(error.name, error.name)
         say(

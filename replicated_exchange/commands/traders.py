@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -37,7 +36,7 @@ if TYPE_CHECKING:
 MOST_SYMBOLS: Final = 200
 _PACES: Final = (0.01, 10.0)
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 def _between(low: float, high: float) -> Callable[[Any, Any, float | None], float | None]:

@@ -2,18 +2,11 @@
 
 from __future__ import annotations
 
-import time
-from functools import partial
 from typing import Final
 
 TURN_NS: Final = 5_000
 """What one turn of the loop takes. A service that spins until a deadline therefore reaches it."""
 _BOOTED_NS: Final = 1_000 * 10**9
-
-# Libraries that freeze the user's time, such as freezegun, leave these functions alone.
-real_monotonic: Final = partial(time.clock_gettime, time.CLOCK_MONOTONIC)
-real_monotonic_ns: Final = partial(time.clock_gettime_ns, time.CLOCK_MONOTONIC)
-real_time_ns: Final = partial(time.clock_gettime_ns, time.CLOCK_REALTIME)
 
 
 class VirtualClock:

@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import io
 import json
 import signal
-import sys
-import threading
 import types
-from collections.abc import Callable, Generator, Iterator, Sequence
-from contextvars import ContextVar
+from collections.abc import Callable, Generator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TextIO
@@ -21,17 +17,15 @@ from click.globals import pop_context, push_context
 
 from replicated_exchange.embedded.fibers import steps_of
 from replicated_exchange.embedded.loop import EmbeddedLoop
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.command_index import with_new_name
 from replicated_exchange.exchange.command_tree import cli
 from replicated_exchange.exchange.exit_codes import exit_code_of
 
-_STREAMS: Final = ("stdin", "stdout", "stderr")
 _NEEDS_PROCESSES: Final = {
     ("up", "run", "cluster kill-leader", "cluster roll"): "use the methods `kill` and `restart`",
     ("demo", "dev", "console"): "run it in a terminal",
 }
-
-_streams: Final = ContextVar[dict[str, TextIO]]("streams")
 
 
 class Outcome(NamedTuple):
@@ -64,7 +58,7 @@ class Command:
         self.host.write_log = lambda _: None
         self._files: dict[str, TextIO] = {
             name: io.TextIOWrapper(io.BytesIO(text.encode()), "utf-8", write_through=True)
-            for name, text in zip(_STREAMS, (stdin, "", ""), strict=True)
+            for name, text in zip(streams.Streams._fields, (stdin, "", ""), strict=True)
         }
         self._running = self.host.start(self._run(list(words)))
         self._ending = loop.clients.start(self._end())
@@ -91,12 +85,11 @@ class Command:
             raise
 
     async def _run(self, words: list[str]) -> int:
-        _streams.set(self._files)
-        with _own_streams():
-            try:
-                return await _with_own_contexts(partial(exit_code_of, words))
-            except SystemExit as end:
-                return end.code if isinstance(end.code, int) else int(bool(end.code))
+        streams.GIVEN.set(streams.Streams(**self._files))
+        try:
+            return await _with_own_contexts(partial(exit_code_of, words))
+        except SystemExit as end:
+            return end.code if isinstance(end.code, int) else int(bool(end.code))
 
     async def _end(self) -> Outcome:
         await asyncio.wait([self._running])
@@ -144,40 +137,3 @@ def _with_own_contexts(work: Callable[[], int]) -> Generator[Any, None, int]:
             resume = partial(steps.send, None)
         for context in filter(None, reversed(own)):
             push_context(context)
-
-
-class _Stream:
-    """Stands in sys.stdout, for example, while a command runs. Other code gets the usual stream."""
-
-    def __init__(self, name: str, usual: TextIO) -> None:
-        self._name, self.usual = name, usual
-
-    def _target(self) -> TextIO:
-        return _streams.get({}).get(self._name, self.usual)
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._target(), name)
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(self._target())
-
-
-_LOCK: Final = threading.Lock()
-_users: Final[list[None]] = []
-
-
-@contextlib.contextmanager
-def _own_streams() -> Iterator[None]:
-    with _LOCK:
-        _users.append(None)
-        for name in _STREAMS:
-            if not isinstance(usual := getattr(sys, name), _Stream):
-                setattr(sys, name, _Stream(name, usual))
-    try:
-        yield
-    finally:
-        with _LOCK:
-            _users.pop()
-            for name in () if _users else _STREAMS:
-                if isinstance(stream := getattr(sys, name), _Stream):
-                    setattr(sys, name, stream.usual)

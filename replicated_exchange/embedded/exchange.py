@@ -380,7 +380,7 @@ class Exchange:
         return self._config.trading_day.time_zone
 
     async def _sleep_until(self, time_ns: int) -> None:
-        await asyncio.sleep((time_ns - system.time_ns()) / 1e9)
+        await asyncio.tasks.sleep((time_ns - system.time_ns()) / 1e9)
         self._services.check()
 
     def _check_virtual(self, method: str) -> None:
@@ -398,7 +398,7 @@ class Exchange:
             if market.has_ended or system.monotonic() > deadline_s:
                 said = market.output("stderr").strip()
                 raise (ValueError if market.has_ended else EmbeddedError)(f"traders: {said}")
-            await asyncio.sleep(0.05)
+            await asyncio.tasks.sleep(0.05)
 
     # --- the end ---
 

@@ -109,7 +109,7 @@ class FiberPool(Executor):
     async def _serve(self) -> None:
         while self._jobs:
             if delay_s := self._delay_s():
-                await asyncio.sleep(delay_s)
+                await asyncio.tasks.sleep(delay_s)
             if self._jobs:
                 await steps_of(self._jobs.popleft().run)
         self._free += 1
@@ -146,4 +146,4 @@ class _Job(Future[Any]):
             if self._queue and not self.running():
                 self._queue.popleft().run()
             else:
-                block(asyncio.sleep(_POLL_S))
+                block(asyncio.tasks.sleep(_POLL_S))

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import logging
 import os
 import socket
-import time
 from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
 from contextvars import Context
@@ -18,12 +16,7 @@ from typing import Any, Final, TypeVar
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.failures import report_failure
-from replicated_exchange.embedded.clock import (
-    VirtualClock,
-    real_monotonic,
-    real_monotonic_ns,
-    real_time_ns,
-)
+from replicated_exchange.embedded.clock import VirtualClock
 from replicated_exchange.embedded.fibers import FiberPool, block, in_fiber
 
 _THREADS: Final = 32
@@ -46,8 +39,7 @@ class Host(system.System):
     ) -> None:
         super().__init__()
         self.name, self._loop = name, loop
-        self.time_ns = real_time_ns
-        self.monotonic, self.monotonic_ns = real_monotonic, real_monotonic_ns
+        self.time_ns = system.real_time_ns
         if clock is not None:
             self.time_ns, self.steady_ns = clock.time_ns, clock.steady_ns
             self.monotonic, self.monotonic_ns = clock.monotonic, clock.monotonic_ns
@@ -61,7 +53,6 @@ class Host(system.System):
         """How often its machine has started again."""
         self.signal_handlers: dict[int, Callable[[], object]] = {}
         self.exception_handler: Callable[[Any, dict[str, Any]], object] | None = None
-        self.write_log: Callable[[logging.LogRecord], None] | None = None
         self.on_sync: Callable[[int, Callable[[int], object]], object] = lambda *_: None
         """Gets the arguments of `sync`. By default nothing waits for the disk."""
         self.job_delay_s: Callable[[], float] = lambda: 0.0
@@ -102,9 +93,9 @@ class Host(system.System):
 
     def sleep(self, seconds: float) -> None:
         if self._is_on_loop():
-            block(asyncio.sleep(seconds))
+            block(asyncio.tasks.sleep(seconds))
         else:
-            time.sleep(seconds)
+            super().sleep(seconds)
 
     def blocking(self, work: Callable[[], T]) -> T:
         if not self._is_on_loop():

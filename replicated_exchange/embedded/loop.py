@@ -22,7 +22,8 @@ from random import Random
 from typing import Any, Final, TypeVar, cast
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
-from replicated_exchange.embedded.clock import VirtualClock, real_monotonic
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.embedded.clock import VirtualClock
 from replicated_exchange.embedded.fibers import FiberPool, block, in_fiber
 from replicated_exchange.embedded.host import Host, host_of
 from replicated_exchange.embedded.poller import Poller
@@ -64,7 +65,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         self.clock = None if start_ns is None else VirtualClock(start_ns)
         self.poller = Poller(self.clock)
         self.poller.awaits_outside = self._awaits_outside
-        self.time = real_monotonic if self.clock is None else self.clock.monotonic  # type: ignore[method-assign]
+        self.time = system.real.monotonic if self.clock is None else self.clock.monotonic  # type: ignore[method-assign]
         super().__init__(self.poller)
         self._base: Any = super()
         self._inner: Any = self
@@ -212,7 +213,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
                 if not task.cancelled():
                     task.exception()
         self._close_links_of(is_meant)
-        await asyncio.sleep(0)  # a transport closes its socket in the next turn
+        await asyncio.tasks.sleep(0)  # a transport closes its socket in the next turn
 
     def _close_links_of(self, is_meant: Callable[[Host], bool]) -> None:
         for transport, host in list(self._maybe_open.items()):

@@ -10,11 +10,11 @@ import select
 import selectors
 import socket
 import sys
-import time
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
-from replicated_exchange.embedded.clock import VirtualClock, real_monotonic
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.embedded.clock import VirtualClock
 
 _KERNEL_S: Final = 0.002
 """How long the kernel may take to move bytes between two sockets of this process. Linux does so
@@ -77,10 +77,10 @@ class Poller(_Selector):
             if due_s > now_s:  # bytes that are overdue wait for a paused host
                 wait_s = min(wait_s, due_s - now_s)
         if clock is None or wait_s == math.inf or self.awaits_outside():
-            begun_s = real_monotonic()
+            begun_s = system.real.monotonic()
             ready = self._wait(wait_s)
             if clock is not None:
-                clock.wait(min(wait_s, real_monotonic() - begun_s))
+                clock.wait(min(wait_s() - begun_s))
         elif not (self._kernel_is_busy() and (ready := self._wait(min(wait_s, _KERNEL_S)))):
             clock.wait(wait_s)
         return ready
@@ -89,11 +89,11 @@ class Poller(_Selector):
         return sys.platform != "linux" or bool(self._writers)
 
     def _now_s(self) -> float:
-        return real_monotonic() if self._clock is None else self._clock.monotonic()
+        return system.real.monotonic() if self._clock is None else self._clock.monotonic()
 
     def _wait(self, wait_s: float) -> Ready:
         if self._holds_some:  # the kernel would return at once
-            time.sleep(min(wait_s, _HELD_S))
+            system.real.sleep(min(wait_s, _HELD_S))
             wait_s = 0
         return self._poll(None if wait_s == math.inf else wait_s)
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import signal
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.fibers import in_fiber
 from replicated_exchange.embedded.folders import Image, folders_of, put_back, read_image
 from replicated_exchange.embedded.logs import log_path, own_log
@@ -24,7 +24,7 @@ from replicated_exchange.exchange.wiring.services import Factory, Service
 _STOP_S: Final = 30.0
 _CLOSE_S: Final = 3.0
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class RunningService:

@@ -298,7 +298,7 @@ class Services:
         commands run, that is the last event at the time of the call. Raises EmbeddedError."""
         while True:
             reached = await self._catch_up_all()
-            await asyncio.sleep(_VIEWS_S)
+            await asyncio.tasks.sleep(_VIEWS_S)
             is_busy = any(not each.has_ended for each in self._commands)
             now = {} if is_busy else await self._catch_up_all()
             if all(
@@ -326,7 +326,7 @@ class Services:
         return (await self._catch_up_all()).get(self, 0)
 
     async def _catch_up_all(self) -> dict[Services, int]:
-        await asyncio.sleep(_FIRST_POLL_S)
+        await asyncio.tasks.sleep(_FIRST_POLL_S)
         working = [each for each in self.partitions if each.has_majority] or [self]
         for each in working:
             await each.leading_node()
@@ -409,7 +409,7 @@ class Services:
             if self.loop.time() > deadline_s:
                 logs = self.config.data_dir / "log"
                 raise EmbeddedError(f"after {PATIENCE_S:g} s, {found}. The logs are in {logs}")
-            await asyncio.sleep(pause_s)
+            await asyncio.tasks.sleep(pause_s)
             pause_s = min(2 * pause_s, _POLL_S)
 
     # --- virtual time ---
@@ -426,9 +426,9 @@ class Services:
             stop_ns = min([time_ns, *[await each._next_duty_ns(now_ns) for each in working]])
             # Whole seconds, because the leader's timer is set for the next full second.
             clock.suspend(max(0, stop_ns - clock.time_ns() - 1) // _SECOND_NS * _SECOND_NS)
-            await asyncio.sleep((stop_ns - clock.time_ns()) / 1e9)
+            await asyncio.tasks.sleep((stop_ns - clock.time_ns()) / 1e9)
             if stop_ns % _SECOND_NS:
-                await asyncio.sleep(tick_s - system.time() % tick_s if tick_s else 0)
+                await asyncio.tasks.sleep(tick_s - system.time() % tick_s if tick_s else 0)
             await self.catch_up()
 
     async def _next_duty_ns(self, now_ns: int) -> int:

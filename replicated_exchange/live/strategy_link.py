@@ -4,7 +4,6 @@ and collects what the stream does not have. strategy_run.py is the part in the s
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
@@ -48,7 +47,7 @@ _STALE: Final = (
     "exchange was unavailable, or the strategy is faster than the rate limit of its key"
 )
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Refusal(NamedTuple):
@@ -216,13 +215,13 @@ class StrategyLink:
         if self._volumes:
             with suppress(TimeoutError, ExchangeError):
                 async with asyncio.timeout(_LAST_TRADES_S):
-                    await asyncio.sleep(_TRADES_S)  # the quotes follow the trades by a moment
+                    await asyncio.tasks.sleep(_TRADES_S)  # the quotes follow the trades by a moment
                     for symbol in self._traded():
                         await self._read_trades(symbol)
         return [each for each in self.notes if isinstance(each, Trade)]
 
     async def pause(self, seconds: float) -> None:
-        await asyncio.sleep(seconds)
+        await asyncio.tasks.sleep(seconds)
 
     async def close(self) -> None:
         for task in self._tasks:
@@ -317,7 +316,7 @@ class StrategyLink:
     async def _follow_account(self) -> None:
         """Deposits, dividends and splits change the account without an update."""
         while True:
-            await asyncio.sleep(_ACCOUNT_S)
+            await asyncio.tasks.sleep(_ACCOUNT_S)
             for number in [number for number, each in self._orders.items() if not each.is_open]:
                 del self._orders[number]
             with suppress(Unavailable):
@@ -329,7 +328,7 @@ class StrategyLink:
             for symbol in self._traded():
                 with suppress(Unavailable):
                     await self._read_trades(symbol)
-                await asyncio.sleep(_TRADES_S)
+                await asyncio.tasks.sleep(_TRADES_S)
 
     def _traded(self) -> list[str]:
         quotes = self._stream.quotes

@@ -6,7 +6,6 @@ strategy runs in the caller's thread, so slow code or a debugger does not hold u
 
 from __future__ import annotations
 
-import logging
 import math
 from collections import deque
 from collections.abc import Mapping, Sequence
@@ -26,6 +25,7 @@ from replicated_exchange.clients.async_trader import AsyncTrader
 from replicated_exchange.clients.errors import ExchangeError, OutcomeUnknown
 from replicated_exchange.clients.loop_thread import Run
 from replicated_exchange.clients.orders import Update
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.live.strategy_books import LAG_NS, OthersBooks
 from replicated_exchange.live.strategy_link import (
     WOULD_TRADE,
@@ -52,7 +52,7 @@ STREAMED_LEVELS: Final = 20
 _EARLY_NS: Final = 1_000
 """A loop may wake a little before its time, and a float is less exact than the floor's clock."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class StrategyRun:

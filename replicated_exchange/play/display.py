@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import sys
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
@@ -12,6 +11,7 @@ from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, T
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.output import Table, say
 from replicated_exchange.play.fidelity import table_values
 
@@ -29,12 +29,12 @@ def progress(title: str, total: int) -> Iterator[Callable[[int, str], None]]:
         TaskProgressColumn(),
         TimeRemainingColumn(),
         TextColumn("{task.fields[text]}", markup=False),
-        console=Console(stderr=True),
+        console=Console(file=streams.stderr(), force_jupyter=False),
         auto_refresh=False,
         transient=True,
     )
     task = bar.add_task(plain(title), total=total, text="")
-    is_terminal = sys.stderr.isatty()
+    is_terminal = streams.stderr().isatty()
     every_s = _BAR_EVERY_S if is_terminal else _LINE_EVERY_S
     shown_s = system.monotonic()
 

@@ -80,7 +80,7 @@ class Market:
             except (admin.Unreachable, admin.NoQuorum):
                 if system.monotonic() >= deadline_s:
                     raise
-            await asyncio.sleep(_AGAIN_S)
+            await asyncio.tasks.sleep(_AGAIN_S)
 
     async def ask(self, question: str, *values: int | str) -> Any:
         """The leader's answer to a query."""

@@ -177,7 +177,7 @@ class Player:
                 if (rows := next(pieces, None)) is None:
                     pieces = None
                 sequencer.rows.extend(rows or ())
-                await asyncio.sleep(0)
+                await asyncio.tasks.sleep(0)
             elif sequencer.peek() or sequencer.unanswered or sequencer.deferred:
                 await self._wait(pause_s)
             elif pieces is None:

@@ -174,7 +174,7 @@ async def _play(player: Player, file: FlowFile, survey: Survey) -> None:
                 hits = f"{sequencer.reproduced:,} of {translator.executions:,} executions"
                 time = clock_text(player.time_ns or survey.first_ns)
                 show(translator.rows, f"{time}, {translator.rows:,} rows, {hits}")
-                await asyncio.sleep(_SHOWN_EVERY_S)
+                await asyncio.tasks.sleep(_SHOWN_EVERY_S)
 
     showing = asyncio.create_task(keep_showing())
     try:

@@ -289,7 +289,7 @@ async def test_a_consumer_that_pauses_stops_the_node_and_loses_nothing():
 
 async def test_a_reader_that_gathers_gets_new_events_together_and_may_keep_them_packed(monkeypatch):
     sleep, may_ask = asyncio.sleep, asyncio.Event()
-    monkeypatch.setattr(asyncio, "sleep", lambda s: may_ask.wait() if s == 77 else sleep(s))
+    monkeypatch.setattr(asyncio.tasks, "sleep", lambda s: may_ask.wait() if s == 77 else sleep(s))
     async with port_lab() as lab:
         lab.commit(ACCEPTED, ADDED)
         async with aclosing(lab.reader(gather_s=77, keeps_packed=True).batches()) as batches:
@@ -307,7 +307,9 @@ async def test_a_reader_that_gathers_gets_new_events_together_and_may_keep_them_
 
 async def test_a_reader_gathers_longer_after_a_large_piece(monkeypatch):
     sleep, waits = asyncio.sleep, []
-    monkeypatch.setattr(asyncio, "sleep", lambda s: sleep(s if s < 77 else waits.append(s) or 0))
+    monkeypatch.setattr(
+        asyncio.tasks, "sleep", lambda s: sleep(s if s < 77 else waits.append(s) or 0)
+    )
     async with port_lab() as lab:
         lab.commit(ACCEPTED)
         async with aclosing(lab.reader(gather_s=77).batches()) as batches:

@@ -7,7 +7,6 @@ import csv
 import fcntl
 import os
 import re
-import sys
 import unicodedata
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -18,6 +17,7 @@ import click
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.admission.passwords import hash_password
 from replicated_exchange.cluster.server.plain_text import no_formula
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands import options
 from replicated_exchange.exchange.commands.accounts.accounts import accounts, check_counted
 from replicated_exchange.exchange.commands.amounts import amount_of
@@ -468,7 +468,7 @@ def ranking(config: Config, number: int | None, as_csv: bool) -> None:
     if not as_csv:
         report(facts, table)
         return
-    writer = csv.writer(sys.stdout, lineterminator="\n")
+    writer = csv.writer(streams.stdout(), lineterminator="\n")
     writer.writerow(("rank", "team", "account", "result", "return_percent", "value", "capital"))
     for row in (Ranked(**each) for each in facts["teams"]):
         amounts = (format_cents(each).replace(",", "") for each in (row.result, *row[-2:]))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import csv
-import sys
 from contextlib import closing
 from datetime import tzinfo
 from typing import Any, Final
@@ -13,6 +12,7 @@ import click
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.plain_text import no_formula
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.accounts.accounts import accounts
 from replicated_exchange.exchange.commands.amounts import amount_of
 from replicated_exchange.exchange.commands.dates import DATE, LOCAL_DATE, local_calendar
@@ -216,7 +216,7 @@ def _table_row(line: Line, zone: tzinfo) -> dict[str, Any]:
 
 
 def _print_csv(lines: list[Line], zone: tzinfo) -> None:
-    writer = csv.DictWriter(sys.stdout, _COLUMNS, lineterminator="\n")
+    writer = csv.DictWriter(streams.stdout(), _COLUMNS, lineterminator="\n")
     writer.writeheader()
     for line in lines:
         texts = {"symbol": no_formula(line.symbol), "note": no_formula(line.note)}

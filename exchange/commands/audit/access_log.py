@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import csv
-import sys
 from collections.abc import Iterator
 from datetime import datetime, tzinfo
 from itertools import islice
@@ -12,6 +11,7 @@ from typing import Any, Final
 import click
 
 from replicated_exchange.cluster.server.plain_text import no_formula
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.audit.audit import audit
 from replicated_exchange.exchange.commands.dates import local_calendar, time_option
 from replicated_exchange.exchange.commands.options import Failed, config_verb
@@ -63,7 +63,7 @@ def calls(config: Config, start: str, end: str | None, as_csv: bool, **wanted: A
         raise Failed(f"{error.filename}: {error.strerror}: {remedy}") from error
     rows = _rows(lines, calendar.zone, **wanted)
     if as_csv:
-        writer = csv.writer(sys.stdout, lineterminator="\n")
+        writer = csv.writer(streams.stdout(), lineterminator="\n")
         writer.writerow(_FIELDS)
         writer.writerows([_cell(value) for value in row.values()] for row in rows)
     elif len(shown := list(islice(rows, _SHOWN_MAX + 1))) > _SHOWN_MAX:

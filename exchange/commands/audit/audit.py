@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import csv
 import shutil
-import sys
 import textwrap
 from itertools import starmap
 from typing import Any, Final
@@ -14,6 +13,7 @@ import click
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.replica import ACTIONS_MAX, Action
 from replicated_exchange.cluster.server.plain_text import no_formula
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.dates import local_calendar, time_option
 from replicated_exchange.exchange.commands.nodes import ask, concerned, of_those_there
 from replicated_exchange.exchange.commands.options import Failed, cli, config_verb, reraised
@@ -105,7 +105,7 @@ def _actions(
 
 
 def _print_csv(rows: list[dict[str, Any]], *, has_partitions: bool) -> None:
-    writer = csv.writer(sys.stdout, lineterminator="\n")
+    writer = csv.writer(streams.stdout(), lineterminator="\n")
     writer.writerow((*_COLUMNS, *["partition"] * has_partitions, "details"))
     for row in rows:
         cells = (*_table_row(row).values(), "; ".join(row["details"]))
@@ -115,7 +115,7 @@ def _print_csv(rows: list[dict[str, Any]], *, has_partitions: bool) -> None:
 def _print_list(rows: list[dict[str, Any]]) -> None:
     """A table without its empty columns, or paragraphs if the terminal is too narrow for it."""
     columns = [name for name in (*_COLUMNS, "partition") if any(row.get(name) for row in rows)]
-    if rows and sys.stdout.isatty():
+    if rows and streams.stdout().isatty():
         cells = [[row[name] for name in columns] for row in rows]
         shown = styled("operators", columns, cells, shown_zone)
         width = shutil.get_terminal_size().columns

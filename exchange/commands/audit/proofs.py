@@ -14,6 +14,7 @@ import click
 from replicated_exchange.cluster.errors import NoQuorum, Unreachable
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.audit.audit import audit
 from replicated_exchange.exchange.commands.options import (
     FILE,
@@ -248,7 +249,7 @@ def _write(
     if wants_json():
         report(facts | _checkpoint_facts(signed, signers) | {"text": text})
     elif output is None:
-        click.echo(text.encode(), nl=False)
+        streams.echo(text.encode(), nl=False)
     else:
         covered = f"{what}, among the " if what else ""
         say(f"{output}: {covered}{_events_text(signed)}, signed by {len(signers)} nodes")

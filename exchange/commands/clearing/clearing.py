@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import date
 from itertools import islice
@@ -11,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.clearing_reader import LedgerReader, ledgers_of
 from replicated_exchange.exchange.commands.dates import DATE, local_calendar
 from replicated_exchange.exchange.commands.nodes import concerned
@@ -164,7 +164,7 @@ def _list(config: Config, name: str, columns: str, options: dict[str, Any], **va
     limit = limit or (None if as_csv or wants_json() or options["wants_all"] else TABLE_ROWS)
     reader = ledgers_of(config)
     items = reader.ask(f"clearing_{name}", limit=limit and limit + 1, **values)
-    head, out = next(items), sys.stdout.buffer
+    head, out = next(items), streams.stdout().buffer
     reader.note_removed(head, name)
     first = list(islice(items, 1))
     rows = (row for part in (first, islice(items, limit and limit - 1)) for row in part)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable, Iterator
 from itertools import groupby, islice
 from operator import itemgetter
@@ -11,6 +10,7 @@ from zoneinfo import ZoneInfo
 
 import click
 
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.clearing.clearing import TABLE_ROWS, clearing
 from replicated_exchange.exchange.commands.clearing_reader import ledgers_of
 from replicated_exchange.exchange.commands.dates import DATE, month_option, trade_calendar
@@ -85,7 +85,7 @@ def confirmations(
     ]
     listed = islice(items, limit or (TABLE_ROWS if is_table else None))
     rows = ([cells[name] for name, _ in columns] for cells in map(_cells, listed))
-    out, zone = sys.stdout.buffer, trade_calendar(config).zone
+    out, zone = streams.stdout().buffer, trade_calendar(config).zone
     if wants_json():
 
         def facts() -> dict[str, Any]:
@@ -127,7 +127,7 @@ def print_period_statement(config: Config, account: str, period: str, form: str)
 
     reader = ledgers_of(config)
     rows = reader.ask("period_statement", account=account, period=period)
-    head, out = next(rows), sys.stdout.buffer
+    head, out = next(rows), streams.stdout().buffer
     if wants_json():
         documents.write_statement_json(out, head | {"warnings": reader.warnings}, rows)
         return
@@ -154,5 +154,5 @@ def _print_tables(head: dict[str, Any], rows: Iterable[dict[str, Any]]) -> None:
             tables.Column(text.lower(), COLUMNS[key]) for key, text in section.columns.items()
         ]
         cells: Iterator[list[Any]] = ([*map(row.get, section.columns)] for row in of_section)
-        tables.write_text(sys.stdout.buffer, columns, cells, zone)
-        sys.stdout.buffer.flush()
+        tables.write_text(streams.stdout().buffer, columns, cells, zone)
+        streams.stdout().buffer.flush()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from decimal import Decimal
@@ -14,6 +13,7 @@ from typing import Any, Final
 import click
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.clearing.clearing import clearing
 from replicated_exchange.exchange.commands.clearing_reader import LedgerReader, ledgers_of
 from replicated_exchange.exchange.commands.dates import DATE
@@ -358,8 +358,8 @@ def breaks(config: Config, closed: bool, wants_all: bool, as_csv: bool, **names:
     if as_csv:
         kinds = dict.fromkeys(_SHOWN[3:6], tables.Kind.MONEY) | {"age": tables.Kind.COUNT}
         columns = [tables.Column(name, kinds.get(name, tables.Kind.TEXT)) for name in _IN_FILES]
-        tables.write_csv(sys.stdout.buffer, columns, map(_in_a_file, rows))
-        sys.stdout.buffer.flush()
+        tables.write_csv(streams.stdout().buffer, columns, map(_in_a_file, rows))
+        streams.stdout().buffer.flush()
         return
     table = _table(rows, head["total"], "closed breaks" if closed else "open breaks")
     report(head | {"breaks": rows}, Table("latest statements", head["sources"]), table)

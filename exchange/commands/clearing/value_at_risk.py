@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
@@ -10,6 +9,7 @@ from typing import Any, Final
 import click
 
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.clearing.clearing import clearing
 from replicated_exchange.exchange.commands.dates import DATE
 from replicated_exchange.exchange.commands.nodes import ask_all
@@ -244,10 +244,10 @@ def _write(
 ) -> None:
     cells = ([row.get(each.name) for each in columns] for row in rows)
     if wants_json():
-        tables.write_json(sys.stdout.buffer, columns, cells, key, lambda: facts or {})
+        tables.write_json(streams.stdout().buffer, columns, cells, key, lambda: facts or {})
     else:
-        tables.write_csv(sys.stdout.buffer, columns, cells)
-    sys.stdout.buffer.flush()
+        tables.write_csv(streams.stdout().buffer, columns, cells)
+    streams.stdout().buffer.flush()
 
 
 def _print(columns: Sequence[Column], rows: Any) -> None:
@@ -258,5 +258,5 @@ def _print(columns: Sequence[Column], rows: Any) -> None:
         return (value + _CENT // 2) // _CENT * _CENT if is_amount else value
 
     cells = ([cell(each, row.get(each.name)) for each in columns] for row in rows)
-    tables.write_text(sys.stdout.buffer, columns, cells)
-    sys.stdout.buffer.flush()
+    tables.write_text(streams.stdout().buffer, columns, cells)
+    streams.stdout().buffer.flush()

@@ -17,6 +17,7 @@ from replicated_exchange.cluster.errors import NO_NODE_ANSWERS, no_node_answers
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, distance
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.backups.destinations import announce_takeover
 from replicated_exchange.exchange.backups.undone import undone_facts, undone_warning
 from replicated_exchange.exchange.commands.nodes import on_nodes
@@ -200,13 +201,13 @@ def rescue(
         gateways = [config.data_dir / each.name for each in config.processes(FIX)]
         passed = max((seq for each in gateways for seq in _last_events(each)), default=None)
         for line in (*_what_may_be_lost(survivor), _advice_on_gateway(survivor, passed)):
-            click.echo(line, err=wants_json())
+            streams.echo(line, err=wants_json())
         for line in folders_ahead(config.data_dir, survivor.committed_event_seq):
-            click.echo(line, err=wants_json())
+            streams.echo(line, err=wants_json())
         outside, better = announce_takeover(config), list(better_than(config, survivor))
         told, is_running = told_by_witness(config, survivor.cluster_id, survivor.event_seq)
         for line in (*better, *told):
-            click.echo(line, err=wants_json())
+            streams.echo(line, err=wants_json())
         if (better or is_running) and not force:
             raise Failed(
                 "nothing was created: this rescue would lose those later events permanently. "

@@ -12,6 +12,7 @@ from typing import Any
 import click
 
 from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import Failed, cli, config_verb
 from replicated_exchange.exchange.config.file import Config, load
 from replicated_exchange.exchange.monitoring import files
@@ -105,7 +106,7 @@ def monitoring(
         if wants_json():
             report(job)
         else:
-            click.echo(files.yaml_text(job), nl=False)
+            streams.echo(files.yaml_text(job), nl=False)
         return
     folder = folder.absolute()
     # The dashboards also serve the other exchanges of the folder.

@@ -271,7 +271,7 @@ async def _ask(addresses: admin.Addresses, *request: Any, tls: admin.Tls) -> Any
                 raise
             if system.monotonic() > deadline_s:
                 raise admin.Unreachable(str(error)) from error
-        await asyncio.sleep(_POLL_S)
+        await asyncio.tasks.sleep(_POLL_S)
 
 
 async def _record(addresses: admin.Addresses, *, tls: admin.Tls) -> int:
@@ -281,7 +281,7 @@ async def _record(addresses: admin.Addresses, *, tls: admin.Tls) -> int:
     while not (serial := membership_of((await _ask(addresses, tls=tls))["membership"]).serial):
         if system.monotonic() > deadline_s:
             raise admin.NoQuorum(f"the leader has not committed within {_RECORD_S:g} s")
-        await asyncio.sleep(_POLL_S)
+        await asyncio.tasks.sleep(_POLL_S)
     return serial
 
 
@@ -303,7 +303,7 @@ async def _wait(
         if system.monotonic() - said_s > _PROGRESS_S and (why := facts["waits_for"] or late):
             said_s = system.monotonic()
             say(f"waiting: {why}")
-        await asyncio.sleep(_POLL_S)
+        await asyncio.tasks.sleep(_POLL_S)
         try:
             facts = await _ask(addresses, tls=tls)
         except (admin.Unreachable, admin.NoQuorum) as error:  # the next leader continues

@@ -234,7 +234,7 @@ async def _change(config: Config, question: SetSafety, seen: _Seen) -> _Seen:
             if isinstance(answer, ValueError) and NOT_LEADING not in str(answer):
                 raise Failed(f"{answer}. {_MAY_GO_ON.capitalize() if is_accepted else _UNCHANGED}")
             is_accepted = is_accepted or not isinstance(answer, ValueError)
-        await asyncio.sleep(_POLL_S)
+        await asyncio.tasks.sleep(_POLL_S)
         seen = _seen(config, await _ask(config, addresses))
     if is_accepted:
         raise NoQuorum(f"the change has not ended within {_CHANGE_S:g} s; {_MAY_GO_ON}")

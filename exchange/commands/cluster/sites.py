@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import sys
 from collections import Counter
 from collections.abc import Collection, Generator, Iterable, Mapping, Sequence
 from datetime import UTC
@@ -34,6 +33,7 @@ from replicated_exchange.cluster.sites.losses import (
 from replicated_exchange.cluster.sites.messages import Facts, Look, Question
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.cluster.site_settings import settings_at
 from replicated_exchange.exchange.commands.nodes import operator_name, reason
 from replicated_exchange.exchange.commands.options import (
@@ -247,7 +247,7 @@ async def _perform(
         while True:
             answers: promotion.Answers = {}
             if isinstance(step, float):
-                await asyncio.sleep(step)
+                await asyncio.tasks.sleep(step)
             else:
                 answers = await _ask(slow if len(step) == 1 else quick, step)
             step = steps.send(answers)
@@ -376,26 +376,26 @@ def _print_json(events: Iterable[LostEvent], certain: int) -> None:
     for each in events:
         row: dict[str, Any] = each._asdict() | {"event": json_of(each.event)}
         row["committed"] = each.event_seq <= certain
-        sys.stdout.write(json.dumps(row, separators=(",", ":")) + "\n")
+        streams.stdout().write(json.dumps(row, separators=(",", ":")) + "\n")
 
 
 def _print_text(by: Promotion, events: list[LostEvent], certain: int, *, is_whole: bool) -> None:
     kept = f"has the events of this site up to event {by.kept_event_seq}"
-    click.echo(f"site {by.site} was promoted in epoch {by.epoch}, and {kept}")
+    streams.echo(f"site {by.site} was promoted in epoch {by.epoch}, and {kept}")
     commands, zone = _commands(events), shown_zone() or UTC
     for each in events:
         if each.event[0] in _SHOWN:
             text = commands.get(each.event_seq) or _describe(each.event)
             doubt = "" if each.event_seq <= certain else "  (may never have been reported)"
-            click.echo(f"{each.event_seq}  {time_text(each.time_ns, zone)}  {text}{doubt}")
+            streams.echo(f"{each.event_seq}  {time_text(each.time_ns, zone)}  {text}{doubt}")
     if not events:
-        click.echo("nothing was lost" if is_whole else "the list is empty, but INCOMPLETE")
+        streams.echo("nothing was lost" if is_whole else "the list is empty, but INCOMPLETE")
         return
     counts = Counter(each.event[0] for each in events)
     shown = ", ".join(counted(counts[kind], name) for kind, name in _SHOWN.items())
     total = f"{'' if is_whole else 'at least '}{counted(len(events), 'event')}"
     span_s = (events[-1].time_ns - events[0].time_ns) / 1e9
-    click.echo(f"lost: {total} of {span_s:.3f} s, among them {shown}")
+    streams.echo(f"lost: {total} of {span_s:.3f} s, among them {shown}")
 
 
 def _commands(events: Iterable[LostEvent]) -> dict[int, str]:

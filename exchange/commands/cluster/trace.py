@@ -118,7 +118,8 @@ def trace(
     collector = Collector(chosen_partitions(config, named_partition()))
     if follow:
         signal.signal(signal.SIGTERM, signal.default_int_handler)
-        logging.getLogger("opentelemetry").setLevel(logging.CRITICAL)  # it repeats each failure
+        if system.owns_process():  # it repeats each failure
+            logging.getLogger("opentelemetry").setLevel(logging.CRITICAL)
         unsent: list[Trace] = []
         with contextlib.suppress(KeyboardInterrupt):
             _follow(collector, is_wanted, receiver, unsent)
@@ -170,7 +171,8 @@ def _receiver(config: Config, protocol: str, url: str) -> _Receiver:
         exporter = export.exporter_for(protocol, parts.geturl())
     except ImportError as error:
         raise ExitWith(EXIT_USAGE, missing_extra(f"--{protocol}", "trace")) from error
-    logging.getLogger("opentelemetry").setLevel(logging.ERROR)  # it warns at each retry
+    if system.owns_process():  # it warns at each retry
+        logging.getLogger("opentelemetry").setLevel(logging.ERROR)
     shown = parts._replace(netloc=parts.netloc.rpartition("@")[2], query="").geturl()
     return _Receiver(shown, lambda traces: export.send(exporter, traces, config.cluster.id))
 

@@ -146,4 +146,4 @@ async def _finish(config: Config, rules: int) -> int:
                 f"the finish is not confirmed after {_FINISH_S:g} s ({config.labelled(problem)}); "
                 "`exchange cluster upgrade` shows the active rules"
             )
-        await asyncio.sleep(_POLL_S)
+        await asyncio.tasks.sleep(_POLL_S)

@@ -15,6 +15,7 @@ import click
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.dates import local_calendar
 from replicated_exchange.exchange.commands.nodes import (
     act,
@@ -207,7 +208,7 @@ def _fields_in(file: BinaryIO) -> dict[str, str]:
 
 @acting_verb(kyc, "store", "exchange compliance kyc store ACC1 person.json")
 @click.argument("account")
-@click.argument("file", type=click.File("rb"))
+@click.argument("file", type=streams.InputFile())
 @click.option("--replace", is_flag=True, help="Erase the earlier fields, also in all backups.")
 def store(config: Config, account: str, file: BinaryIO, replace: bool) -> None:
     """Store personal data of the owner of ACCOUNT, encrypted and outside the log.

@@ -12,6 +12,7 @@ import click
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands import options
 from replicated_exchange.exchange.commands.options import (
     PATH,
@@ -244,7 +245,7 @@ def settings(table: str | None) -> None:
     """Describe the keys of exchange.toml: all, or those of TABLE."""
     from replicated_exchange.exchange.config.reference import part_on, reference_page
 
-    click.echo(part_on(table) if table else reference_page(), nl=False)
+    streams.echo(part_on(table) if table else reference_page(), nl=False)
 
 
 @verb(cli, "config hash-password", "exchange config hash-password --ouch")
@@ -263,4 +264,4 @@ def print_password_hash(ouch: bool) -> None:
     """
     password = options.read_password()
     with reraised(ValueError, click.UsageError):
-        click.echo(hash_password(password, is_caseless=ouch))
+        streams.echo(hash_password(password, is_caseless=ouch))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import json
 import ssl
-import sys
 from collections.abc import AsyncGenerator, Callable, Iterator
 from functools import partial
 from itertools import islice
@@ -16,6 +15,7 @@ import click
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import (
     EXIT_OK,
     EXIT_PROBLEM,
@@ -121,7 +121,7 @@ def tape(
             validation.receive(sequence, message)
         elif capture is None:
             described = decoder.describe(sequence, message)
-            click.echo(json.dumps(described) if as_json else format_line(described))
+            streams.echo(json.dumps(described) if as_json else format_line(described))
 
     def on_gap(gap: Gap) -> None:
         say(f"the exchange was restored or rescued: message {gap.resumed} follows {gap.kept}")
@@ -195,7 +195,7 @@ class _Validation:
             if self._as_json:
                 print_json({"sequence": sequence, "check": check.value, "text": text})
             else:
-                click.echo(f"{sequence} {check.value}: {text}")
+                streams.echo(f"{sequence} {check.value}: {text}")
 
 
 async def _first_kept(config: Config) -> int:
@@ -238,7 +238,7 @@ def _over_tcp(config: Config) -> Callable[[int | None, Callable[[Gap], None]], M
         problem = "is not set, so the market-data process does not serve the feed over TCP"
         raise ConfigError("addresses.itch", problem, f'"{ITCH}"')
     password = keys.glimpse_password
-    if keys.glimpse_password_hash is not None and sys.stdin.isatty():
+    if keys.glimpse_password_hash is not None and streams.stdin().isatty():
         password = click.prompt(f"Password of {keys.glimpse_username}", hide_input=True, err=True)
     elif keys.glimpse_password_hash is not None:
         password = read_password()

@@ -343,7 +343,7 @@ async def _flush(config: Config, timeout_s: int | None) -> int:
                 f"{watched}, and the archive ends at event {archived} of {wanted}: start the "
                 "process, or wait with --timeout if it runs where this machine cannot reach it"
             )
-        await asyncio.sleep(_LOOK_EVERY_S)
+        await asyncio.tasks.sleep(_LOOK_EVERY_S)
     return wanted
 
 

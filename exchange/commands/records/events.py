@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import sys
 from collections.abc import Collection
 from dataclasses import replace
 
@@ -14,6 +13,7 @@ from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader, Position, ReadBatch
 from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import (
     Failed,
     cli,
@@ -108,9 +108,9 @@ def read(
         if follow:
             reader.patience_s = None
         async for batch in reader.batches(after, None if follow else end):
-            sys.stdout.write(_lines(batch))
+            streams.stdout().write(_lines(batch))
             if not batch.behind:
-                sys.stdout.flush()
+                streams.stdout().flush()
 
     with reraised(ClientRefused, Failed):
         system.run(print_events())
@@ -147,13 +147,13 @@ def schema(topic: str | None) -> None:
     from replicated_exchange.posttrade.bus import formats
 
     found = formats.json_schema(formats.Topic(topic)) if topic else json_schema()
-    click.echo(json.dumps(found, indent=2))
+    streams.echo(json.dumps(found, indent=2))
 
 
 @verb(events, "reference", "exchange records events reference > docs/reference/event-types.md")
 def reference() -> None:
     """Print all events, their fields and their codes in Markdown."""
-    click.echo(reference_page(), nl=False)
+    streams.echo(reference_page(), nl=False)
 
 
 def event_reader(

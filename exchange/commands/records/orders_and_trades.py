@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import csv
 import json
-import sys
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from datetime import tzinfo
 from functools import partial
@@ -17,6 +16,7 @@ from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreacha
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.plain_text import no_formula
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.dates import (
     local_calendar,
     time_range,
@@ -110,7 +110,7 @@ class _Output:
         self._csv = None
         if as_csv:
             options = {"extrasaction": "ignore", "lineterminator": "\n"}
-            self._csv = csv.DictWriter(sys.stdout, [*columns], **options)
+            self._csv = csv.DictWriter(streams.stdout(), [*columns], **options)
         self._has_started = False
 
     @property
@@ -131,7 +131,7 @@ class _Output:
         else:
             start = "" if self._has_started else f'{{"{self._key}": ['
             comma = ", " if self.count and rows else ""
-            sys.stdout.write(start + comma + json.dumps(rows)[1:-1])
+            streams.stdout().write(start + comma + json.dumps(rows)[1:-1])
         self._has_started = True
         self.count += len(rows)
 
@@ -144,7 +144,7 @@ class _Output:
         if missing := sorted(current_scope().lacking):
             facts = facts | {"is_complete": False, "missing_partitions": missing}
         if self._csv is None:
-            click.echo(f"], {json.dumps(facts)[1:]}")
+            streams.echo(f"], {json.dumps(facts)[1:]}")
         if remark:
             say(remark)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import sys
 from collections.abc import Callable, Iterator, Sequence
 from datetime import date
 from itertools import chain, islice
@@ -16,6 +15,7 @@ import click
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.dates import (
     LOCAL_DATE,
     local_calendar,
@@ -329,9 +329,9 @@ def _destination(options: dict[str, Any]) -> tuple[str, Path | None]:
 def opened(path: Path | None) -> Iterator[BinaryIO]:
     """A file appears whole or not at all."""
     if path is None:
-        sys.stdout.flush()
-        yield sys.stdout.buffer
-        sys.stdout.buffer.flush()
+        streams.stdout().flush()
+        yield streams.stdout().buffer
+        streams.stdout().buffer.flush()
         return
     if path.exists() and not path.is_file():  # a pipe or a device
         with path.open("wb") as file:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import click
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.backups.destinations import announce_takeover
 from replicated_exchange.exchange.backups.undone import undone_facts, undone_warning, warnings_of
 from replicated_exchange.exchange.commands import options
@@ -309,7 +310,7 @@ class _Restore:
         undone = source.since, "Restore a backup", self._names, config.partition
         described = manifest.describe(config.trading_day.time_zone)
         lines = f"{order.backup}: {described}.", *source.before, undone_warning(*undone)
-        click.echo("\n".join(lines), err=wants_json())
+        streams.echo("\n".join(lines), err=wants_json())
         manifest, has_persons = source.manifest, not (order.as_copy or config.partition)
         erasures = restore_warnings(config, manifest.event_time) if has_persons else []
         for line in erasures:
@@ -356,7 +357,7 @@ def _announce_loss(config: Config, manifest: Manifest, *, reads_archive: bool, f
         config, manifest, lambda: open_archive(config) if reads_archive else None
     )
     for line in (*lost, *told):
-        click.echo(line, err=wants_json())
+        streams.echo(line, err=wants_json())
     if is_running and not force:
         raise Failed(
             "nothing was created: the exchange is still running elsewhere, and two copies of "
@@ -438,7 +439,7 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
         if paths or archive:
             extent = extent_of_reset(paths, config.trading_day.time_zone)
             if not (yes and wants_json()):
-                click.echo(each.labelled(extent), err=wants_json())
+                streams.echo(each.labelled(extent), err=wants_json())
             what += [each.full_name(path.name) for path in paths]
             what += [f"the archive {archive}"] * bool(archive)
             work.append((each, paths, archive, extent))

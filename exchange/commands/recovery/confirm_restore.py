@@ -10,6 +10,7 @@ from replicated_exchange.cluster.confirmed_losses import confirming_reason
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.nodes import act_or_fail, reason
 from replicated_exchange.exchange.commands.options import (
     Failed,
@@ -78,14 +79,14 @@ def _confirm(config: Config, own_reason: str, *, yes: bool) -> tuple[dict[str, A
     if not gaps:
         return facts | {"still_waiting": []}, "no destination waits for a confirmation"
     for name, each in waiting.items():
-        click.echo(config.labelled(f"{name}: {each['text']}"), err=wants_json())
+        streams.echo(config.labelled(f"{name}: {each['text']}"), err=wants_json())
     if advancing := [name for name, each in waiting.items() if each.get("is_advancing")]:
         raise Failed(
             f"nothing was confirmed: another exchange still writes to the destination of "
             f"{joined(advancing)}. If this is a rehearsal, stop it, and restore with --as-copy. "
             "Otherwise stop the other exchange, and repeat this command after 20 s"
         )
-    click.echo(
+    streams.echo(
         "The store keeps the rows of these events in tables aside_*, and the archive keeps its "
         "parts. Consumers of Kafka, webhooks and mail are told that the events are void, which "
         "cannot be taken back.",

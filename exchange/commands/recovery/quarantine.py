@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.nodes import act_or_fail
 from replicated_exchange.exchange.commands.options import (
     Failed,
@@ -57,7 +58,7 @@ def quarantine(config: Config, resting: bool, undo: bool, force: bool, yes: bool
         entries, plans = _new_entries(config, folders, resting=resting, undo=undo)
         for plan in plans:
             lines = filter(None, (plan.failed.describe(), *plan.effects, plan.hint))
-            click.echo("\n  ".join(lines), err=wants_json())
+            streams.echo("\n  ".join(lines), err=wants_json())
         if entries:
             risk = " If the lost voter has applied the entry, its answers are LOST." * force
             confirm(yes, f"Change the log of node {joined(entries)}?{risk}", "nothing was changed")
@@ -90,7 +91,7 @@ def _new_entries(
             if pending := pending_amendment(folder):
                 if not undo:
                     note = f"node {node_id} keeps its remedy. For another one, use --undo first"
-                    click.echo(note, err=wants_json())
+                    streams.echo(note, err=wants_json())
                 entries[node_id] = without_remedies(ExchangeService, pending) if undo else pending
             elif not undo and (plan := plan_for(config, folder, cancels_resting=resting)):
                 entries[node_id] = plan.amended

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import (
     Failed,
     cli,
@@ -54,7 +55,7 @@ def set_aside(
         found = []
         for holding in holdings:
             sentence, is_later = compared(holding, nodes)
-            click.echo(
+            streams.echo(
                 f"{holding.describe(config.trading_day.time_zone)}.\n  {sentence}", err=wants_json()
             )
             found.append(holding._asdict() | {"is_later": is_later})

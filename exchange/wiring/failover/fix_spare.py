@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import logging
 from collections.abc import Callable
 from contextlib import aclosing, suppress
 from functools import partial
@@ -18,6 +17,7 @@ from typing import Any, Final
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.cluster.server.disk_reserve import RESERVE
 from replicated_exchange.cluster.sites.reader import SiteReader
@@ -50,7 +50,7 @@ _DOUBTED: Final = b"""\
 exchange_spare_doubted_sessions %d
 """
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class _OtherServes(Exception):
@@ -97,7 +97,7 @@ async def follow_at_waiting_site(config: Config, process: Process) -> None:
         while True:
             with suppress(DoesNotFit, ClientRefused, LaterRelease):  # a takeover reports them
                 await follower.follow()
-            await asyncio.sleep(_AGAIN_S)
+            await asyncio.tasks.sleep(_AGAIN_S)
 
 
 class GatewayWithSpare:
@@ -201,7 +201,7 @@ class GatewayWithSpare:
             if problem != claim.problem:
                 logger.warning("%s cannot take over, because %s", self._process.name, problem)
             claim.problem = problem
-            await asyncio.sleep(_AGAIN_S)
+            await asyncio.tasks.sleep(_AGAIN_S)
 
     async def _watch(self, claim: NameClaim, follower: Follower) -> None:
         """Raise _OtherServes if the claim rests on the folder alone, and the name has a holder."""
@@ -209,7 +209,7 @@ class GatewayWithSpare:
             if claim.client.may_follow:
                 self._trusts_folder = False
                 raise _OtherServes
-            await asyncio.sleep(_WATCH_S)
+            await asyncio.tasks.sleep(_WATCH_S)
         await asyncio.Event().wait()
 
     async def _read_clients(self) -> None:

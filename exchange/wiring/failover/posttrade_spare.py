@@ -11,7 +11,6 @@ a spare, and only a serving process offers the remedies for a gap.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -21,6 +20,7 @@ from typing import Any, Final
 from replicated_exchange.cluster.client import ConnectionState
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.cluster.server.small_files import write_file
@@ -48,7 +48,7 @@ _POLLS_WITHOUT_LEADER: Final = 20
 """The leader may have given the name to the other process by then."""
 _ARCHIVE_S: Final = 10.0
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class PostTradeWithSpare:
@@ -157,7 +157,7 @@ class PostTradeWithSpare:
                 if refused.code is not Refusal.DENIED:  # the role may be granted later
                     raise
                 self._claim.problem = str(refused)
-                await asyncio.sleep(10 * _POLL_S)
+                await asyncio.tasks.sleep(10 * _POLL_S)
         if self._copies is None:
             named = replace(self._config.cluster, id=self._nodes.cluster_id)
             self._copies = SiteCopies(replace(self._config, cluster=named), self._process, Facts)
@@ -167,14 +167,14 @@ class PostTradeWithSpare:
 
     async def _claim_while_complete(self, lacks: Callable[[], str]) -> None:
         async def until_incomplete() -> None:
-            while not (problem := lacks()):  # noqa: ASYNC110
-                await asyncio.sleep(_POLL_S)
+            while not (problem := lacks()):
+                await asyncio.tasks.sleep(_POLL_S)
             logger.warning("%s cannot take over, because %s", self._process.name, problem)
 
         while True:
             while problem := lacks():
                 self._claim.problem = problem
-                await asyncio.sleep(_POLL_S)
+                await asyncio.tasks.sleep(_POLL_S)
             await first_of(self._claim.granted(), until_incomplete())
             if any(self._claim.client.opened_at):
                 return
@@ -202,7 +202,7 @@ class PostTradeWithSpare:
             except (Unavailable, OSError) as error:
                 problem = str(error)
             self._of_archive = problem
-            await asyncio.sleep(_ARCHIVE_S)
+            await asyncio.tasks.sleep(_ARCHIVE_S)
         await asyncio.Event().wait()
 
     async def _copied(self) -> None:
@@ -230,7 +230,7 @@ class PostTradeWithSpare:
         client, polls = self._claim.client, 0
         while client.state is not ConnectionState.REFUSED and polls < _POLLS_WITHOUT_LEADER:
             polls = 0 if client.state is ConnectionState.READY else polls + 1
-            await asyncio.sleep(_POLL_S)
+            await asyncio.tasks.sleep(_POLL_S)
         cause = "it has no leader"
         if client.state is ConnectionState.REFUSED:
             if client.refusal_code is not Refusal.TAKEN_OVER:

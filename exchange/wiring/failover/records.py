@@ -116,7 +116,7 @@ class Standby:
         config, process = self._config, self._process
         nodes = archive_location.archive_client(self._own, process)
         while True:
-            await asyncio.sleep(_ROUND_S)
+            await asyncio.tasks.sleep(_ROUND_S)
             await RulesCheck(config, process).ask()
             if config.archive.is_configured:
                 self._archived_seq = await nodes.archived()

@@ -11,11 +11,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.cluster.server.failures import report_failure
@@ -57,7 +57,7 @@ _WAITS: Final = b"""\
 exchange_process_waits 1
 """
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Service(Protocol):
@@ -188,7 +188,7 @@ class AtActiveSite:
                     self._has_moved.clear()
                 elif facts.active_site != here and self._is_active.is_set():
                     self._has_moved.set()
-            await asyncio.sleep(_POLL_S)
+            await asyncio.tasks.sleep(_POLL_S)
 
     def _serves_for_readers(self, facts: Facts) -> bool:
         """Start market data at the reading site, and end it when that becomes the waiting one."""

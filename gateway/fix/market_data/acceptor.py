@@ -7,12 +7,12 @@ known to the cluster.
 from __future__ import annotations
 
 import dataclasses
-import logging
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
 from replicated_exchange.cluster.client import EventBatch
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.gateway.control import Refused
@@ -46,7 +46,7 @@ from replicated_exchange.protocols.fix import FixMessage
 from replicated_exchange.protocols.fix_application import Application
 from replicated_exchange.protocols.fix_validation import printable
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 _STARTS_AT_1: Final = (
     "A market-data session starts at MsgSeqNum(34) 1 with each connection: log on with "

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -32,7 +31,7 @@ _REFUSED_S: Final = 10.0
 are short, because a restored partition refuses it as being ahead until its numbers have jumped."""
 _AFTER_RESTORE: Final = (Refusal.OTHER_HISTORY, Refusal.OUTCOME_UNKNOWN)
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Link:
@@ -137,7 +136,7 @@ class Links:
                 missing = [link.number for link in self._links if not link.was_reached]
                 logger.warning("the gateway starts without the partitions %s", missing)
                 break
-            await asyncio.sleep(_POLL_S)
+            await asyncio.tasks.sleep(_POLL_S)
         self._spawn(self.placement.follow())
 
     async def close(self) -> None:
@@ -188,7 +187,7 @@ class Links:
                     first = min(end, last + 1)
                     if not is_end:
                         continue
-            await asyncio.sleep(_AGAIN_S)
+            await asyncio.tasks.sleep(_AGAIN_S)
 
     # ---- the clients ----
 
@@ -240,7 +239,7 @@ class Links:
     async def _replace(self, link: Link, old: ClusterClient, code: Refusal) -> None:
         await old.close()
         if code is Refusal.TAKEN_OVER:
-            await asyncio.sleep(_AGAIN_S)  # home's refusal may be on its way
+            await asyncio.tasks.sleep(_AGAIN_S)  # home's refusal may be on its way
         elif code not in _AFTER_RESTORE:
             text = (
                 "partition %d stays unavailable to common sessions while it refuses this gateway: "
@@ -248,7 +247,7 @@ class Links:
             )
             logger.error(text, link.number, old.refusal)
             pause_s, link.pause_s = link.pause_s, min(4 * link.pause_s, _REFUSED_S)
-            await asyncio.sleep(pause_s)
+            await asyncio.tasks.sleep(pause_s)
         elif code is Refusal.OTHER_HISTORY:
             with suppress(ClientRefused):  # the client is refused too, and reports it
                 kept = (await link.client.reader().gaps()).at_or_before(link.last_event_seq)

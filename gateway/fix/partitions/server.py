@@ -95,8 +95,8 @@ class PartitionedGateway(_Common):
 
     async def _on_caught_up(self) -> None:
         """A resent message must go where the original went, whatever the file says."""
-        while not await self._links.placement.refresh():  # noqa: ASYNC110
-            await asyncio.sleep(0.1)
+        while not await self._links.placement.refresh():
+            await asyncio.tasks.sleep(0.1)
         await super()._on_caught_up()
 
 

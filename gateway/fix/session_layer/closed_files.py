@@ -13,7 +13,6 @@ reports as an error: a request for an old message must not stop the gateway of a
 
 from __future__ import annotations
 
-import logging
 import mmap
 import os
 import re
@@ -26,6 +25,7 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.disk_reserve import RESERVE
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.gateway.fix.session_layer.records import (
@@ -44,7 +44,7 @@ _NAME: Final = re.compile(r"([0-9]+)-([0-9]+)-([0-9]+)-([0-9]+)\.messages")
 _POSITION_BYTES: Final = 8
 _MESSAGES_PER_READ: Final = 2_000
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class ClosedFile(NamedTuple):

@@ -9,7 +9,6 @@ A folder that does not fit the log is set aside, and built again from the oldest
 
 from __future__ import annotations
 
-import logging
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from pathlib import Path
@@ -44,7 +43,7 @@ _IDLE_S: Final = 5.0
 _CHECKPOINT_S: Final = 0.5
 _LOST: Final = (Refusal.NOT_KEPT, Refusal.OTHER_HISTORY)
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class DoesNotFit(Exception):

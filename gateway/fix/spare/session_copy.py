@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import logging
 from collections import deque
 from collections.abc import Container
 from dataclasses import dataclass, field
 
 from replicated_exchange import native
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.audience import Numbered
 from replicated_exchange.gateway.fix.application.dialects import DIALECTS
 from replicated_exchange.gateway.fix.application.failed_reports import report_or_news
@@ -33,7 +33,7 @@ from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 _FLUSH_BYTES = 1 << 20
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 @dataclass

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -11,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.gateway.all_partitions import answers
@@ -30,7 +30,7 @@ MISSING: Final = "missing_partitions"
 _TIMEOUT_S: Final = 2.0
 _AGAIN_S: Final = 2.0
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class Records(NamedTuple):
@@ -104,7 +104,7 @@ class Link:
             finally:
                 await self._client.close()
             logger.warning("a partition refuses this page: %s", self._client.refusal)
-            await asyncio.sleep(_AGAIN_S)
+            await asyncio.tasks.sleep(_AGAIN_S)
             self._client = self._new_client()
 
 

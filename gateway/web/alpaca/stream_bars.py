@@ -53,7 +53,7 @@ class StreamBars:
     async def run(self) -> None:
         """Send bars until the task is canceled."""
         while True:
-            await asyncio.sleep(_HALF_MINUTE_S - system.time() % _HALF_MINUTE_S + _LATE_S)
+            await asyncio.tasks.sleep(_HALF_MINUTE_S - system.time() % _HALF_MINUTE_S + _LATE_S)
             minute, rest_ns = divmod(system.time_ns(), _MINUTE_NS)
             send = self.send_minute if rest_ns < _MINUTE_NS // 2 else self.send_updates
             try:

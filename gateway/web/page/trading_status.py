@@ -205,6 +205,6 @@ class TradingStatusHandlers:
                             return await cluster.query("node", question)
                         except (TimeoutError, ValueError):
                             pass  # the leader is lost, or refuses this gateway
-                    await asyncio.sleep(_PAUSE_S)
+                    await asyncio.tasks.sleep(_PAUSE_S)
         except TimeoutError:
             return None

@@ -129,7 +129,7 @@ class Link:
                 if self.entry.now_ns < time_ns:
                     await self.entry.catch_up(account)
                 if 0 < (behind_s := (time_ns - self.entry.now_ns) / 1e9) <= _CLOCKS_APART_S:
-                    await asyncio.sleep(behind_s)
+                    await asyncio.tasks.sleep(behind_s)
                     await self.entry.catch_up(account)
 
     def require(self) -> None:

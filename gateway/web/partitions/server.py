@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import re
 from collections.abc import Callable, Sequence
 from datetime import UTC
@@ -15,6 +14,7 @@ from msgspec import Meta
 
 from replicated_exchange.cluster.client import ClientRefused, ClusterClient, ConnectionState
 from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server.admission.password_checks import CheckThreads
 from replicated_exchange.cluster.server.failures import report_failure
@@ -61,7 +61,7 @@ _WITH_POSITIONS: Final = (
 )
 """The lists whose cursor has a position for each partition."""
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class PartitionedWebGateway(WebGateway):

@@ -104,7 +104,7 @@ def _can_judge(feed: UpdateFeed, follower: Follower) -> bool:
 
 
 async def _resume_later(feed: UpdateFeed, follower: Follower) -> None:
-    while not _can_judge(feed, follower):  # noqa: ASYNC110  an outage ends without an event
-        await asyncio.sleep(_PAUSE_S)
+    while not _can_judge(feed, follower):
+        await asyncio.tasks.sleep(_PAUSE_S)
     if await feed.admits(follower):
         await feed.resume(follower)

@@ -86,7 +86,7 @@ class Links:
         try:
             yield address.lower()
         finally:
-            await asyncio.sleep(end_s - system.monotonic())
+            await asyncio.tasks.sleep(end_s - system.monotonic())
 
     def token(self, purpose: str, *values: str | int) -> str:
         text = json.dumps(values, separators=(",", ":"))

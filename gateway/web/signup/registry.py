@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
@@ -30,7 +29,7 @@ _WITHOUT_KEY: Final = (
     "the user name from your welcome mail"
 )
 
-_of_keys = LimitedLog(logging.getLogger(__name__))
+_of_keys = LimitedLog(system.logger(__name__))
 
 
 class Facts(NamedTuple):
@@ -115,5 +114,5 @@ class Registry:
                 while True:
                     with suppress(TimeoutError):  # the node is lost
                         return Facts(**await self._ask_node(("signup", TO_WEB_GATEWAYS, *values)))
-                    await asyncio.sleep(_PAUSE_S)
+                    await asyncio.tasks.sleep(_PAUSE_S)
         raise ApiError(Code.EXCHANGE_AWAY, headers={"Retry-After": "1"})

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import logging
 import re
 from codecs import BOM_UTF8
 from pathlib import Path
@@ -58,7 +57,7 @@ _BEFORE_RULES_6: Final = (
     "the exchange takes this finding after `exchange cluster upgrade --finish`: send it again"
 )
 
-logger = logging.getLogger(__name__)
+logger = system.logger(__name__)
 
 
 class KycResult(Struct):

@@ -120,7 +120,7 @@ class RankingHandlers:
         return found
 
     async def _read(self, number: int) -> _Round | None:
-        await asyncio.sleep(_GATHER_S)
+        await asyncio.tasks.sleep(_GATHER_S)
         del self._gathering[number]
         try:
             facts = await self._entry.cluster.query("node", ("ranking", TO_WEB_GATEWAYS, number))

@@ -499,7 +499,7 @@ class Stream:
                     await self._on_request(reader, request)
             count += 1
             if count % _MESSAGES_PER_TURN == 0:  # aiohttp does not yield while it has messages
-                await asyncio.sleep(0)
+                await asyncio.tasks.sleep(0)
 
     def _request_in(self, message: aiohttp.WSMessage, reader: Subscriber) -> Subscription | None:
         """None for a wrong message, which is answered here."""

@@ -185,7 +185,7 @@ class Driver:
         while not all(each.is_ready for each in sessions):
             if system.monotonic() > deadline_s:
                 return False
-            await asyncio.sleep(_TURN_S)
+            await asyncio.tasks.sleep(_TURN_S)
         return True
 
     # ---- orders ----
@@ -194,7 +194,7 @@ class Driver:
         while not stop.is_set():
             if not self.waits_for:
                 self._turn(system.monotonic_ns())
-            await asyncio.sleep(_TURN_S)
+            await asyncio.tasks.sleep(_TURN_S)
 
     def _turn(self, now_ns: int) -> None:
         for symbol, desk in self._desks.items():
@@ -227,7 +227,7 @@ class Driver:
                 self._has_listings, pause_s = False, _RECONNECT_S
             for session in self._sessions.values():
                 session.end_if_stuck()
-            await asyncio.sleep(_SOON_S)
+            await asyncio.tasks.sleep(_SOON_S)
             await wait_at_most(self._look_now, pause_s - _SOON_S)
 
     async def _look(self) -> float:
@@ -243,7 +243,7 @@ class Driver:
             self._say(self._choice(chosen))
         await prices.follow(chosen)
         if self._close_desks({symbol: found[symbol] for symbol in chosen}, asked_ns):
-            await asyncio.sleep(_LOOK_S)  # until market data has the adjusted last price
+            await asyncio.tasks.sleep(_LOOK_S)  # until market data has the adjusted last price
             return _SOON_S
         missing = [found[symbol] for symbol in chosen if symbol not in self._desks]
         with_ticks = [each for each in missing if each.instrument.symbol in prices.ticks]

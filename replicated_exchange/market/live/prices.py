@@ -64,7 +64,7 @@ class Prices:
                     self.ticks.clear()
                     await socket.close()
             self._url = next(self._urls)
-            await asyncio.sleep(_AGAIN_S)
+            await asyncio.tasks.sleep(_AGAIN_S)
 
     async def _read(self, socket: aiohttp.ClientWebSocketResponse) -> None:
         while (frame := await socket.receive(2 * HEARTBEAT_S)).type == aiohttp.WSMsgType.TEXT:

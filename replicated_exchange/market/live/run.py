@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from replicated_exchange.clients.tasks import cancel
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.exchange import log
 from replicated_exchange.exchange.config.file import Config
@@ -56,7 +56,7 @@ async def trade(
         loop.call_later(seconds, stop.set)
     halts = [Halts(each.config, operator, say) for each in places]
     started_s, cpu_s = system.monotonic(), time.process_time()
-    async with aiohttp.ClientSession() as http:
+    async with aiohttp.ClientSession(connector=tcp_connector()) as http:
         drivers = [
             Driver(each.access, each.plan, http, say, own.put)
             for each, own in zip(places, halts, strict=True)
@@ -126,4 +126,4 @@ async def _show(config: Config, drivers: Sequence[Driver], say: Callable[[str], 
         if waits_for != reported and (not waits_for or system.monotonic() - since_s > _QUIET_S):
             reported = waits_for
             say(f"waiting for {waits_for}" if waits_for else "trading continues")
-        await asyncio.sleep(_STATUS_S if has_started else _POLL_S)
+        await asyncio.tasks.sleep(_STATUS_S if has_started else _POLL_S)

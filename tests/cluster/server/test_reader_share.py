@@ -27,7 +27,7 @@ class Clock:
             self.now_s += pause_s
             await really_sleep(0)
 
-        monkeypatch.setattr("replicated_exchange.cluster.server.reader_share.asyncio.sleep", sleep)
+        monkeypatch.setattr("asyncio.tasks.sleep", sleep)
 
     def __call__(self) -> float:
         return self.now_s

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.embedded
 
 
 class Terminal:
-    """In place of the module `sys`."""
+    """In place of the module `streams`."""
 
     class stdin:
         isatty = staticmethod(lambda: True)
@@ -46,7 +46,7 @@ async def test_a_script_can_repeat_a_payment_and_a_person_is_asked(tmp_path, mon
         script = await exchange.command(*wire[:4])
         assert (script.returncode, "is an equal payment" in script.stderr) == (0, True)
         with monkeypatch.context() as patch:
-            patch.setattr(payments, "sys", Terminal)
+            patch.setattr(payments, "streams", Terminal)
             assert (await exchange.command(*wire[:4], stdin="n\n")).returncode == 1
             assert await cash(exchange) == start + 1_000_0000
             assert (await exchange.command(*wire[:4], stdin="y\n")).returncode == 0
