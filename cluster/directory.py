@@ -6,7 +6,6 @@ and on all connections when it changes. DATA/nodes.json holds the latest one for
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 from collections.abc import Callable, Collection, Mapping
@@ -71,6 +70,8 @@ def read_copy(folder: Path, cluster_id: str) -> Learned | None:
 
 def keep_learned(folder: Path, new: Learned) -> None:
     """Write the file, unless another process has written a later membership. Raises OSError."""
+    import fcntl  # noqa: PLC0415  `exchange backtest` loads this file on Windows too
+
     make_folder(folder)
     lock = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:

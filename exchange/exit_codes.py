@@ -98,6 +98,11 @@ def _explain(error: BaseException) -> int:
             if system.owns_process():  # output that is still buffered would fail again at the exit
                 os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
             return end(f"{error}. Make room on the disk, or write to another one", 1)
+        case ModuleNotFoundError(name="fcntl" | "resource" | "termios"):
+            remedy = "`exchange backtest` and `exchange sim strategy run` also work here"
+            return end(
+                f"this command needs Linux: use WSL or the containers. {remedy}", _EXIT_USAGE
+            )
         case Exception():
             traceback.print_exception(error, file=streams.stderr())
             return end(f"this is a bug in `exchange`: {error!r}", options.EXIT_BUG)

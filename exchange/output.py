@@ -14,15 +14,17 @@ from contextlib import contextmanager
 from contextvars import copy_context
 from datetime import UTC, datetime, tzinfo
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
 
 from replicated_exchange.cluster.server.plain_text import plain
 from replicated_exchange.exchange import streams
-from replicated_exchange.exchange.config.file import FILE_NAME, Config
-from replicated_exchange.exchange.config.keys import keys_of, several
-from replicated_exchange.exchange.config.location import nearest_folder
+from replicated_exchange.exchange.config.errors import several
+from replicated_exchange.exchange.config.location import FILE_NAME, nearest_folder
+
+if TYPE_CHECKING:
+    from replicated_exchange.exchange.config.file import Config
 
 LONGEST_LIST: Final = 20
 """Longer lists are truncated in tables and sentences; --json is complete."""
@@ -188,6 +190,8 @@ def time_text(time_ns: int, zone: tzinfo = UTC) -> str:
 def config_rows(config: Config, longest_list: int | None = None) -> list[tuple[str, Any]]:
     """(dotted key, TOML value) of a resolved configuration. A list longer than `longest_list` shows
     its first members and a count of the rest."""
+    from replicated_exchange.exchange.config.keys import keys_of
+
     rows: list[tuple[str, Any]] = []
 
     def walk(prefix: str, section: Any) -> None:

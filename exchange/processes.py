@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import errno
-import fcntl
 import os
 import signal
 import tempfile
@@ -91,6 +90,8 @@ def pid_path(config: Config, name: str) -> Path:
 def pid_file(config: Config, name: str) -> Iterator[None]:
     """Write the pid file and hold its lock; then remove it and the started mark. Raises ConfigError
     when another process of that name works on the same data folder."""
+    import fcntl  # noqa: PLC0415  `exchange backtest` loads this file on Windows too
+
     path = pid_path(config, name)
     with contextlib.ExitStack() as at_exit:
         with writing_to(path):
@@ -184,6 +185,8 @@ def _has_open(pid: int, path: Path) -> bool:
 def embedding_pid(config: Config, name: str) -> int | None:
     """Pid of the program in which `name` runs as an embedded service, or None. That program can
     have any command line, so only the lock shows that the service runs."""
+    import fcntl  # noqa: PLC0415  `exchange backtest` loads this file on Windows too
+
     with contextlib.suppress(OSError, ValueError), pid_path(config, name).open("rb") as file:
         if (text := file.read()).endswith(_EMBEDDED):
             try:

@@ -56,11 +56,11 @@ def read_status(config: Config) -> dict[str, Any] | None:
         facts: dict[str, Any] = json.loads(status_path(config).read_bytes())
         if facts.pop("version") != _VERSION or abs(system.time() - facts.pop("time_s")) > _FRESH_S:
             return None
+        if embedding_pid(config, NAME) is not None:
+            return facts
         arguments = Path(f"/proc/{facts['pid']:d}/cmdline").read_bytes().split(b"\0")
     except (OSError, ValueError, KeyError, TypeError, AttributeError):
         return None
-    if embedding_pid(config, NAME) is not None:
-        return facts
     # In a container that is started again, the new process has the pid of the killed one.
     return facts if NAME.encode() in arguments and facts["pid"] != os.getpid() else None
 

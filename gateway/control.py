@@ -14,6 +14,8 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
+import sys
+import tempfile
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
@@ -46,13 +48,26 @@ Reload = Callable[[bool], Awaitable[Mapping[str, list[str]]]]
 
 @contextmanager
 def short_name(path: Path) -> Iterator[str]:
-    """A temporary short path to a file. A socket's path is limited to 107 bytes, but a data
+    """A temporary short path to a file. A socket's path is limited to about 100 bytes, but a data
     folder's is not. Raises OSError if the folder does not exist."""
+    if sys.platform != "linux":
+        with tempfile.TemporaryDirectory(dir="/tmp") as short:  # TMPDIR is long on macOS
+            os.symlink(path.parent.resolve(strict=True), f"{short}/folder")
+            yield f"{short}/folder/{path.name}"
+        return
     folder = os.open(path.parent, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         yield f"/proc/self/fd/{folder}/{path.name}"
     finally:
         os.close(folder)
+
+
+def bind_privately(listening: socket.socket, path: Path) -> None:
+    """Bind a Unix socket to a file that only this user can open. Raises OSError."""
+    path.unlink(missing_ok=True)  # left by a killed process
+    with short_name(path) as name:
+        listening.bind(name)
+    path.chmod(0o600)  # nobody can connect before listen()
 
 
 class Control:
@@ -82,11 +97,8 @@ class Control:
         await runner.setup()
         assert runner.server is not None, "setup() makes it"
         self._runner = runner
-        self._path.unlink(missing_ok=True)  # left by a killed process
         listening = socket.socket(socket.AF_UNIX)
-        os.fchmod(listening.fileno(), 0o600)  # before bind(), so it is never open to others
-        with short_name(self._path) as name:
-            listening.bind(name)
+        bind_privately(listening, self._path)
         loop = asyncio.get_running_loop()
         self._server = await loop.create_unix_server(runner.server, sock=listening)
 

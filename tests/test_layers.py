@@ -41,7 +41,7 @@ FORBIDDEN = {
 # Libraries with a home. Who turns bytes into values: the public formats, our own codec, and whoever
 # owns a file format. Who declares settings, for which msgspec has the ranges. Who builds on
 # pysyncobj, and who measures it as it comes. And the only way to aiohttp that does not slow down
-# the start of a process.
+# the start of a process; the client must leave aiohttp as its user would find it.
 HOMES = {
     "struct": {"protocols", "cluster", "gateway.fix.session_layer", "harness.whole.disks"},
     "msgpack": {"cluster.codec", "native.events"},
@@ -78,7 +78,7 @@ HOMES = {
     "confluent_kafka": {"posttrade.bus.broker"},
     "simplefix": {"protocols", "bench.peers.codecs"},
     "pysyncobj": {"cluster.consensus.raft", "bench.peers.pysyncobj_node"},
-    "aiohttp": {"cluster.server.http_library"},
+    "aiohttp": {"cluster.server.http_library", "replicated_exchange.clients"},
 }
 
 SERVICES = (

@@ -26,7 +26,7 @@ def has_left(path: Path, descriptor: int) -> bool:
 @contextlib.contextmanager
 def working_in(data_folder: Path) -> Iterator[None]:
     """Name the data folder of this process. Raises OSError."""
-    descriptor = os.open(data_folder, os.O_PATH)
+    descriptor = os.open(data_folder, os.O_RDONLY)
     _data_folders.append((data_folder, descriptor))
     try:
         yield

@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import socket
+import sys
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
@@ -30,6 +31,7 @@ CONDITION: Final = b"C"
 CONDITION_S: Final = 1.0
 """How old the condition in a page may be."""
 LINE_BYTES_MAX: Final = 400
+ANSWER_BYTES_MAX: Final = 256 << 10
 _PEERS: Final = Progress._fields.index("peers_connected")
 _TIMED: Final = 10
 """One answer in this many is timed: reading the thread's clock costs a tenth of an answer."""
@@ -95,7 +97,7 @@ class NodeHttp:
         assert self._port is not None, "start() comes first"
         if self._process is not None:
             self._process.wait()  # it was killed some time ago
-        self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self._socket, theirs = _message_pair()
         self._socket.setblocking(False)
         port = self._port.fileno()
         with theirs:
@@ -175,6 +177,19 @@ class NodeHttp:
             asyncio.get_running_loop().remove_reader(self._socket)
             self._socket.close()
             self._socket = None
+
+
+def _message_pair() -> tuple[socket.socket, socket.socket]:
+    """Two connected sockets that keep the bounds of messages."""
+    if sys.platform == "linux":
+        pair = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    else:
+        # Datagrams do not report the other side's end, which an embedded node does not need. On
+        # macOS, the buffers bound their size, by default at 2 KiB.
+        pair = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
+        pair[0].setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, ANSWER_BYTES_MAX)
+        pair[1].setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2 * ANSWER_BYTES_MAX)
+    return pair
 
 
 async def _listen(bind: Address) -> socket.socket:

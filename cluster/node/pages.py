@@ -21,7 +21,12 @@ from typing import Any, Final, NoReturn
 from replicated_exchange.cluster.codec import unpack
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import Pauses, Timings, histograms
-from replicated_exchange.cluster.node.http import CONDITION, LINE_BYTES_MAX, QUESTION
+from replicated_exchange.cluster.node.http import (
+    ANSWER_BYTES_MAX,
+    CONDITION,
+    LINE_BYTES_MAX,
+    QUESTION,
+)
 from replicated_exchange.cluster.node.metrics import CONTENT_TYPE, metrics_page
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer
@@ -32,7 +37,6 @@ ANSWER_S: Final = 1.0
 _QUESTION_EVERY_S: Final = 0.05
 _ELECTION_S: Final = 0.1
 _NICENESS: Final = 5
-_ANSWER_BYTES_MAX: Final = 256 << 10
 
 
 def _not_ready(why: str = f"the node has not answered for {ANSWER_S:g} s") -> web.HTTPException:
@@ -94,7 +98,7 @@ class NodeLink:
 
     def _on_readable(self) -> None:
         try:
-            data = self._node.recv(_ANSWER_BYTES_MAX)
+            data = self._node.recv(ANSWER_BYTES_MAX)
         except OSError:
             data = b""
         if not data:

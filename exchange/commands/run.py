@@ -101,6 +101,10 @@ def up(
     With [sites] it runs the processes of sites.here. While the other site takes the orders, it
     reports "standby" and waits.
     """
+    if sys.platform != "linux":
+        raise click.UsageError(
+            "`exchange up` needs Linux: start the containers (docs/operate/docker-compose.md)"
+        )
     from replicated_exchange.exchange.supervision import announcements, lifecycle
     from replicated_exchange.exchange.supervision.partitions import PartitionedSupervisor
     from replicated_exchange.exchange.supervision.supervisor import Supervisor

@@ -27,6 +27,8 @@ from msgspec import Meta
 from replicated_exchange.cluster.identity import ID_LENGTH_MAX
 from replicated_exchange.cluster.server.admission.passwords import PasswordHash
 from replicated_exchange.cluster.settings import BY_NAME, CASELESS, NO_KEY, SECRET, Address, Text
+from replicated_exchange.exchange.config.errors import ConfigError as ConfigError  # noqa: PLC0414
+from replicated_exchange.exchange.config.errors import several as several  # noqa: PLC0414
 from replicated_exchange.oms.price import HIGHEST_PRICE, format_price, parse_amount, parse_price
 from replicated_exchange.oms.state.reference_data import LONGEST_SYMBOL, is_symbol
 
@@ -41,24 +43,8 @@ Reader: TypeAlias = Callable[[Any], Any]
 """Takes what the TOML reader found and returns the value; raises ValueError if it is invalid."""
 
 
-class ConfigError(Exception):
-    """An invalid key. The text names it, the value found, what is allowed, and an example
-    if one helps."""
-
-    def __init__(self, key: str, problem: str, example: str = "") -> None:
-        super().__init__(
-            f"{key}: {problem}; example: {example}" if example else f"{key}: {problem}"
-        )
-
-
 class _WrongItem(ValueError):
     """Its argument is the invalid item of a list."""
-
-
-def several(items: Sequence[str], separator: str = ", ", most: int = 3) -> str:
-    """Join the first items for a sentence, and count the rest."""
-    more = f" and {len(items) - most:,} more" if len(items) > most else ""
-    return separator.join(items[:most]) + more
 
 
 def toml_text(value: object) -> str:

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 from typing import Final
 
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 
 FILE_NAME: Final = "exchange.toml"
 
@@ -33,7 +33,8 @@ def nearest_file() -> Path | None:
     path = Path(FILE_NAME) if folder == Path.cwd() else folder / FILE_NAME
     has_file = os.path.lexists(path)
     found = path if has_file else folder / "data"
-    if folder != Path.cwd() and found.lstat().st_uid not in (0, os.geteuid()):
+    # Root's files are trusted. Windows, which has no geteuid, reports root as each file's owner.
+    if folder != Path.cwd() and (owner := found.lstat().st_uid) and owner != os.geteuid():
         problem = "belongs to another user, so it is used only if you name it or change into it"
         raise ConfigError(str(found), problem, f"--config {folder}")
     return path if has_file else None

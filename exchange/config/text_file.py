@@ -12,7 +12,7 @@ import re
 from pathlib import Path
 from typing import Final
 
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 
 LARGEST_FILE_BYTES: Final = 32 << 20
 """65,535 instruments with every key written out take half of it."""

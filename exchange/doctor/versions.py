@@ -34,7 +34,11 @@ def checks(machine: Machine) -> Iterator[Check]:
         remedy = f"Install this program with Python {lowest} or newer."
         is_ok = not is_older(found, lowest)
         yield judged("versions.python", f"Python is {found}", is_ok=is_ok, remedy=remedy)
-        required = [each for each in metadata.requires(_PROGRAM) or () if ";" not in each]
+        required = [
+            each.partition(";")[0].strip()
+            for each in metadata.requires(_PROGRAM) or ()
+            if "extra ==" not in each
+        ]
         fine = "no library is missing or too old"
         yield of_faults("versions.libraries", _libraries(machine, required), fine)
     if any(each.kind.uses_sqlite for each in machine.processes):

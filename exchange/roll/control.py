@@ -12,13 +12,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import os
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
-from replicated_exchange.gateway.control import Refused, short_name
+from replicated_exchange.gateway.control import Refused, bind_privately, short_name
 
 Restart = Callable[[str, str], Awaitable[int]]
 """restart(process, program) -> pid. Raises Refused."""
@@ -72,11 +71,8 @@ async def serving(
                     await writer.drain()
 
     path = _path(data_dir)
-    path.unlink(missing_ok=True)  # left by a killed process
     with socket.socket(socket.AF_UNIX) as listening:
-        os.fchmod(listening.fileno(), 0o600)  # before bind(), so it is never open to others
-        with short_name(path) as name:
-            listening.bind(name)
+        bind_privately(listening, path)
         server = await asyncio.start_unix_server(serve, sock=listening)
         try:
             yield

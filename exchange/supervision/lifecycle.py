@@ -11,6 +11,7 @@ import ctypes
 import fcntl
 import os
 import signal
+import sys
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
@@ -24,15 +25,11 @@ _POLL_S: Final = 0.05
 
 
 class _Lock(ctypes.Structure):
-    """struct flock of Linux."""
+    """struct flock."""
 
-    _fields_ = (
-        ("type", ctypes.c_short),
-        ("whence", ctypes.c_short),
-        ("start", ctypes.c_int64),
-        ("length", ctypes.c_int64),
-        ("pid", ctypes.c_int),
-    )
+    _kind = (("type", ctypes.c_short), ("whence", ctypes.c_short))
+    _rest = (("start", ctypes.c_int64), ("length", ctypes.c_int64), ("pid", ctypes.c_int))
+    _fields_ = (*_rest, *_kind) if sys.platform == "darwin" else (*_kind, *_rest)
 
 
 class AlreadyUp(Exception):
@@ -56,7 +53,7 @@ def only_supervisor(config: Config) -> Iterator[Callable[[], bool]]:
             fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except (BlockingIOError, PermissionError):
             raise AlreadyUp from None
-        folder = os.open(config.data_dir, os.O_PATH)
+        folder = os.open(config.data_dir, os.O_RDONLY)
         try:
             yield lambda: has_left(config.data_dir, folder)
         finally:
@@ -67,7 +64,7 @@ def lock_owner(config: Config) -> int | None:
     """Pid of the process in only_supervisor(); 0 if it runs in another container."""
     try:
         with _lock_path(config).open("rb") as file:
-            answer = fcntl.fcntl(file, fcntl.F_GETLK, bytes(_Lock(fcntl.F_WRLCK)))
+            answer = fcntl.fcntl(file, fcntl.F_GETLK, bytes(_Lock(type=fcntl.F_WRLCK)))
     except (FileNotFoundError, NotADirectoryError):
         return None
     lock = _Lock.from_buffer_copy(answer)

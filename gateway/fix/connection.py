@@ -19,11 +19,16 @@ from replicated_exchange.protocols.fix import FixDecoder
 _PIECE_BYTES = 64 << 10
 """Bytes decoded in one turn of the loop: some hundred orders, answered by one write. With much
 smaller writes, a client that pauses reading stays slow afterwards."""
-_KEEPALIVE = (
-    (socket.TCP_KEEPIDLE, 30),
-    (socket.TCP_KEEPINTVL, 10),
-    (socket.TCP_KEEPCNT, 3),
-    (socket.TCP_USER_TIMEOUT, 60_000),
+_KEEPALIVE = tuple(
+    (getattr(socket, name), value)
+    for name, value in (
+        ("TCP_KEEPIDLE", 30),
+        ("TCP_KEEPALIVE", 30),  # its name on macOS
+        ("TCP_KEEPINTVL", 10),
+        ("TCP_KEEPCNT", 3),
+        ("TCP_USER_TIMEOUT", 60_000),
+    )
+    if hasattr(socket, name)
 )
 """Detects a dead client machine within a minute (s, s, probes, ms). With a HeartBtInt(108) of an
 hour the session would stay occupied that long. The last option covers a client that died with

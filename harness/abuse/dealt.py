@@ -15,8 +15,7 @@ from replicated_exchange.market.offline import OfflineMarket
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY, Instrument
 from replicated_exchange.play.files import FlowFile
-from replicated_exchange.play.run import survey_of
-from replicated_exchange.play.survey import Profile
+from replicated_exchange.play.survey import Profile, survey_of
 
 _OF_ORDERS: Final = frozenset(
     int(kind)

@@ -16,13 +16,11 @@ from replicated_exchange.backtest.recorded_market import RecordedMarket, unprice
 from replicated_exchange.backtest.result import Recorder, Result
 from replicated_exchange.backtest.strategy import Strategy, attach, check_new
 from replicated_exchange.backtest.views import MIDNIGHT_NS, fill_view
-from replicated_exchange.exchange.config.fees import FeeSection, fees_command
-from replicated_exchange.gateway.web.refusals import rejected
 from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS, Report, ReportKind
 from replicated_exchange.market.offline import START_NS, Funds, usual_instruments
 from replicated_exchange.market.population import REALISTIC_PACE, populate
 from replicated_exchange.market.scenario import load_scenario
-from replicated_exchange.oms.accounts.fee_rates import RateRow, parse_rate
+from replicated_exchange.oms.accounts.fee_rates import LIQUIDITIES, RateRow, parse_rate
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.accounts.margin import US_RULES
 from replicated_exchange.oms.commands import CommandKind, SetMarginRules
@@ -31,7 +29,8 @@ from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.oms.state.reference_data import Instrument
 from replicated_exchange.play.files import FlowFile
-from replicated_exchange.play.run import survey_of
+from replicated_exchange.play.survey import survey_of
+from replicated_exchange.protocols.web_reject_texts import reject_text
 
 __all__ = ["Settings", "StrategyError", "backtest"]
 
@@ -125,11 +124,11 @@ class _OwnEvents:
                 self._recorder.add_fill(fill_view(now_ns, fill.symbol, *facts), now_ns)
             elif event[0] == EventKind.ORDER_REJECTED and event[1] == ACCOUNT:
                 rejection = decode(event)
-                self._rejections.append(rejected(rejection).detail)
+                self._rejections.append(reject_text(rejection))
                 self._recorder.add_rejection(rejection.reason, self._rejections[-1])
             elif event[0] == EventKind.CANCEL_REJECTED and event[1] == ACCOUNT:
                 refusal = decode(event)
-                self._rejected_changes.append((refusal.reason, rejected(refusal).detail))
+                self._rejected_changes.append((refusal.reason, reject_text(refusal)))
         while self._touched:
             self._recorder.revalue(self._touched.popitem()[0])
 
@@ -253,4 +252,4 @@ def _fee_rates(settings: Settings) -> Sequence[RateRow]:
             "together at some prices, so a strategy could earn by trading with itself: replace the "
             f"rebate {rebate} with --{name}-fee 0, or with a smaller one in the other fee's unit"
         )
-    return fees_command([FeeSection("standard", tuple(rates))]).rates
+    return tuple(("standard", int(LIQUIDITIES[name]), False, *rate) for name, rate in rates)

@@ -8,14 +8,16 @@ import json
 import ssl
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from replicated_exchange.clients.errors import ExchangeError, OutcomeUnknown, Rejected, Unavailable
 from replicated_exchange.clients.values import Json
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.server.http_library import aiohttp
 from replicated_exchange.protocols.event_positions import Position, later, reaches
+
+if TYPE_CHECKING:
+    import aiohttp
 
 ANSWER_S: Final = 15.0
 """A gateway answers within about 10 s, also without a majority."""
@@ -25,7 +27,6 @@ _LONGEST_PAUSE_S: Final = 1.0
 _SEQUENCE: Final = "Exchange-Sequence"
 _CHANGED_NOTHING: Final = (50310000, 50310001, 50310002, 50310003)
 _NOT_ADMITTED: Final = 40110000
-_NOT_CONNECTED: Final = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError)
 
 
 def pauses() -> Iterator[float]:
@@ -128,6 +129,8 @@ class Gateways:
     async def open(self) -> Json:
         """Return the answer of /v1/me. Raises Unavailable at once if no gateway listens, and
         within the timeout if all are silent."""
+        import aiohttp
+
         # Where aiodns is installed, the default resolver leaves a thread behind after close().
         resolver = aiohttp.ThreadedResolver()
         self._session = aiohttp.ClientSession(
@@ -228,6 +231,8 @@ class Gateways:
         body: Json | None,
         answer_s: float = ANSWER_S,
     ) -> Json:
+        import aiohttp
+
         socket, request = self.socket, _as_message(method, path, body)
         try:
             async with asyncio.timeout(answer_s):
@@ -238,7 +243,9 @@ class Gateways:
                         url, method, path, query, body
                     )
         except (aiohttp.ClientError, OSError) as error:
-            is_sent = not isinstance(error, _NOT_CONNECTED)
+            is_sent = not isinstance(
+                error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError
+            )
             raise _Again(str(error) or "no answer in time", is_in_doubt=is_sent) from error
         text = found.get("detail") or found.get("message")  # of /v1, and of /v2
         text = text or f"status {status}, {data[:100].decode(errors='replace')!r}"

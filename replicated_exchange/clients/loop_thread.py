@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import sys
 import threading
 from collections.abc import Coroutine
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 from typing import Any, Protocol, TypeVar
 
 from replicated_exchange.clients.errors import ExchangeError
 
 Value = TypeVar("Value")
+_WAIT_S = 0.1 if sys.platform == "win32" else None
+"""On Windows, Ctrl-C does not interrupt the wait for a lock."""
 
 
 class Run(Protocol):
@@ -38,7 +42,10 @@ class LoopThread:
 
         try:
             self._loop.call_soon_threadsafe(start)
-            task = done.get()
+            task = None
+            while task is None:
+                with contextlib.suppress(Empty):
+                    task = done.get(timeout=_WAIT_S)
         except BaseException:  # after Ctrl-C, the request must not be repeated in the background
             self._loop.call_soon_threadsafe(lambda: [each.cancel() for each in tasks])
             raise

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
 from itertools import takewhile
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.clients import tasks
 from replicated_exchange.clients.errors import ExchangeError, Rejected, Unavailable, UpdatesLost
@@ -20,8 +20,10 @@ from replicated_exchange.clients.gateways import CONNECT_S, Gateways, OrderSocke
 from replicated_exchange.clients.orders import Orders, Update
 from replicated_exchange.clients.values import Book, Json, Quote, book_of, quote_of
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.server.http_library import aiohttp
 from replicated_exchange.protocols.event_positions import Position, later, reaches
+
+if TYPE_CHECKING:
+    import aiohttp
 
 UPDATES_KEPT: Final = 10_000
 """A reader that is further behind gets its updates from a gateway again."""
@@ -223,6 +225,8 @@ class Stream:
     ) -> AsyncGenerator[tuple[aiohttp.ClientWebSocketResponse, Json], None]:
         """The messages of one connection, from SUBSCRIBED or the first update on. Raises
         _Interrupted at its end, UpdatesLost, and Rejected for a revoked key."""
+        import aiohttp
+
         url, socket, is_subscribed = self._gateways.url, None, False
         try:
             async with asyncio.timeout(2 * CONNECT_S):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
@@ -160,17 +161,7 @@ def register(cli: click.Group) -> None:
             inputs.append(orderbook_of(Path(settings.flow), settings.orderbook))
         files.check_outputs({"--fills": fills, "--plot": plot}, inputs)
 
-        def run(seed: int) -> tuple[type[Strategy], Result]:
-            is_first = seed == settings.seed
-            seed_generators(seed)  # the file may draw numbers while it is loaded
-            with files.as_sentences():
-                strategy = files.load(file, class_name, values, plot, is_first)
-                return strategy, _run(strategy, replace(settings, seed=seed))
-
-        def summary(seed: int) -> tuple[dict[str, Any], dict[str, Any]]:
-            strategy, result = run(seed)
-            return files.facts_of(strategy) | {"flow": result.flow}, display.run_row(result)
-
+        run = partial(_load_and_run, partial(files.load, file, class_name, values, plot), settings)
         if runs == 1:
             strategy, result = run(settings.seed)
             heading = _heading(strategy.__name__, settings, runs)
@@ -179,7 +170,7 @@ def register(cli: click.Group) -> None:
             return
         seed_generators(settings.seed)  # all runs share the import of numpy
         seeds = range(settings.seed, settings.seed + runs)
-        found = [in_new_process(partial(summary, seed), f"seed {seed}") for seed in seeds]
+        found = [in_new_process(partial(_summary, run, seed), f"seed {seed}") for seed in seeds]
         named = found[0][0]
         facts, parts = display.several_runs([row for _, row in found])
         if named["flow"]:
@@ -189,6 +180,26 @@ def register(cli: click.Group) -> None:
             parts += ["", Table.of_values(title, table_values(named["flow"]))]
         report(named | facts, *_heading(named["strategy"], settings, runs), "", *parts)
         _warn_about(named["flow"])
+
+
+def _load_and_run(
+    load: Callable[[bool], type[Strategy]], settings: Settings, seed: int
+) -> tuple[type[Strategy], Result]:
+    from replicated_exchange.commands.fresh_runs import seed_generators
+
+    seed_generators(seed)  # the file may draw numbers while it is loaded
+    with files.as_sentences():
+        strategy = load(seed == settings.seed)  # only the first run warns
+        return strategy, _run(strategy, replace(settings, seed=seed))
+
+
+def _summary(
+    run: Callable[[int], tuple[type[Strategy], Result]], seed: int
+) -> tuple[dict[str, Any], dict[str, Any]]:
+    from replicated_exchange.backtest import display
+
+    strategy, result = run(seed)
+    return files.facts_of(strategy) | {"flow": result.flow}, display.run_row(result)
 
 
 def _warn_about(flow: dict[str, Any] | None) -> None:

@@ -5,12 +5,17 @@ from __future__ import annotations
 import contextlib
 import multiprocessing
 import random
+import sys
 import warnings
 from collections.abc import Callable
 from importlib import import_module
-from typing import Final, TypeVar
+from multiprocessing.connection import Connection
+from typing import Any, Final, TypeVar
+
+import click
 
 from replicated_exchange.exchange.commands.options import ExitWith, Failed
+from replicated_exchange.exchange.output import wants_json
 
 T = TypeVar("T")
 _LAST_OUTPUT_S: Final = 5.0
@@ -25,23 +30,16 @@ def seed_generators(seed: int) -> None:
 
 
 def in_new_process(action: Callable[[], T], name: str) -> T:
-    """The result of `action()` in a copy of this process, which must not have run the user's code.
+    """The result of `action()` in a new process. This one must not have run the user's code, and
+    `action` must be one that can be pickled.
 
     Only a process ends all state: class attributes, imported modules, caches and threads. Raises
     the action's ExitWith, and Failed if the process ends without a result.
     """
-    context = multiprocessing.get_context("fork")
+    # Windows cannot fork, and the system libraries of macOS do not survive it.
+    context: Any = multiprocessing.get_context("fork" if sys.platform == "linux" else "spawn")
     reader, writer = context.Pipe(duplex=False)
-
-    def answer() -> None:
-        reader.close()
-        with contextlib.suppress(KeyboardInterrupt, BrokenPipeError):  # the command has ended
-            try:
-                writer.send((0, action()))
-            except ExitWith as error:
-                writer.send((error.code, str(error)))
-
-    process = context.Process(target=answer)
+    process = context.Process(target=_answer, args=(action, wants_json(), reader, writer))
     with warnings.catch_warnings():  # numpy's threads are prepared for a fork
         warnings.filterwarnings("ignore", ".*multi-threaded", DeprecationWarning)
         process.start()
@@ -63,3 +61,18 @@ def in_new_process(action: Callable[[], T], name: str) -> T:
         raise ExitWith(code, f"{name}: {found}")
     result: T = found
     return result
+
+
+def _answer(
+    action: Callable[[], object], as_json: bool, reader: Connection, writer: Connection
+) -> None:
+    reader.close()
+    with (
+        contextlib.suppress(KeyboardInterrupt, BrokenPipeError),  # the command has ended
+        click.Context(click.Command("backtest")) as command,
+    ):
+        command.meta["as_json"] = as_json
+        try:
+            writer.send((0, action()))
+        except ExitWith as error:
+            writer.send((error.code, str(error)))

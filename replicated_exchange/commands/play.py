@@ -166,12 +166,13 @@ def register(cli: click.Group) -> None:
         from replicated_exchange.play.members import Wishes
         from replicated_exchange.play.player import Pace
         from replicated_exchange.play.rows import FlowError
+        from replicated_exchange.play.survey import survey_of
 
         if from_ns is not None and until_ns is not None and from_ns >= until_ns:
             raise click.UsageError("--from must be earlier than --to")
         flow = FlowFile(file, symbols, until_ns, chosen_orderbook(orderbook, no_orderbook))
         with reraised(FlowError, lambda text: ExitWith(EXIT_USAGE, f"{file}: {text}")):
-            survey = run.survey_of(flow)
+            survey = survey_of(flow)
         wishes = Wishes(entry, maker, taker, passwords, certificate)
         plan = run.Plan(wishes, Pace(speed, from_ns or 0), add_instruments, keep_orders)
         config = _partition_of(config, list(survey.profiles))

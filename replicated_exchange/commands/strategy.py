@@ -130,7 +130,7 @@ def register(cli: click.Group) -> None:
             with connect(texts, key_id, secret, tls=tls if is_secure else None) as trader:
                 live = StrategyRun(trader._core, trader._call, instance, symbols, minutes, seed)
                 heading = f"{strategy.__name__} for account {trader.account} at {trader.url}"
-                for number in (signal.SIGTERM, signal.SIGHUP):
+                for number in (signal.SIGTERM, getattr(signal, "SIGHUP", signal.SIGTERM)):
                     if signal.getsignal(number) is not signal.SIG_IGN:  # as by nohup
                         signal.signal(number, signal.default_int_handler)
                 say(f"{heading}; Ctrl-C stops it")

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import fcntl
 import os
 import socket
 import stat
+import sys
 from collections.abc import Collection
 from pathlib import Path
 
@@ -30,6 +32,14 @@ def let_go(owner: object, descriptors: Collection[int], ports: Collection[int], 
 
 def _is_of_exchange(number: int, ports: Collection[int], data: Path) -> bool:
     if not stat.S_ISSOCK(os.fstat(number).st_mode):
-        return Path(os.readlink(f"/proc/self/fd/{number}")).is_relative_to(data)
+        return _path_of(number).is_relative_to(data.resolve())
     with socket.socket(fileno=os.dup(number)) as link:
         return link.family == socket.AF_INET and link.getsockname()[1] in ports
+
+
+def _path_of(number: int) -> Path:
+    if sys.platform == "darwin":
+        return Path(
+            os.fsdecode(fcntl.fcntl(number, fcntl.F_GETPATH, bytes(1024)).partition(b"\0")[0])
+        )
+    return Path(os.readlink(f"/proc/self/fd/{number}"))

@@ -11,7 +11,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.text_file import read_text_file, toml_problem
 from replicated_exchange.market.messages import SECOND_NS
 

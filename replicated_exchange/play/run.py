@@ -14,7 +14,6 @@ from replicated_exchange.play.display import progress
 from replicated_exchange.play.entries import Login, Obstacle
 from replicated_exchange.play.fidelity import file_facts, file_warnings
 from replicated_exchange.play.files import FlowFile
-from replicated_exchange.play.lobster import LobsterReader
 from replicated_exchange.play.market import Market
 from replicated_exchange.play.members import Wishes, choose
 from replicated_exchange.play.player import Pace, Player
@@ -40,29 +39,6 @@ class Outcome(NamedTuple):
     facts: dict[str, Any]
     error: Exception | None
     warnings: list[str]
-
-
-def survey_of(file: FlowFile) -> Survey:
-    """Read a whole file, so that a damaged one is refused before anything is sent. Raises
-    FlowError."""
-    survey = Survey()
-    size = file.path.stat().st_size
-    with progress(f"reading {file.path.name}", size) as show:
-        for rows in file.pieces():
-            survey.add(rows)
-            show(file.bytes_read, f"{survey.rows:,} rows")
-    if not survey.profiles and file.cut_at_ns is not None:
-        raise FlowError(
-            f"it has no order before the row at {file.clock_text(file.cut_at_ns)}: give a later "
-            "--to"
-        )
-    if file.format_name != LobsterReader.format_name and (
-        absent := [symbol for symbol in file.symbols if symbol not in survey.profiles]
-    ):
-        raise FlowError(f"its {survey.rows:,} rows have no order of {listed(absent)}")
-    if not survey.profiles:
-        raise FlowError(f"its {survey.rows:,} rows have no order")
-    return survey
 
 
 async def run(market: Market, file: FlowFile, survey: Survey, plan: Plan) -> Outcome:

@@ -6,9 +6,13 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from math import gcd
 
+from replicated_exchange.exchange.output import listed
 from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.play.display import progress
+from replicated_exchange.play.files import FlowFile
+from replicated_exchange.play.lobster import LobsterReader
 from replicated_exchange.play.requests import Action, Request, Translator
-from replicated_exchange.play.rows import Row
+from replicated_exchange.play.rows import FlowError, Row
 
 
 @dataclass(slots=True)
@@ -103,3 +107,26 @@ class Survey:
                         self.profiles[request.symbol] = Profile()
                     self.profiles[request.symbol].add(request)
         self.rows = self.translator.rows
+
+
+def survey_of(file: FlowFile) -> Survey:
+    """Read a whole file, so that a damaged one is refused before anything is sent. Raises
+    FlowError."""
+    survey = Survey()
+    size = file.path.stat().st_size
+    with progress(f"reading {file.path.name}", size) as show:
+        for rows in file.pieces():
+            survey.add(rows)
+            show(file.bytes_read, f"{survey.rows:,} rows")
+    if not survey.profiles and file.cut_at_ns is not None:
+        raise FlowError(
+            f"it has no order before the row at {file.clock_text(file.cut_at_ns)}: give a later "
+            "--to"
+        )
+    if file.format_name != LobsterReader.format_name and (
+        absent := [symbol for symbol in file.symbols if symbol not in survey.profiles]
+    ):
+        raise FlowError(f"its {survey.rows:,} rows have no order of {listed(absent)}")
+    if not survey.profiles:
+        raise FlowError(f"its {survey.rows:,} rows have no order")
+    return survey

@@ -29,8 +29,7 @@ from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.itch import ItchReader
 from replicated_exchange.play.lobster import LobsterReader
 from replicated_exchange.play.rows import DAY_NS, FlowError, Row, RowKind
-from replicated_exchange.play.run import survey_of
-from replicated_exchange.play.survey import Survey
+from replicated_exchange.play.survey import Survey, survey_of
 from replicated_exchange.protocols import itch50_messages as itch
 
 pytestmark = pytest.mark.slow

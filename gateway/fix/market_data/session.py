@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import sys
 from asyncio import BaseTransport
 from collections.abc import Callable, Iterator
 from typing import Final
@@ -18,7 +19,9 @@ from replicated_exchange.gateway.fix.session_layer.store import StoredMessage
 from replicated_exchange.protocols.fix import FixMessage, format_utc_timestamp
 from replicated_exchange.protocols.fix_application import Conversation
 
-_NOTSENT_LOWAT: Final = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
+_NOTSENT_LOWAT: Final = getattr(
+    socket, "TCP_NOTSENT_LOWAT", 0x201 if sys.platform == "darwin" else 25
+)
 """A Python that was built with old headers of Linux, such as conda-forge's, lacks the name."""
 UNSENT_BYTES: Final = 32 << 10
 """Unsent bytes in the kernel, and again in the process, above which a client has no room. Larger

@@ -43,4 +43,9 @@ def test_no_process_reads_the_authorities_of_the_machine_when_it_starts(tmp_path
 def test_a_users_program_keeps_the_authorities_for_its_own_requests(tmp_path: Path) -> None:
     save(make_authority(), tmp_path, "machine")
     file = tmp_path / "machine.pem"
-    assert authorities_held_after("from replicated_exchange import connect", file)[0] != "0"
+    assert (
+        authorities_held_after(
+            "from replicated_exchange import connect, Exchange; import aiohttp", file
+        )[0]
+        != "0"
+    )
