@@ -1,5 +1,5 @@
 /* A committed entry goes through the replica to the event store, the sinks and the clients:
- * cluster/applier.py, replica.py, storage/event_store.py and clients/event_stream.py are the
+ * cluster/applier.py, replica.py, storage/event_store.py and client_port/event_stream.py are the
  * reference. */
 #include "fast_path.h"
 

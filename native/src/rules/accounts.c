@@ -94,7 +94,8 @@ bool more_passes(PyObject *position, int side, wide shares, wide value)
            (!IS_TRUE(account, AccountState, is_measured) || share_passes(position, shares));
 }
 
-/* With several cycles, Python finds the cash that arrives in time for a purchase (late_cash.py). */
+/* With several cycles, Python finds the cash that arrives in time for a purchase
+ * (settlement_late_cash.py). */
 static bool depends_on_dates(PyObject *guard, int side)
 {
     bool fits = true;

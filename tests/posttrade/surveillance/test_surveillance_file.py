@@ -19,6 +19,7 @@ from replicated_exchange.oms.operators.cases import case_command
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.surveillance import checkpoints, notes
 from replicated_exchange.posttrade.surveillance.database import add_alerts
+from replicated_exchange.posttrade.surveillance.memory import Memory
 from replicated_exchange.posttrade.surveillance.monitor import Monitor
 from replicated_exchange.posttrade.surveillance.questions import answer
 from replicated_exchange.posttrade.surveillance.writer import AlertWriter
@@ -203,6 +204,16 @@ def test_conduct_that_earlier_rules_have_reported_gets_no_second_id(day, path, v
         add_alerts(db, [earlier])
     follow(path, day.batches)
     assert len(content(path)) == count
+
+
+def test_no_byte_of_a_checkpoint_depends_on_the_place_of_a_class(monkeypatch):
+    memory = Memory()
+    stored = checkpoints.encode(memory)
+    assert b"posttrade.surveillance.memory\nMemory" in zlib.decompress(stored[32:])
+    for each in checkpoints._CLASSES:
+        monkeypatch.setattr(each, "__module__", "elsewhere")
+    assert checkpoints.encode(memory) == stored
+    assert checkpoints.decode(stored).settings == memory.settings
 
 
 def test_a_checkpoint_builds_only_its_own_classes(capsys):
