@@ -414,8 +414,5 @@ async def _until(is_done: Callable[[], bool], timeout_s: float) -> bool:
 def _allow_open_files() -> None:
     """Raise the limit on open files to the system's maximum. Unauthenticated connections could
     exhaust the usual 1,024, and a store that cannot be opened stops the gateway."""
-    now, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    # macOS reports no maximum, but may refuse more than its OPEN_MAX.
-    wanted = max(now, 10_240) if most == resource.RLIM_INFINITY else most
-    if now not in (wanted, resource.RLIM_INFINITY):
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, most))
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))

@@ -40,7 +40,7 @@ OF_SERVERS = (
 )
 SHARED = (
     r"cluster(\.(machine.*|codec|service|server|server\.plain_text))?",  # clocks, encodings
-    r"exchange(\.(output|streams|config|config\.(errors|location|text_file)))?",  # messages, text files
+    r"exchange(\.(output|streams|config|config\.(errors|location|text_file)))?",  # texts
 )
 EMBEDDED = """
 import pathlib
@@ -51,7 +51,7 @@ with Exchange(folder=folder, traders="--symbols MSFT") as exchange:
     exchange.trader("ACC1").sell("AAPL", 10, "100.00")
     exchange.restart(exchange.kill_leader())
     assert exchange.trader("ACC2").buy("AAPL", 10, "100.00").filled == 10
-    for command in ("status", "sessions reload", "cluster snapshot", "report trades", "backup b"):
+    for command in ("status", "config apply", "cluster snapshot", "report trades", "backup b"):
         assert exchange.run(*command.split()), command
 logs = [each.read_text() for each in folder.glob("data/log/*.log")]
 assert len(logs) > 5 and not [text for text in logs if "Traceback" in text], logs

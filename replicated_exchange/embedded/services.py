@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import resource
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from datetime import UTC, time, timedelta
 from typing import TYPE_CHECKING, Any, Final
@@ -41,6 +42,7 @@ from replicated_exchange.oms.local_time import local_date, local_time_ns
 if TYPE_CHECKING:
     from replicated_exchange.cluster.node.node import Node
 
+_OPEN_FILES: Final = 4_096
 PATIENCE_S: Final = 60.0
 _FIRST_POLL_S: Final = 0.001
 _POLL_S: Final = 0.05
@@ -101,6 +103,7 @@ class Services:
 
     async def start(self) -> None:
         """Start every service, and wait until all are ready. Raises EmbeddedError."""
+        _allow_open_files()
         processes.check_data_dir(self.config)
         processes.check_no_unfinished_restore(self.config)
         if not process_metrics.is_described():
@@ -443,3 +446,12 @@ class Services:
             if duty is not None:
                 moments.append(max(duty[0], now_ns + 1))
         return min(moments)
+
+
+def _allow_open_files() -> None:
+    """An exchange needs more than the 256 that a shell on macOS allows. The hard limit is no
+    choice: there it is infinite, which setrlimit refuses. Some systems report infinity as -1."""
+    now, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = _OPEN_FILES if most < 0 else min(_OPEN_FILES, most)
+    if 0 <= now < wanted:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, most))

@@ -90,8 +90,7 @@ bool more_passes(PyObject *position, int side, wide shares, wide value)
         if (short_shares > share_limit(position, false, &fits))
             return false;
     }
-    return fits &&
-           (!IS_TRUE(account, AccountState, is_measured) || share_passes(position, shares));
+    return fits && (!IS_TRUE(account, AccountState, is_measured) || share_passes(position, shares));
 }
 
 /* With several cycles, Python finds the cash that arrives in time for a purchase
