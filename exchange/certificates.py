@@ -28,6 +28,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.admission.tls import ListenerTls, listener_context
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.server.tls import TlsError, check_private, client_context, reason
@@ -73,7 +74,7 @@ class Found(NamedTuple):
     @property
     def days_left(self) -> int:
         """Whole days until it expires."""
-        return (self.not_after - datetime.now(UTC)).days
+        return (self.not_after - _now()).days
 
 
 # --- making ---------------------------------------------------------------------------------------
@@ -114,7 +115,7 @@ def _make(
     name: str, authority: Issued | None, now: datetime | None, *extensions: x509.ExtensionType
 ) -> Issued:
     """A new key and its certificate. Without an authority it is one, and signs itself."""
-    key, now = ec.generate_private_key(ec.SECP256R1()), now or datetime.now(UTC)
+    key, now = ec.generate_private_key(ec.SECP256R1()), now or _now()
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     is_authority = authority is None
     usage = x509.KeyUsage(
@@ -265,7 +266,7 @@ def _read(path: Path) -> list[x509.Certificate]:
 
 
 def _check_dates(path: Path, certificate: x509.Certificate) -> None:
-    now = datetime.now(UTC)
+    now = _now()
     begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     if now > end:
         raise TlsError(f"{path} expired on {end:%Y-%m-%d %H:%M} UTC: replace it")
@@ -280,3 +281,8 @@ def _names(certificate: x509.Certificate) -> list[str]:
     except (x509.ExtensionNotFound, ValueError):
         return []
     return extension.value.get_values_for_type(x509.DNSName)
+
+
+def _now() -> datetime:
+    """The time by which OpenSSL checks certificates, also in an embedded exchange."""
+    return datetime.fromtimestamp(system.real_time_ns() / 1e9, UTC)

@@ -84,7 +84,7 @@ class Control:
 
     async def start(self) -> None:
         """Start listening. Raises OSError if the socket cannot be created."""
-        from replicated_exchange.cluster.server.http_library import web
+        from replicated_exchange.cluster.server.http_library import AppRunner, web
 
         application = web.Application(client_max_size=_MAX_BODY_BYTES)
         for page, order in self._orders.items():
@@ -93,7 +93,7 @@ class Control:
             application.router.add_post("/reload", partial(_handle_reload, self._reload, False))
             application.router.add_post("/remove", partial(_handle_reload, self._reload, True))
         # A request whose handler hit a bug is never answered, so shutdown must not wait for it.
-        runner = web.AppRunner(application, access_log=None, shutdown_timeout=_SHUTDOWN_TIMEOUT_S)
+        runner = AppRunner(application, access_log=None, shutdown_timeout=_SHUTDOWN_TIMEOUT_S)
         await runner.setup()
         assert runner.server is not None, "setup() makes it"
         self._runner = runner

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from decimal import Decimal
 from typing import Final
 
 HIGHEST_PRICE: Final = 199_999_9900
@@ -132,7 +131,5 @@ def parse_amount(text: str, decimals: int = 2) -> int | None:
         return None
     if _POINT_FOR_THOUSANDS.fullmatch(found[0]):
         return None
-    amount = Decimal(text.replace(",", ""))
-    if not 0 < amount <= HIGHEST_AMOUNT:
-        return None
-    return int(amount * 10**_DECIMALS)
+    amount = int(found[1].replace(",", "") + (found["decimals"] or "").ljust(_DECIMALS, "0"))
+    return amount if 0 < amount <= HIGHEST_AMOUNT * 10**_DECIMALS else None

@@ -30,6 +30,9 @@ class UnknownTag(AppendageError):
         super().__init__(f"tag {tag}: not assigned; see OUCH 5.0, Appendix A")
         self.tag = tag
 
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), (self.tag,), vars(self)
+
 
 # A field of one character that is printable ASCII; a blank is "".
 _CODES = {bytes([code]): chr(code).rstrip(" ") for code in range(0x20, 0x7F)}

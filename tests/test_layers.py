@@ -108,8 +108,21 @@ WITH_THE_REAL_SYSTEM = (
         "exchange.processes.",
     ),
     *("exchange.console.", "exchange.commands.top.", "replicated_exchange.clients.loop_thread."),
-    "exchange.certificates.",  # OpenSSL checks them by the real clock
     "exchange.backups.encryption.",  # its thread only feeds a pipe
+)
+OF_THE_USER = re.compile(
+    r"asyncio\.sleep\(|getLogger\(__name__|web\.AppRunner\(|aiohttp\.ClientSession\((?!\s*connector)"
+)
+STANDARD_STREAM = re.compile(
+    r"\bsys\.std(in|out|err)\b|click\.(s?echo|confirm|File)\(|^ +print\((?!.*file=)", re.M
+)
+WITH_THE_REAL_STREAMS = (
+    *("exchange.streams.", "exchange.exit_codes."),
+    # Programs, and commands that an embedded exchange refuses:
+    *("cluster.node.pages.", "cluster.snapshots.replay_process.", "posttrade.audit.signer."),
+    *("exchange.cli.", "exchange.container_", "exchange.healthcheck.", "exchange.reject_reasons."),
+    *("exchange.console.", "exchange.commands.console.", "replicated_exchange.market.sniping."),
+    *("exchange.supervision.", "exchange.commands.run."),
 )
 DATE_OF_ITS_OWN = re.compile(
     r"\blocal_date\(|\)\.date\(\)|\bdate\.fromtimestamp|system\.now\((?!UTC\))"  # of a time
@@ -216,6 +229,19 @@ def test_services_take_clocks_chance_and_threads_from_their_system() -> None:
         if (name := f"{module_name(path)}.").startswith(SERVICES)
         and not name.startswith(WITH_THE_REAL_SYSTEM)
         for used in OF_THE_SYSTEM.finditer(path.read_text())
+    }
+    assert not found
+
+
+@pytest.mark.slow
+def test_nothing_uses_the_streams_loggers_or_sleep_of_a_users_process() -> None:
+    """Use exchange/streams.py, system.logger, asyncio.tasks.sleep and http_library.py."""
+    found = {
+        f"{name}: {used[0]}"
+        for pattern, exempt in ((OF_THE_USER, ()), (STANDARD_STREAM, WITH_THE_REAL_STREAMS))
+        for name, path in modules().items()
+        if not f"{name}.".startswith(("harness.", "bench.", *exempt))
+        for used in pattern.finditer(path.read_text())
     }
     assert not found
 

@@ -7,13 +7,14 @@ and a killed node returns sooner. A user's own code in the same process does nee
 
 from __future__ import annotations
 
+import asyncio
 import os
 import sys
 from typing import Any, Final
 
 from replicated_exchange.cluster.machine import system
 
-__all__ = ["CLIENT_ERRORS", "aiohttp", "forget_servers", "tcp_connector", "web"]
+__all__ = ["CLIENT_ERRORS", "AppRunner", "aiohttp", "forget_servers", "tcp_connector", "web"]
 
 _AUTHORITIES: Final = "SSL_CERT_FILE"
 """Where OpenSSL looks for the file of the machine's authorities, if it is set."""
@@ -43,6 +44,21 @@ CLIENT_ERRORS: Final = (aiohttp.ClientError, OSError)
 # The age of an idle connection is all that aiohttp's client does not take from the loop's clock. In
 # virtual time, the speed of the machine would decide whether it is used again.
 vars(aiohttp.connector)["monotonic"] = system.monotonic
+
+
+class AppRunner(web.AppRunner):
+    """Ends with the steps of aiohttp's own, but without `asyncio.sleep`, which a user may patch."""
+
+    async def cleanup(self) -> None:
+        for site in list(self._sites):
+            await site.stop()
+        if server := self._server:
+            await asyncio.tasks.sleep(0)  # requests that have arrived start first
+            server.pre_shutdown()
+            await self.shutdown()
+            await server.shutdown(self._shutdown_timeout)
+            self._server = None
+        await super().cleanup()
 
 
 def tcp_connector(**options: Any) -> aiohttp.TCPConnector:

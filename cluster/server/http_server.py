@@ -17,7 +17,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.garbage import ConnectionGc
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
-from replicated_exchange.cluster.server.http_library import aiohttp, web
+from replicated_exchange.cluster.server.http_library import AppRunner, aiohttp, web
 from replicated_exchange.cluster.server.known_hosts import KnownHosts
 from replicated_exchange.cluster.server.limited_log import LimitedLog, LimitedRecords
 from replicated_exchange.cluster.server.reader_share import MAX_WAITING, ReaderShare, TooManyReaders
@@ -125,7 +125,7 @@ class HttpServer:
         self.slots: ConnectionSlots[HttpConnection] = ConnectionSlots(
             _within_file_limit(connections_max), max(1, connections_max // _SHARE_OF_ONE)
         )
-        self._runner = web.AppRunner(
+        self._runner = AppRunner(
             application,
             access_log=None if observer is None else logger,
             access_log_class=_logger_for(observer or (lambda *_: None)),

@@ -15,6 +15,7 @@ import click
 import uvloop
 
 from replicated_exchange.cluster.settings import Durability
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import (
     EXIT_OK,
     EXIT_PROBLEM,
@@ -33,7 +34,11 @@ Facts = dict[str, Any]
 Run = Coroutine[Any, Any, Facts]
 
 
-@click.group(epilog="Example: exchange dev bench throughput --json")
+class _Group(streams.Command, click.Group):
+    """A group that prints its help on the command's own stdout."""
+
+
+@click.group(cls=_Group, epilog="Example: exchange dev bench throughput --json")
 @click.pass_context
 def bench(context: click.Context) -> None:
     """Start an exchange and measure it."""

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from inspect import isasyncgenfunction, iscoroutinefunction, isgeneratorfunction
+from traceback import format_exception_only
+from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, Final, Protocol
 
 from replicated_exchange.arguments import UNIT, price_units, whole_shares
@@ -25,6 +28,7 @@ from replicated_exchange.matching.types import BUY, SELL, Side
 from replicated_exchange.oms.terms import NO_TERMS, Instruction, Terms
 
 ACCOUNT: Final = "STRATEGY"
+_NOT_RUN: Final = (CoroutineType, GeneratorType, AsyncGeneratorType)
 
 
 class Order:
@@ -109,10 +113,30 @@ class Listener(Protocol):
 
 
 class StrategyError(Exception):
-    """The strategy has raised an exception, which is the `__cause__`, at `time_ns`."""
+    """The strategy has raised an exception, which is the `__cause__`, at `time_ns`. The text
+    includes that `error`, because a pickled exception loses its cause."""
 
-    def __init__(self, time_ns: int) -> None:
-        super().__init__(f"the strategy has failed at {clock(day_seconds(time_ns))}")
+    def __init__(self, time_ns: int, error: str = "") -> None:
+        self._made_of = time_ns, error
+        self.summary = f"the strategy has failed at {clock(day_seconds(time_ns))}"
+        super().__init__(f"{self.summary}: {error}" if error else self.summary)
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), self._made_of, vars(self)
+
+
+def check_callback(name: str, callback: object) -> None:
+    """Raise ValueError for a function whose call would not run its body, or for the result of such
+    a call, as a lambda or a decorator passes it on."""
+    is_async = iscoroutinefunction(callback) or isasyncgenfunction(callback)
+    if is_async or isinstance(callback, CoroutineType | AsyncGeneratorType):
+        if isinstance(callback, CoroutineType):
+            callback.close()
+        raise ValueError(f"{name} is async, and a strategy has no event loop: write `def {name}`")
+    if isgeneratorfunction(callback) or isinstance(callback, GeneratorType):
+        raise ValueError(
+            f"{name} is a generator, so its code would not run: write a plain function"
+        )
 
 
 class Desk(Agent):
@@ -149,9 +173,12 @@ class Desk(Agent):
 
     def _call(self, action: Callable[..., object], *arguments: Any) -> None:
         try:
-            action(*arguments)
+            result = action(*arguments)
+            if isinstance(result, _NOT_RUN):
+                check_callback(result.__name__, result)
         except (Exception, SystemExit) as error:
-            raise StrategyError(self.floor.now_ns) from error
+            text = "".join(format_exception_only(error)).strip()
+            raise StrategyError(self.floor.now_ns, text) from error
 
     @property
     def cash(self) -> int:

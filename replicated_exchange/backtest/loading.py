@@ -51,12 +51,6 @@ def strategy_class(module: ModuleType, name: str = "") -> type[Strategy]:
     return found[chosen[0]]
 
 
-def unknown_events(strategy: type[Strategy]) -> list[str]:
-    """Methods that look like events, such as `on_tick`, but that no backtest calls by itself."""
-    names = set(dir(strategy)) - set(dir(Strategy))
-    return sorted(name for name in names if name.startswith("on_") or name == "next")
-
-
 def parameters_of(strategy: type[Strategy]) -> dict[str, Any]:
     """The class attributes that `--set` may change, with their values."""
     return {

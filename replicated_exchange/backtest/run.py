@@ -14,7 +14,12 @@ from replicated_exchange.backtest.market import BacktestMarket
 from replicated_exchange.backtest.recorded import RecordedFlow
 from replicated_exchange.backtest.recorded_market import RecordedMarket, unpriced_instruments
 from replicated_exchange.backtest.result import Recorder, Result
-from replicated_exchange.backtest.strategy import Strategy, attach, check_new
+from replicated_exchange.backtest.strategy import (
+    Strategy,
+    attach,
+    check_new,
+    warn_of_unknown_events,
+)
 from replicated_exchange.backtest.views import MIDNIGHT_NS, fill_view
 from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS, Report, ReportKind
 from replicated_exchange.market.offline import START_NS, Funds, usual_instruments
@@ -32,7 +37,7 @@ from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.survey import survey_of
 from replicated_exchange.protocols.web_reject_texts import reject_text
 
-__all__ = ["Settings", "StrategyError", "backtest"]
+__all__ = ["Settings", "StrategyError", "backtest", "result_of"]
 
 MOST_SYMBOLS: Final = 100
 MOST_LEVELS: Final = 100
@@ -83,7 +88,14 @@ def backtest(
     Raises StrategyError for an exception of the strategy, ValueError for wrong settings,
     ScenarioError and FlowError for their files.
     """
-    settings = settings or Settings()
+    warn_of_unknown_events(strategy)
+    return result_of(strategy, settings or Settings(), on_progress)
+
+
+def result_of(
+    strategy: Strategy, settings: Settings, on_progress: Callable[[float], None] | None
+) -> Result:
+    """`backtest` without its warnings."""
     _check(strategy, settings)
     market, flow, start_ns, end_ns = (_recorded if settings.flow else _simulated)(settings)
     first_ns = market.floor.now_ns
@@ -95,7 +107,7 @@ def backtest(
                 on_progress((time_ns - first_ns) / (end_ns - first_ns))
 
     run_until(start_ns)
-    cash, delay_ns = round(settings.cash * UNIT), round(settings.delay_ms * MILLISECOND_NS)
+    cash, delay_ns = round(float(settings.cash) * UNIT), round(settings.delay_ms * MILLISECOND_NS)
     recorder = Recorder(market.floor, market.others, market.displayed, delay_ns)
     events = _OwnEvents(recorder, market.touched)
     market.observers.append(events.read)
@@ -231,7 +243,7 @@ def _market(
 ) -> M:
     """Liquidation is off, so the account has no orders but those of the strategy."""
     kind = AccountType.MARGIN if settings.margin else AccountType.CASH
-    funds = {ACCOUNT: Funds(kind, round(settings.cash * UNIT))}
+    funds = {ACCOUNT: Funds(kind, round(float(settings.cash) * UNIT))}
     margin = SetMarginRules(CommandKind.SET_MARGIN_RULES, *US_RULES._replace(liquidates=0))
     return market(instruments, funds, _fee_rates(settings), [margin], start_ns)
 

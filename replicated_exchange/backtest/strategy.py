@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Callable
-from inspect import iscoroutinefunction
 from random import Random
 from typing import Final, TypedDict, Unpack
 
 from replicated_exchange.arguments import UNIT, price_units, whole_shares
-from replicated_exchange.backtest.desk import Desk, Order
+from replicated_exchange.backtest.desk import Desk, Order, check_callback
 from replicated_exchange.backtest.views import Fill, Quote, Trade, day_seconds, quote_view
 from replicated_exchange.market.messages import SECOND_NS
 from replicated_exchange.matching.types import OrderType, TimeInForce
@@ -134,6 +134,7 @@ class Strategy:
         desk = self._running
         if not callable(action):
             raise TypeError(f"{action!r} cannot be called: pass the method without parentheses")
+        check_callback(getattr(action, "__name__", "action"), action)
         if not SHORTEST_INTERVAL_S <= seconds < 1e9:
             raise ValueError(f"seconds is {seconds!r}: give at least {SHORTEST_INTERVAL_S}")
         desk.wake_at(desk.floor.now_ns + round(seconds * SECOND_NS), desk.call, action)
@@ -190,10 +191,23 @@ def check_new(strategy: Strategy) -> None:
     if not isinstance(strategy, Strategy) or hasattr(strategy, "_desk"):
         raise ValueError("each run needs a new instance of a Strategy, such as MyStrategy()")
     for name in dir(Strategy):
-        if name.startswith("on_") and iscoroutinefunction(getattr(strategy, name)):
-            raise ValueError(
-                f"{name} is async, and a strategy has no event loop: write `def {name}`"
-            )
+        if name.startswith("on_"):
+            check_callback(name, getattr(strategy, name))
+
+
+def unknown_events(strategy: type[Strategy]) -> list[str]:
+    """A warning for each method that looks like an event, such as `on_tick`, but is none."""
+    return [
+        f"{name} is not an event handler, so only a timer such as `every` can call it"
+        for name in sorted(set(dir(strategy)) - set(dir(Strategy)))
+        if (name.startswith("on_") or name == "next") and callable(getattr(strategy, name))
+    ]
+
+
+def warn_of_unknown_events(strategy: Strategy) -> None:
+    """For the functions that users call. The commands print these warnings themselves."""
+    for sentence in unknown_events(type(strategy)):
+        warnings.warn(sentence, stacklevel=3)
 
 
 def attach(strategy: Strategy, desk: Desk, end_ns: float, seed: int) -> None:

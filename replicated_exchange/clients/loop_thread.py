@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _asyncio
 import asyncio
 import contextlib
 import sys
@@ -11,6 +12,7 @@ from queue import Empty, SimpleQueue
 from typing import Any, Protocol, TypeVar
 
 from replicated_exchange.clients.errors import ExchangeError
+from replicated_exchange.cluster.machine import system
 
 Value = TypeVar("Value")
 _WAIT_S = 0.1 if sys.platform == "win32" else None
@@ -23,11 +25,21 @@ class Run(Protocol):
     def __call__(self, work: Coroutine[Any, Any, Value], /) -> Value: ...
 
 
+class _Loop(asyncio.SelectorEventLoop):
+    """Its timers run while the user's clock is frozen, and nest_asyncio leaves its tasks alone."""
+
+    def time(self) -> float:
+        return system.real.monotonic()
+
+    def create_task(self, coro: Any, **options: Any) -> Any:
+        return _asyncio.Task(coro, loop=self, **options)
+
+
 class LoopThread:
     """An event loop in a thread of its own."""
 
     def __init__(self) -> None:
-        self._loop = asyncio.new_event_loop()
+        self._loop = _Loop()
         self._thread = threading.Thread(target=self._serve, name="trader", daemon=True)
         self._thread.start()
 

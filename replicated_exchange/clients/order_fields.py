@@ -8,7 +8,7 @@ from decimal import Decimal, InvalidOperation
 from difflib import get_close_matches
 from typing import Any, Final, Literal, TypedDict
 
-from replicated_exchange.arguments import UNIT, whole_shares
+from replicated_exchange.arguments import DECIMALS, UNIT, whole_shares
 from replicated_exchange.clients.values import Json
 
 Price = Decimal | str | int | float
@@ -60,9 +60,9 @@ def amount_text(name: str, value: Price) -> str:
     arithmetic."""
     try:
         if isinstance(value, float):
-            amount = Decimal(round(value * UNIT)) / UNIT
+            amount = DECIMALS.divide(round(value * UNIT), UNIT)
         else:
-            amount = Decimal(str(value))
+            amount = Decimal(str(value), DECIMALS)
         if amount.is_finite() and abs(amount.adjusted()) < 20:
             return f"{amount:f}"
     except (InvalidOperation, ValueError, OverflowError):

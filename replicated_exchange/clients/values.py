@@ -7,9 +7,11 @@ a list of them.
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
-from decimal import Decimal
+from decimal import Decimal, localcontext
 from itertools import zip_longest
 from typing import Any, Final, NamedTuple
+
+from replicated_exchange.arguments import DECIMALS
 
 Json = dict[str, Any]
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -152,7 +154,8 @@ class Quote(NamedTuple):
     @property
     def middle(self) -> Decimal | None:
         """The midpoint, or the last price while a side is empty."""
-        return (self.bid + self.ask) / 2 if self.bid and self.ask else self.last
+        with localcontext(DECIMALS):
+            return (self.bid + self.ask) / 2 if self.bid and self.ask else self.last
 
     @property
     def is_trading(self) -> bool:

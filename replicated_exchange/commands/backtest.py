@@ -209,14 +209,14 @@ def _warn_about(flow: dict[str, Any] | None) -> None:
 
 
 def _run(strategy: type[Strategy], settings: Settings) -> Result:
-    from replicated_exchange.backtest import backtest
+    from replicated_exchange.backtest.run import result_of
     from replicated_exchange.play.display import progress
     from replicated_exchange.play.rows import FlowError
 
     instance, name = files.instance_of(strategy), strategy.__name__
     try:
         with progress(f"seed {settings.seed}", 100) as show, files.prints_beside_json():
-            return backtest(instance, settings, lambda done: show(int(100 * done), name))
+            return result_of(instance, settings, lambda done: show(int(100 * done), name))
     except FlowError as error:
         raise ExitWith(EXIT_USAGE, f"{settings.flow}: {error}") from error
 

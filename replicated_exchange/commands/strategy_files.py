@@ -103,14 +103,15 @@ def load(
 ) -> type[Strategy]:
     """The strategy of a file, with its parameters. Raises ValueError."""
     from replicated_exchange.backtest import loading, picture
+    from replicated_exchange.backtest.strategy import unknown_events
 
     if plot:
         picture.check_can_draw(plot)
     with _users_code(f"{file} cannot be loaded"):
         module = loading.run_file(file)
     strategy = loading.with_parameters(loading.strategy_class(module, class_name), values)
-    for name in loading.unknown_events(strategy) if warns else ():
-        say(f"warning: {name} is not an event handler, so only a timer such as `every` can call it")
+    for sentence in unknown_events(strategy) if warns else ():
+        say(f"warning: {sentence}")
     return strategy
 
 
@@ -160,7 +161,7 @@ def as_sentences() -> Iterator[None]:
         yield
     except StrategyError as error:
         _print_trace(error.__cause__ or error)
-        raise Failed(str(error)) from error
+        raise Failed(error.summary) from error
     except (ScenarioError, ValueError) as error:
         *problems, last = str(error).splitlines()
         for problem in problems:

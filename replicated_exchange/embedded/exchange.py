@@ -15,7 +15,7 @@ import tempfile
 from collections.abc import Callable, Mapping
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from pathlib import Path
-from typing import Any, Final, NamedTuple, Self
+from typing import Any, Final, NamedTuple, Never, Self
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
@@ -51,6 +51,10 @@ class CommandFailed(Exception):
             f"`{shlex.join(words)}` failed with exit code {outcome.returncode}: {said}"
         )
         self.returncode, self.stdout, self.stderr = outcome
+        self._made_of = words, outcome
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), self._made_of, vars(self)
 
 
 class Credentials(NamedTuple):
@@ -93,7 +97,7 @@ class Exchange:
         folder: str | Path | None = None,
         spares: bool = False,
         partitions: int | None = None,
-        **unknown: object,
+        **unknown: Never,  # a type error, and at run time a sentence with the nearest name
     ) -> None:
         _check_arguments(unknown, start, seed, settings, traders)
         if partitions is not None and type(partitions) is not int:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import decimal
 import itertools
 import os
 import socket
@@ -14,6 +15,7 @@ from importlib import import_module
 from random import Random
 from typing import Any, Final, TypeVar
 
+from replicated_exchange.arguments import DECIMALS
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.embedded.clock import VirtualClock
@@ -71,6 +73,7 @@ class Host(system.System):
         """A new context whose code belongs to this host."""
         context = Context()
         context.run(system.CURRENT.set, self)
+        context.run(decimal.setcontext, DECIMALS.copy())
         return context
 
     def start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:

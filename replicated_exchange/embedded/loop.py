@@ -7,6 +7,7 @@ file and in poller.py only.
 
 from __future__ import annotations
 
+import _asyncio
 import asyncio
 import contextlib
 import itertools
@@ -43,7 +44,7 @@ _RESOLUTION_S: Final = 1e-9
 T = TypeVar("T")
 
 
-class _Task(asyncio.Task[T]):
+class _Task(_asyncio.Task[T]):  # nest_asyncio replaces asyncio.Task
     """Sets of tasks have the same order in each run."""
 
     def __init__(self, number: int, work: Any, context: Context, **options: Any) -> None:
@@ -179,7 +180,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         """Undo `pause`."""
         host.is_paused = False
         self._inner._ready.extend(self._held.pop(host, ()))
-        if not self._held:
+        if not self._held and isinstance(self._inner._ready, _Holding):
             self._inner._ready, self.poller.is_paused = deque(self._inner._ready), None
 
     def cut_off(self, host: Host) -> None:

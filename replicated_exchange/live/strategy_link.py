@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 from zoneinfo import ZoneInfo
 
-from replicated_exchange.arguments import UNIT
+from replicated_exchange.arguments import DECIMALS, UNIT
 from replicated_exchange.clients import tasks
 from replicated_exchange.clients.async_trader import ORDER_IS_CLOSED, AsyncTrader
 from replicated_exchange.clients.errors import (
@@ -356,7 +356,7 @@ async def _until_known(call: Callable[[], Awaitable[Order]]) -> Order:
 
 
 def _amount(units: int) -> Decimal | None:
-    return Decimal(units) / UNIT if units else None
+    return DECIMALS.divide(units, UNIT) if units else None
 
 
 def _options(request: Enter, name: str) -> OrderOptions:

@@ -13,7 +13,7 @@ from contextlib import suppress
 from decimal import Decimal
 from typing import Final
 
-from replicated_exchange.arguments import UNIT
+from replicated_exchange.arguments import DECIMALS, UNIT
 from replicated_exchange.backtest import Fill, Result, Strategy
 from replicated_exchange.backtest.desk import Desk, Order
 from replicated_exchange.backtest.result import Recorder
@@ -333,4 +333,4 @@ def _instrument(listed: values.Instrument) -> Instrument:
 
 
 def _units(amount: Decimal | None) -> int:
-    return round((amount or 0) * UNIT)
+    return round(DECIMALS.multiply(amount or 0, UNIT))

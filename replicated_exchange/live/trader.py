@@ -125,8 +125,10 @@ class Trader:
         `keep_orders` is set. Raises StrategyError after that for an exception of the strategy.
         A second Ctrl-C stops the cancels, and raises KeyboardInterrupt with advice.
         """
+        from replicated_exchange.backtest.strategy import warn_of_unknown_events
         from replicated_exchange.live.strategy_run import StrategyRun
 
+        warn_of_unknown_events(strategy)
         return StrategyRun(self._core, self._call, strategy, symbols, minutes, seed).run(
             keep_orders
         )

@@ -14,11 +14,12 @@ from collections import OrderedDict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, timezone
-from decimal import Decimal
+from decimal import Decimal, localcontext
 from functools import lru_cache
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
+from replicated_exchange.arguments import DECIMALS
 from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.oms.state.reference_data import is_symbol
 from replicated_exchange.play.hidden import RecordedPrices
@@ -301,12 +302,13 @@ def _nanos_of(text: str) -> int | None:
     if not _NUMBER.fullmatch(plain := plain_number(text)):
         return None
     value = Decimal(plain)
-    if any(abs(each / _UNDEFINED_PRICE - 1) < 1e-12 for each in (value, value * 10**9)):
-        return 0
-    is_fixed = abs(value) >= _LARGEST_DECIMAL_PRICE or (
-        "." not in text and not value % _NANOS_IN_UNIT
-    )
-    return round(value if is_fixed else value * 10**9)
+    with localcontext(DECIMALS):
+        if any(abs(each / _UNDEFINED_PRICE - 1) < 1e-12 for each in (value, value * 10**9)):
+            return 0
+        is_fixed = abs(value) >= _LARGEST_DECIMAL_PRICE or (
+            "." not in text and not value % _NANOS_IN_UNIT
+        )
+        return round(value if is_fixed else value * 10**9)
 
 
 def _moment_of(text: str) -> tuple[int, int] | None:

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from decimal import Decimal
 from typing import Final
 
+from replicated_exchange.arguments import DECIMALS
 from replicated_exchange.play.rows import FlowError
 
 LONGEST_LINE: Final = 1 << 16
@@ -35,7 +36,7 @@ def plain_number(text: str) -> str:
     found = _FLOAT.fullmatch(text)
     if found is None or (found[2] == "E" and len(found[1] or "") < int(found[3])):
         return text
-    return f"{Decimal(text).normalize():f}"
+    return f"{Decimal(text).normalize(DECIMALS):f}"
 
 
 class Lines:

@@ -174,6 +174,18 @@ def test_the_account_follows_busts_deposits_other_orders_and_a_split(exchange, a
     assert "has changed from 8 to 16 without a trade" in caplog.text
 
 
+def test_callbacks_get_the_checks_of_a_backtest(ann):
+    class Bars(Script):
+        async def on_bar(self):
+            pass
+
+    with (
+        pytest.warns(UserWarning, match="on_bar is not an event handler"),
+        pytest.raises(StrategyError, match="on_bar is async"),
+    ):
+        run(ann, Bars(lambda s: s.every(1, s.on_bar)))
+
+
 def test_an_exception_or_ctrl_c_cancels_the_orders_unless_they_are_kept(ann):
     def interrupt(_):
         raise KeyboardInterrupt

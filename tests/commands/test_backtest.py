@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import csv
+import decimal
 import json
 import os
+import pickle
 import re
 import subprocess
 import sys
@@ -21,6 +23,7 @@ from replicated_exchange.backtest.display import one_run, text_plot
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.oms.queries.accounts import account_facts
+from replicated_exchange.play import databento
 from replicated_exchange.protocols import itch50_messages as itch
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "backtest_quoter.py"
@@ -413,6 +416,58 @@ def test_an_async_event_is_refused():
 
     with pytest.raises(ValueError, match="write `def on_quote`"):
         backtest(Awaiting())
+
+
+async def awaits():
+    pass
+
+
+def yields():
+    yield
+
+
+@pytest.mark.parametrize(("action", "text"), [(awaits, "awaits is async"), (yields, "a generator")])
+def test_a_callback_whose_code_would_not_run_is_refused(flow, action, text):
+    for step in (
+        lambda my: my.every(60, action),
+        lambda my: my.after(60, action),
+        lambda _: action(),
+    ):
+        with pytest.raises(StrategyError, match=text):
+            backtest(Script(at1=step), Settings(flow=flow()))
+    strategy = Script()
+    strategy.on_stop = action
+    with pytest.raises(ValueError, match="on_stop is"):
+        backtest(strategy)
+
+
+def test_the_function_warns_of_a_method_that_is_no_event(flow):
+    class Bars(Strategy):
+        on_margin = True
+
+        def on_bar(self):
+            pass
+
+    with pytest.warns(UserWarning, match="on_bar is not an event handler") as warned:
+        backtest(Bars(), Settings(flow=flow()))
+    assert [each.filename for each in warned] == [__file__]
+
+
+def test_a_result_and_a_failure_can_leave_the_worker_of_a_pool(flow):
+    result = backtest(Script(at1=lambda my: my.buy("XYZ", 1, 101)), Settings(flow=flow()))
+    with pytest.raises(StrategyError) as failure:
+        backtest(Script(at1=lambda _: 1 / 0), Settings(flow=flow()))
+    copy, error = pickle.loads(pickle.dumps((result, failure.value)))  # noqa: S301
+    assert (copy.shares, copy.fills) == (1, result.fills)
+    assert str(error).endswith("at 09:30:01.000: ZeroDivisionError: division by zero")
+
+
+def test_the_callers_decimal_context_changes_no_recorded_price(flow):
+    path = flow("0.5,1,3,1,1000700.0,-1")
+    with decimal.localcontext(prec=2, traps=[decimal.FloatOperation]):
+        result = backtest(Script(at1=lambda my: my.buy("XYZ", 1, 101)), Settings(flow=path))
+        assert databento._nanos_of("123.456789") == 123_456_789_000
+    assert [each.price for each in result.fills] == [100.07]
 
 
 def test_a_text_plot_has_the_range_of_each_column():

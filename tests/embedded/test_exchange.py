@@ -44,7 +44,7 @@ def trades_once(exchange):
 
 
 def state_of_the_process():
-    loggers = [logging.getLogger(name) for name in ("", "cluster", "gateway")]
+    loggers = [logging.getLogger(name) for name in ("", "replicated_exchange", "gateway")]
     return {
         "threads": threading.enumerate(),
         "descriptors": sorted(os.listdir("/dev/fd")),
@@ -318,4 +318,6 @@ def test_the_fixture_is_fresh_reports_events_and_costs_other_runs_no_import(tmp_
     done = subprocess.run(line, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert "1 failed, 2 passed" in done.stdout, done.stdout + done.stderr
     assert re.search(r"Last events of the exchange.*OrderAccepted.*quantity=7", done.stdout, re.S)
+    assert re.search(r"side=buy, .*price=99\.00", done.stdout)
+    assert not re.search(r"memo=|MSFT", done.stdout)  # the setup has opened MSFT
     assert not done.stderr

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache, partial
@@ -32,10 +31,10 @@ from replicated_exchange.exchange.commands.records.archive import (
 )
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.output import Table, report, say, time_text, wants_json, warn
-from replicated_exchange.matching.types import OrderType, Side, TimeInForce
-from replicated_exchange.oms.events import Event, EventKind, Liquidity, OrdStatus
+from replicated_exchange.exchange.records.event_words import in_words
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.events.table import decode
-from replicated_exchange.oms.price import format_exactly
 
 if TYPE_CHECKING:
     from replicated_exchange.posttrade.audit.archived import ArchivedPart
@@ -43,9 +42,6 @@ if TYPE_CHECKING:
     from replicated_exchange.posttrade.audit.proofs import Consistency, Inclusion
 
 _NUMBER: Final = click.IntRange(1, 2**63 - 1)
-_MONEY: Final = frozenset(
-    ("price", "last_price", "cum_value", "fee", "amount", "cash", "cost", "paid", "equity")
-)
 
 _output_option = click.option(
     "--output", "-o", type=PATH, help="File to write.  [default: standard output]"
@@ -288,7 +284,7 @@ def verify(file: Path, keys: Sequence[str], signatures: int | None) -> None:
         report(facts, f"{heading} is secret or the answer to a query", *lines)
         return
     heading += f" at {_exact_time(facts['time_ns'])}"
-    fields = [{"field": name, "value": value} for name, value in _readable(event).items()]
+    fields = [{"field": name, "value": value} for name, value in in_words(event).items()]
     report(facts, heading, *lines, Table(event["type"], fields))
 
 
@@ -398,19 +394,3 @@ def _event_facts(proof: Inclusion) -> dict[str, Any]:
     with reraised(ValueError, lambda why: Failed(f"the proof holds, but {why}")):
         event_seq, time_ns, event = read_leaf(proof.leaf)
         return {"event_seq": event_seq, "time_ns": time_ns, "event": event and as_json(event)}
-
-
-def _readable(event: dict[str, Any]) -> dict[str, str]:
-    """Prices in the currency, and the codes of orders as words."""
-    codes = {"side": Side, "order_type": OrderType, "time_in_force": TimeInForce}
-    codes |= {"ord_status": OrdStatus, "liquidity": Liquidity}
-    texts = {}
-    for name, value in event.items():
-        if name == "type" or value in ("", {}, []) or name == "memo":
-            continue
-        texts[name] = value if isinstance(value, str) else json.dumps(value)
-        if name in _MONEY and isinstance(value, int) and "action" not in event:
-            texts[name] = format_exactly(value)
-        elif name in codes and value in list(codes[name]):
-            texts[name] = codes[name](value).name.lower().replace("_", " ")
-    return texts
