@@ -34,7 +34,7 @@ def stderr() -> TextIO:
     return given.stderr if (given := GIVEN.get()) else sys.stderr
 
 
-def echo(message: str | bytes, *, nl: bool = True, err: bool = False) -> None:
+def echo(message: object, *, nl: bool = True, err: bool = False) -> None:
     """As click.echo."""
     file = (stderr() if err else stdout()) if GIVEN.get() else None
     click.echo(message, file, nl, err)

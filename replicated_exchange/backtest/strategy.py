@@ -200,7 +200,8 @@ def unknown_events(strategy: type[Strategy]) -> list[str]:
     return [
         f"{name} is not an event handler, so only a timer such as `every` can call it"
         for name in sorted(set(dir(strategy)) - set(dir(Strategy)))
-        if (name.startswith("on_") or name == "next") and callable(getattr(strategy, name))
+        if (name.startswith("on_") or name == "next")
+        and not isinstance(getattr(strategy, name), int | float | str)  # a parameter
     ]
 
 

@@ -80,7 +80,7 @@ class Poller(_Selector):
             begun_s = system.real.monotonic()
             ready = self._wait(wait_s)
             if clock is not None:
-                clock.wait(min(wait_s() - begun_s))
+                clock.wait(min(wait_s, system.real.monotonic() - begun_s))
         elif not (self._kernel_is_busy() and (ready := self._wait(min(wait_s, _KERNEL_S)))):
             clock.wait(wait_s)
         return ready

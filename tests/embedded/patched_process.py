@@ -22,7 +22,7 @@ if sys.argv[1] == "freezegun":
 else:
     patches.enter_context(time_machine.travel(started_s + 2 * 86_400, tick=False))
     for name in ("monotonic", "monotonic_ns", "clock_gettime", "clock_gettime_ns"):
-        patches.enter_context(mock.patch(f"time.{name}", lambda *_: 1))
+        patches.enter_context(mock.patch(f"time.{name}", return_value=1))
 for context in (decimal.DefaultContext, decimal.getcontext()):
     context.prec, context.rounding = 2, decimal.ROUND_UP
     context.traps = dict.fromkeys(context.traps, True)
