@@ -29,7 +29,7 @@ class EventSource(Protocol):
 
 
 class Consumer(ABC):
-    """A destination that keeps its own position. All methods run in one thread, and may block.
+    """A destination that keeps its own cursor. All methods run in one thread, and may block.
 
     After an exception from any method, the process calls `close`, waits, and starts again with
     `open`. So a consumer need not know whether a failed `write` has taken effect. Any exception but
@@ -49,15 +49,15 @@ class Consumer(ABC):
     keeps_packed = False
     """Whether the events of a batch may be NumberedEvents (native/events.py)."""
     reached_ns = 0
-    """The time of the position that `open` has given; 0 if it is not known."""
+    """The time of the cursor that `open` has given; 0 if it is not known."""
 
     @abstractmethod
     def open(self) -> Position | None:
-        """Connect, and return the position of the last `write`; None: start at the oldest event."""
+        """Connect, and return the cursor of the last `write`; None: start at the oldest event."""
 
     @abstractmethod
     def write(self, batches: Sequence[ReadBatch]) -> None:
-        """Store the events and the position of the last batch, together or not at all."""
+        """Store the events and the cursor of the last batch, together or not at all."""
 
     @abstractmethod
     def close(self) -> None:
@@ -65,7 +65,7 @@ class Consumer(ABC):
 
     def check(self) -> None:  # noqa: B027
         """Called every few seconds without events. Raise Unavailable if the destination is away,
-        or is no longer at the position of the last `write`."""
+        or is no longer at the cursor of the last `write`."""
 
     def facts(self) -> dict[str, Any]:
         """Further entries in /status. Unlike the other methods, this runs on the event loop."""
@@ -73,7 +73,7 @@ class Consumer(ABC):
 
     def on_lost_history(self, after: Position, sentence: str) -> None:
         """The source cannot continue behind `after`, because a restore has lost that event or the
-        exchange was reset. Return once `open` will give a position that it has."""
+        exchange was reset. Return once `open` will give a cursor that it has."""
         raise Unavailable(sentence)
 
 
@@ -82,5 +82,5 @@ class SkippingConsumer(Consumer):
 
     @abstractmethod
     def skip(self, missed: Missed) -> None:
-        """Store the mark and the position behind the events, together or not at all. `close`
+        """Store the mark and the cursor behind the events, together or not at all. `close`
         comes next."""

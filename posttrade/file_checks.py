@@ -27,8 +27,8 @@ class Span(NamedTuple):
 
 
 def store_span(db: sqlite3.Connection) -> Span:
-    """The store and its ledger each have a position."""
-    positions = []
+    """The store and its ledger each have a cursor."""
+    cursors = []
     for table, newest in ((store.STORE, store.VERSION), (ledger.POSITION, ledger.VERSION)):
         if table is store.STORE or _has_table(db, table.name):
             rows = db.execute(f"SELECT version, event_seq FROM {table.name}").fetchall()
@@ -39,8 +39,8 @@ def store_span(db: sqlite3.Connection) -> Span:
                     f"its table {table.name} has version {version}, and this program reads up to "
                     f"{newest}"
                 )
-            positions.append(rows[0][1])
-    return Span(min(filter(None, positions), default=0), max(positions))
+            cursors.append(rows[0][1])
+    return Span(min(filter(None, cursors), default=0), max(cursors))
 
 
 def check_store(db: sqlite3.Connection) -> int:

@@ -50,15 +50,15 @@ class ConsumerRunner:
 
     def __init__(self, consumer: Consumer, source: EventSource) -> None:
         self.name = consumer.name
-        self.position: Position | None = None
+        self.cursor: Position | None = None
         self.behind = self.failures = self.openings = 0
         self.can_skip = isinstance(consumer, SkippingConsumer)
         self.is_following = False
-        """The source has accepted the position, and nothing has failed since."""
+        """The source has accepted the cursor, and nothing has failed since."""
         self.lacks_events = False
         """The source no longer has the next event."""
         self.reached_ns = 0
-        """The time of the position; 0 if it is not known."""
+        """The time of the cursor; 0 if it is not known."""
         self.has_worked = asyncio.Event()
         """Set after each call of the consumer. The task that waits for it clears it."""
         self._consumer, self._source = consumer, source
@@ -109,7 +109,7 @@ class ConsumerRunner:
             self._wait_s = min(2 * self._wait_s, LONGEST_WAIT_S)
 
     async def skip(self, missed: Missed) -> None:
-        """Let the consumer pass over the events that follow its position, and wait until it has."""
+        """Let the consumer pass over the events that follow its cursor, and wait until it has."""
         self._skip = missed
         try:
             while self.number < missed.event_seq:
@@ -131,7 +131,7 @@ class ConsumerRunner:
 
     async def _follow(self) -> None:
         try:
-            self.position = await self._call(self._consumer.open)
+            self.cursor = await self._call(self._consumer.open)
         except Exception:
             self._failing = None  # no skip helps a consumer that does not open
             raise
@@ -144,9 +144,9 @@ class ConsumerRunner:
             tasks.create_task(self._write(waiting))
             refused = await self._read(waiting)
             waiting.finish()
-        if refused.code not in _LOST_HISTORY or self.position is None:
+        if refused.code not in _LOST_HISTORY or self.cursor is None:
             raise refused
-        await self._call(self._consumer.on_lost_history, self.position, str(refused))
+        await self._call(self._consumer.on_lost_history, self.cursor, str(refused))
 
     async def _pass_over(self, missed: Missed) -> None:
         assert isinstance(self._consumer, SkippingConsumer), f"{self.name} cannot skip"
@@ -156,7 +156,7 @@ class ConsumerRunner:
 
     async def _read(self, waiting: _Waiting) -> ClientRefused:
         try:
-            async with contextlib.aclosing(self._source.batches(self.position)) as batches:
+            async with contextlib.aclosing(self._source.batches(self.cursor)) as batches:
                 async for batch in batches:
                     await waiting.put(batch)
         except ClientRefused as refused:
@@ -191,13 +191,13 @@ class ConsumerRunner:
             if not isinstance(error, _OUTAGES) and any(each.events for each in piece):
                 self._failing = FailingEvent(piece, whole)
             raise
-        self.position, self.behind = last.position, last.behind
+        self.cursor, self.behind = last.position, last.behind
         self.reached_ns = max(self.reached_ns, last.time_ns)
 
     @property
     def number(self) -> int:
         """The last event that the consumer has stored."""
-        return self.position.number if self.position else 0
+        return self.cursor.number if self.cursor else 0
 
     async def _call(self, method: Callable[..., _Result], *arguments: Any) -> _Result:
         self._busy_since_s = system.monotonic()

@@ -29,7 +29,7 @@ from replicated_exchange.posttrade.same_history import is_foreign
 _LOOKED_AT: Final = 200
 """A reader does not get every event, so the search for a time looks at several."""
 _SETTLES_S: Final = 15.0
-"""A destination counts as being written for so long after a change. Parts look every 5 s."""
+"""A destination counts as being written for so long after a change. Consumers look every 5 s."""
 
 _Answer = TypeVar("_Answer")
 
@@ -84,8 +84,8 @@ class LaterEvents(NamedTuple):
 
 
 class Takeover:
-    """The parts of one process share it. `nodes` needs a `patience_s`. Methods that ask the nodes
-    block, and raise Unavailable."""
+    """The consumers of one process share it. `nodes` needs a `patience_s`. Methods that ask the
+    nodes block, and raise Unavailable."""
 
     def __init__(self, nodes: EventReader) -> None:
         self._nodes = nodes
@@ -105,7 +105,7 @@ class Takeover:
         return other
 
     def behind(self, problem: str) -> LaterEvents | None:
-        """The events for which a part with this problem waits. This does not block."""
+        """The events for which a consumer with this problem waits. This does not block."""
         return next((one for one in [*self._found.values()] if one.sentence() == problem), None)
 
     def exempt(self, destination: str) -> None:

@@ -50,9 +50,9 @@ def reach(store: Store, before: int, archived_seq: int = NEVER_SEQ) -> Reach:
     sql = "SELECT day, event_seq FROM days WHERE event_seq >= ? ORDER BY day"
     starts: dict[int, int] = dict(store.rows(sql, (store.state.first_event_seq,)))
     limits = [(before, "")]
-    position = reading.saved_position(store.database)
-    if position is None or position.event_seq < store.state.event_seq:
-        day = store.day_of(position.time_ns) if position else 0
+    cursor = reading.saved_cursor(store.database)
+    if cursor is None or cursor.event_seq < store.state.event_seq:
+        day = store.day_of(cursor.time_ns) if cursor else 0
         limits.append((day, "the ledger has not read all their trades: see `exchange status`"))
     if archived_seq < store.state.event_seq:
         day = max((day for day, seq in starts.items() if seq <= archived_seq + 1), default=0)
@@ -235,7 +235,7 @@ def _ledger_sweep(store: Store, plan: _Plan) -> tuple[int, str]:
     """The last event whose transfers go, and the condition of those that stay: the first trade of
     each trading day, and those by which the confirmations follow an account's open shares. The
     last two trading days stay whole, and the ledger can still return to a checkpoint."""
-    if reading.saved_position(store.database) is None:
+    if reading.saved_cursor(store.database) is None:
         return 0, ""
     newest = store.number(f"SELECT max(event_seq) FROM {ledger.CHECKPOINTS.name}")
     last_seq = min(_second_last_close(store, plan.needed_seq), newest)
@@ -249,13 +249,13 @@ def _ledger_sweep(store: Store, plan: _Plan) -> tuple[int, str]:
 def _prune_ledger(database: Database, plan: _Plan, last_seq: int, stays: str) -> Iterator[None]:
     _begin(database, plan)
     saving.prepare(database)
-    store, saved_page = Store(database), reading.position(database).saved_page
+    store, saved_page = Store(database), reading.cursor(database).saved_page
     sql = f"SELECT page FROM {ledger.PAGES.name} WHERE day <= ? AND page < ? AND event_seq <= ?"
     pages = sorted(store.rows(sql, (store.last_removed_day(), saved_page, last_seq)))
     database.commit()
     for (page,) in pages:
         with _with_unsettled(database, plan, stays):
-            if reading.position(database).event_seq < last_seq:
+            if reading.cursor(database).event_seq < last_seq:
                 raise Unavailable(f"the ledger in {database.location} was rebuilt: try again")
             saving.remove_transfers(database, page, last_seq, stays)
         yield

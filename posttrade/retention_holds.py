@@ -20,7 +20,7 @@ Report: TypeAlias = Callable[[], tuple[int | str, ...] | None]
 
 
 def report_of(runner: ConsumerRunner, name: str) -> Report:
-    """A part that waits is silent, so the nodes warn. Its position may be of another history."""
+    """A consumer that waits is silent, so the nodes warn. Its cursor may be of another history."""
     return lambda: (HOLD_QUERY, name, runner.number) if runner.is_following else None
 
 
@@ -33,8 +33,8 @@ def report_of_archive(archiver: Archiver) -> Report:
 
 
 class HoldReporter:
-    """A Part of posttrade/server.py. `nodes` are those that hold events for these readers. A node
-    that is away keeps its events until it has heard the next report."""
+    """A ConsumerTask of posttrade/server.py. `nodes` are those that hold events for these readers.
+    A node that is away keeps its events until it has heard the next report."""
 
     problem = ""
 

@@ -1,4 +1,4 @@
-"""The post-trade process: runs its parts, and reports their state over HTTP."""
+"""The post-trade process: runs its consumers, and reports their state over HTTP."""
 
 from __future__ import annotations
 
@@ -49,10 +49,10 @@ FIGURES: Final = {
     "mail_destinations_due": "Email addresses with a pending notification",
     "alerts": "Active alerts that users have set for their notifications",
 }
-"""The facts of the parts that are metrics, with their help texts."""
+"""The facts of the consumers that are metrics, with their help texts."""
 _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 1.0, 300.0
 _PROOF_S: Final = 30.0
-"""A part that has raised counts as working when it has run again for this long."""
+"""A consumer that has raised counts as working when it has run again for this long."""
 
 
 def new_family(key: str) -> GaugeMetricFamily | CounterMetricFamily:
@@ -62,14 +62,15 @@ def new_family(key: str) -> GaugeMetricFamily | CounterMetricFamily:
     return kind(f"exchange_posttrade_{key}", FIGURES[key], labels=["part"])
 
 
-class Part(Protocol):
-    """A ConsumerRunner, or other work of the process. A part's outage holds up no other part."""
+class ConsumerTask(Protocol):
+    """A ConsumerRunner, or other work of the process. A consumer's outage holds up no other
+    consumer."""
 
     name: str
 
     @property
     def problem(self) -> str:
-        """A sentence while the part cannot work; else ""."""
+        """A sentence while the consumer cannot work; else ""."""
 
     def facts(self) -> dict[str, Any]:
         """Its entry in /status. Each key of FIGURES is also a metric."""
@@ -80,65 +81,70 @@ class Part(Protocol):
     async def close(self) -> None: ...
 
 
-class Parts:
-    """Runs parts, and gives their /status and their metrics."""
+class ConsumerTasks:
+    """Runs consumers, and gives their /status and their metrics, which call each a `part`."""
 
-    def __init__(self, parts: Sequence[Part], takeover: Takeover | None = None) -> None:
-        self._parts, self._takeover = parts, takeover
+    def __init__(self, consumers: Sequence[ConsumerTask], takeover: Takeover | None = None) -> None:
+        self._consumers, self._takeover = consumers, takeover
         self._tasks: list[asyncio.Task[None]] = []
         self._bugs: dict[str, tuple[str, float]] = {}
-        """The latest exception of each part as a sentence, and until when it is its problem."""
+        """The latest exception of each consumer as a sentence, and until when it is its problem."""
 
     def start(self) -> list[asyncio.Task[None]]:
-        self._tasks = [asyncio.create_task(self._run(each), name=each.name) for each in self._parts]
+        self._tasks = [
+            asyncio.create_task(self._run(each), name=each.name) for each in self._consumers
+        ]
         return self._tasks
 
-    async def _run(self, part: Part) -> None:
+    async def _run(self, consumer: ConsumerTask) -> None:
         pause_s = _FIRST_PAUSE_S
         while True:
             try:
-                await attempt(part.run())
+                await attempt(consumer.run())
             except* Exception as errors:
-                is_repeated = self._problem_of(part).startswith(bugs.MARK)
+                is_repeated = self._problem_of(consumer).startswith(bugs.MARK)
                 pause_s = min(2 * pause_s, _LONGEST_PAUSE_S) if is_repeated else _FIRST_PAUSE_S
-                number = part.facts().get("event_seq")
+                number = consumer.facts().get("event_seq")
                 place = "" if number is None else f" after event {number}"
-                cost = f"{part.name} cannot continue{place}. See {bugs.RUNBOOK}"
+                cost = f"{consumer.name} cannot continue{place}. See {bugs.RUNBOOK}"
                 bugs.report(error := errors.exceptions[0], cost)
                 until_s = system.monotonic() + pause_s + _PROOF_S
-                self._bugs[part.name] = bugs.sentence(error, cost), until_s
+                self._bugs[consumer.name] = bugs.sentence(error, cost), until_s
             else:
                 return
             await asyncio.tasks.sleep(pause_s)
 
-    def _problem_of(self, part: Part) -> str:
-        sentence, until_s = self._bugs.get(part.name, ("", 0.0))
-        return sentence if system.monotonic() < until_s else part.problem
+    def _problem_of(self, consumer: ConsumerTask) -> str:
+        sentence, until_s = self._bugs.get(consumer.name, ("", 0.0))
+        return sentence if system.monotonic() < until_s else consumer.problem
 
     async def close(self) -> None:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        await asyncio.gather(*(part.close() for part in self._parts))
+        await asyncio.gather(*(consumer.close() for consumer in self._consumers))
 
     def status(self) -> dict[str, Any]:
-        parts = {
-            each.name: each.facts() | {"problem": self._problem_of(each)} for each in self._parts
+        consumers = {
+            each.name: each.facts() | {"problem": self._problem_of(each)}
+            for each in self._consumers
         }
-        for facts in parts.values():
+        for facts in consumers.values():
             if self._takeover and (later := self._takeover.behind(facts["problem"])):
                 facts["later_events"] = later._asdict() | {"text": later.describe()}
-        return {"parts": parts}
+        return {"parts": consumers}
 
     def collect(self) -> Iterator[Metric]:
         """For prometheus_client."""
         families: dict[str, GaugeMetricFamily | CounterMetricFamily] = {}
-        for part in self._parts:
-            for key, value in (part.facts() | {"waits": bool(self._problem_of(part))}).items():
+        for consumer in self._consumers:
+            for key, value in (
+                consumer.facts() | {"waits": bool(self._problem_of(consumer))}
+            ).items():
                 if key in FIGURES:
                     if key not in families:
                         families[key] = new_family(key)
-                    families[key].add_metric([part.name], value)
+                    families[key].add_metric([consumer.name], value)
         return iter(families.values())
 
 
@@ -150,14 +156,14 @@ class PostTradeServer:
         self,
         bind: Address,
         http_names: Sequence[str],
-        parts: Sequence[Part],
+        consumers: Sequence[ConsumerTask],
         routes: Sequence[web.AbstractRouteDef] = (),
         gateway_port: GatewayPort | None = None,
         collectors: Sequence[Collector] = (),
         takeover: Takeover | None = None,
     ) -> None:
-        self._gateway_port, self._running = gateway_port, Parts(parts, takeover)
-        self._bind, self.parts = bind, parts
+        self._gateway_port, self._running = gateway_port, ConsumerTasks(consumers, takeover)
+        self._bind, self.consumers = bind, consumers
         self._registry = CollectorRegistry()
         for collector in (self._running, *collectors):
             self._registry.register(collector)
@@ -180,7 +186,7 @@ class PostTradeServer:
             await self._gateway_port.start()
 
     async def run(self) -> None:
-        """Serve until something outside of the parts fails, and raise its exception."""
+        """Serve until something outside of the consumers fails, and raise its exception."""
         loop = asyncio.get_running_loop()
         failure: asyncio.Future[None] = loop.create_future()
         handle_failures(
@@ -199,8 +205,9 @@ class PostTradeServer:
         return web.Response(text="ok\n")
 
     async def _readiness(self, request: web.Request) -> web.Response:
-        """A member's order may have met the bug for which a part waits, so that does not count."""
-        waiting = (one for one in self.parts if not one.problem.startswith(bugs.MARK))
+        """A member's order may have met the bug for which a consumer waits, so that does not
+        count."""
+        waiting = (one for one in self.consumers if not one.problem.startswith(bugs.MARK))
         problems = "".join(f"{each.name}: {each.problem}\n" for each in waiting if each.problem)
         return web.Response(status=503 if problems else 200, text=problems or "ready\n")
 

@@ -1,5 +1,5 @@
-"""The routes of `exchange recovery skip-gap`: which events each part misses, and the order to pass
-them.
+"""The routes of `exchange recovery skip-gap`: which events each consumer misses, and the order to
+pass them.
 
 An answer has the form that posttrade/reports/remote.py reads.
 """
@@ -20,7 +20,7 @@ from replicated_exchange.posttrade.missed_events import Missed
 from replicated_exchange.posttrade.reports.remote import GAPS_PATH
 
 NextKept: TypeAlias = Callable[[int], Awaitable[tuple[int, int]]]
-"""The number and the time of the first event behind a position that can still be read."""
+"""The number and the time of the first event behind a cursor that can still be read."""
 
 PATIENCE_S: Final = 30.0
 
@@ -47,7 +47,8 @@ def gap_routes(
         ]
 
     async def skipped(agreed: dict[str, Any]) -> list[dict[str, Any]]:
-        """`agreed` has the last event that each part may miss. No part skips more than that."""
+        """`agreed` has the last event that each consumer may miss. No consumer skips more than
+        that."""
         gaps = [(one, await gap_of(one)) for one in runners if one.can_skip and one.name in agreed]
         for runner, gap in gaps:
             if gap is not None and gap.event_seq != agreed[runner.name]:

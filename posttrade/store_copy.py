@@ -49,8 +49,8 @@ def last_event(database: Database) -> int:
     their load was interrupted. Raises Unavailable, also for the store of another exchange."""
     if _is_loading(database) or (state := database.state()) is None:
         return 0
-    position = reading.saved_position(database)
-    return max(state.event_seq, position.event_seq if position else 0)
+    cursor = reading.saved_cursor(database)
+    return max(state.event_seq, cursor.event_seq if cursor else 0)
 
 
 def _is_loading(database: Database) -> bool:
@@ -70,7 +70,7 @@ def save(location: Location, path: Path) -> None:
             raise NoStore(f"{location} does not exist yet: the post-trade process creates it")
         with closing(connect(Location(path), writes=True)) as target:
             target.begin()
-            for statement in _creation(target, state, reading.saved_position(source) is not None):
+            for statement in _creation(target, state, reading.saved_cursor(source) is not None):
                 target.execute(statement)
             target.advise_planner()
             target.commit()

@@ -1,5 +1,5 @@
-"""The part that looks after the store beside its writer. It corrects the orders after a gap, joins
-old days into months, and removes old days."""
+"""The consumer that looks after the store beside its writer. It corrects the orders after a gap,
+joins old days into months, and removes old days."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ logger = system.logger(__name__)
 
 
 class Caretaker:
-    """A Part of posttrade/server.py. It works only while the `writer` follows the nodes.
+    """A ConsumerTask of posttrade/server.py. It works only while the `writer` follows the nodes.
 
     The days stay for `kept_days`, or with 0 for ever, and until `archived_seq` has passed them. A
     removal or a joining that fails stops nothing else, so it is only an alert.
@@ -170,8 +170,8 @@ class Caretaker:
         after, has_more = ("", 0), True
         while has_more:
             of_all = "", "", "", "", 0
-            position, page = await self._nodes.ask(ORDERS_QUERY, *of_all, *after, _ORDERS_PER_PAGE)
-            await self._until_stored(position.number)
+            cursor, page = await self._nodes.ask(ORDERS_QUERY, *of_all, *after, _ORDERS_PER_PAGE)
+            await self._until_stored(cursor.number)
             if orders := page["orders"]:
                 await self._change(mending.note_open, gap, orders)
                 after = orders[-1][_OWNER], orders[-1][_ORDER_ID]

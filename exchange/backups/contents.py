@@ -97,7 +97,7 @@ class Unusable(Exception):
 
 
 def open_file(path: Path, form: Format, *, is_in_use: bool = False) -> int:
-    """Read a whole file, and return its position: a feed message for candles, else an event; 0 if
+    """Read a whole file, and return its cursor: a feed message for candles, else an event; 0 if
     it has none. `is_in_use`: a process may be writing it. Raises Unusable."""
     try:
         if form in _DATABASES:
@@ -263,7 +263,7 @@ def _check_files(
     root: Path, names: list[Path], backup: Manifest | None, report: VerifyReport
 ) -> None:
     """Add a problem for each bad file, and a note for each process without one."""
-    positions: dict[str, list[int]] = {}
+    cursors: dict[str, list[int]] = {}
     units: dict[str, str] = {}
     bad: set[str] = set()
     for name in names:
@@ -272,19 +272,19 @@ def _check_files(
             continue
         units.setdefault(top, "feed message" if kind.format is Format.CANDLES else "event")
         try:
-            position = open_file(root / name, kind.format, is_in_use=backup is None)
+            cursor = open_file(root / name, kind.format, is_in_use=backup is None)
             if backup is not None:
-                check_not_ahead(name, kind.format, position, backup)
-            positions.setdefault(top, []).append(position)
+                check_not_ahead(name, kind.format, cursor, backup)
+            cursors.setdefault(top, []).append(cursor)
         except Unusable as error:
             report.problems.append(Problem(str(root / name), 0, str(error)))
             bad.add(top)
-    for top in sorted(positions.keys() - bad):
-        last = max(positions[top])
+    for top in sorted(cursors.keys() - bad):
+        last = max(cursors[top])
         report.notes.append(f"{root / top}: intact{f', up to {units[top]} {last}' if last else ''}")
 
 
-def check_not_ahead(name: Path, form: Format, position: int, backup: Manifest) -> None:
+def check_not_ahead(name: Path, form: Format, cursor: int, backup: Manifest) -> None:
     """Raise Unusable if a file knows more than the nodes of a backup."""
     if form is Format.CANDLES:
         unit, last = "feed message", backup.feed_message
@@ -292,8 +292,8 @@ def check_not_ahead(name: Path, form: Format, position: int, backup: Manifest) -
             return
     else:
         unit, last = "event", backup.event_seq
-    if position > last and not backup.is_part:
-        raise Unusable(f"has {unit} {position}, but the backup ends with {unit} {last}")
+    if cursor > last and not backup.is_partial:
+        raise Unusable(f"has {unit} {cursor}, but the backup ends with {unit} {last}")
 
 
 def _check_backup(backup: Path, keys: Keys | None, report: VerifyReport) -> None:
@@ -331,7 +331,7 @@ def _check_partition(folder: Path, manifest: Manifest, report: VerifyReport) -> 
 
 
 def _check_contents(folder: Path, manifest: Manifest, report: VerifyReport) -> None:
-    if not manifest.is_part:
+    if not manifest.is_partial:
         load_state(folder, manifest)
         if STORE_FILE not in manifest.files:
             report.notes.append(f"{folder}: has no store and no ledger")

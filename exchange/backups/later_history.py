@@ -59,14 +59,14 @@ def lost_by_restore(
 
 
 def _in_archive(archive: Archive | None, manifest: Manifest, zone: tzinfo) -> Iterator[str]:
-    if archive is None or not (parts := archive.parts()):
+    if archive is None or not (segments := archive.segments()):
         return
-    spans, kept = history(parts), manifest.event_seq
-    events = sum(max(end - max(kept, part.first_event - 1), 0) for part, end in spans)
-    if events and parts[-1].exchange_id == manifest.exchange_id:
+    spans, kept = history(segments), manifest.event_seq
+    events = sum(max(end - max(kept, segment.first_event - 1), 0) for segment, end in spans)
+    if events and segments[-1].exchange_id == manifest.exchange_id:
         yield (
             f"The archive {archive.location} has {counted(events, 'later event')}, up to "
-            f"{time_text(parts[-1].last_time_ns, zone)}. `--time latest` restores them too."
+            f"{time_text(segments[-1].last_time_ns, zone)}. `--time latest` restores them too."
         )
 
 

@@ -145,10 +145,10 @@ class Made(NamedTuple):
 
 
 class _Source(NamedTuple):
-    """A data folder, or a part of a backup, which has the same layout and never changes."""
+    """A data folder, or a partial backup, which has the same layout and never changes."""
 
     root: Path
-    is_part: bool
+    is_partial: bool
     exchange_id: str = ""
     left_out: tuple[tuple[str, str], ...] = ()
     store_postgres: str = ""
@@ -182,8 +182,8 @@ def make_backup(
     others: Sequence[Config] = (),
 ) -> Made:
     """Back up the exchange to a new folder, from this node or from a local follower. With `keys`
-    the backup is one encrypted file. It appears atomically. `included` are parts, other data
-    folders, and backups of some of the `others`, which are the further partitions.
+    the backup is one encrypted file. It appears atomically. `included` are partial backups, other
+    data folders, and backups of some of the `others`, which are the further partitions.
 
     Raises BackupError, or Unreachable or NoQuorum if the exchange is unavailable.
     """
@@ -273,7 +273,7 @@ def _finished_backups(
     ids = {each.partition: configured_exchange(each) for each in others}
     for path, folder in (each for each in opened if ids and is_backup(each[1])):
         (_, manifest), *_ = read_manifests(folder).values()
-        if manifest.is_part or (number := manifest.partition) not in ids:
+        if manifest.is_partial or (number := manifest.partition) not in ids:
             continue
         if ids[number] not in ("", manifest.exchange_id):
             raise BackupError(
@@ -290,15 +290,15 @@ def _finished_backups(
 
 def _sources_of(config: Config, opened: _Included) -> list[_Source]:
     """The data folder of a partition, and the included folders that have something of it."""
-    sources = [_Source(config.data_dir, is_part=False)]
+    sources = [_Source(config.data_dir, is_partial=False)]
     for path, folder in opened:
         if is_backup(folder):
-            sources += _part_of(config, path, folder)
+            sources += _partial_backup_of(config, path, folder)
         elif config.partition:
             own = partition_folders(folder).get(config.partition)
-            sources += [_Source(own, is_part=False)] if own else []
+            sources += [_Source(own, is_partial=False)] if own else []
         elif _process_files(folder) or (folder / "run").is_dir():
-            sources.append(_Source(folder, is_part=False))
+            sources.append(_Source(folder, is_partial=False))
         elif not (config.partitions and partition_folders(folder)):
             raise BackupError(
                 f"--include {path}: neither a part of a backup nor a data folder. Name the folder "
@@ -307,21 +307,21 @@ def _sources_of(config: Config, opened: _Included) -> list[_Source]:
     return sources
 
 
-def _part_of(config: Config, path: Path, folder: Path) -> Iterator[_Source]:
-    for number, (root, part) in read_manifests(folder).items():
-        if not part.is_part:
+def _partial_backup_of(config: Config, path: Path, folder: Path) -> Iterator[_Source]:
+    for number, (root, manifest) in read_manifests(folder).items():
+        if not manifest.is_partial:
             raise BackupError(
                 f"--include {path}: this is a whole backup, not a part. Make a part with --no-node"
             )
         if number == config.partition:
-            for file, what in damaged_files(root, part):
+            for file, what in damaged_files(root, manifest):
                 raise BackupError(f"{file}: {what}. Make this part again")
             yield _Source(
                 root,
-                is_part=True,
-                exchange_id=part.exchange_id,
-                left_out=tuple(part.left_out.items()),
-                store_postgres=part.store_postgres,
+                is_partial=True,
+                exchange_id=manifest.exchange_id,
+                left_out=tuple(manifest.left_out.items()),
+                store_postgres=manifest.store_postgres,
             )
 
 
@@ -438,8 +438,8 @@ def make_sure_of_room(
 def _postgres_to_copy(
     config: Config, included: Sequence[Path], *, has_node: bool
 ) -> Location | None:
-    """A whole backup reads PostgreSQL unless a part has done so. A part reads it only where the
-    post-trade process runs, because other machines may not reach it."""
+    """A whole backup reads PostgreSQL unless a partial backup has done so. A partial backup reads
+    it only where the post-trade process runs, because other machines may not reach it."""
     if any(is_backup(root) and (root / STORE_FILE).exists() for root in included):
         return None
     is_wanted = has_node or any(map(post_trade.has_run_in, (config.data_dir, *included)))
@@ -462,10 +462,12 @@ class _Copier:
         self._container = container
         self._sources = sources
         self._unknown = [
-            str(path) for one in sources if not one.is_part for path in unknown_files(one.root)
+            str(path) for one in sources if not one.is_partial for path in unknown_files(one.root)
         ]
-        folders, parts = ([s.root for s in sources if s.is_part is kind] for kind in (False, True))
-        self._records = post_trade.copy_to_back_up(config, folders, parts)
+        folders, partial_backups = (
+            [s.root for s in sources if s.is_partial is kind] for kind in (False, True)
+        )
+        self._records = post_trade.copy_to_back_up(config, folders, partial_backups)
         self._files: dict[str, Copied] = {}
         self._owners: dict[str, _Source] = {}
         """The source of each process."""
@@ -479,7 +481,7 @@ class _Copier:
         """The event behind which each reader of the post-trade process continues."""
         self._first_event_seq = 0
         """The oldest event of the node, when the backup starts."""
-        self._positions: dict[str, tuple[Format, int]] = {}
+        self._cursors: dict[str, tuple[Format, int]] = {}
         self._postgres = max(source.store_postgres for source in sources)
         self.manifest_file = Copied(0, "")
         """Set by `finish`."""
@@ -498,16 +500,16 @@ class _Copier:
         if node_id:
             names = _DISK.list_directory(_node_folder(config, node_id, included) / EVENTS)
             self._first_event_seq = min(EVENT_FILES.firsts(names), default=event_seq + 1)
-        self._positions = {
-            name: (form, position)
+        self._cursors = {
+            name: (form, cursor)
             for source, path, name, form in self._of_processes(Backup.DATABASE_BEFORE)
-            if (position := self._add_database(source, path, name, form)) is not None
+            if (cursor := self._add_database(source, path, name, form)) is not None
         }
         store = _postgres_to_copy(config, included, has_node=bool(node_id))
         if store is not None and STORE_FILE not in self._left_out:
             self._postgres = store.postgres
-            if (position := self._add_postgres(store, node_id, event_seq)) is not None:
-                self._positions[STORE_FILE] = Format.STORE, position
+            if (cursor := self._add_postgres(store, node_id, event_seq)) is not None:
+                self._cursors[STORE_FILE] = Format.STORE, cursor
 
     def add_finished(self, folder: Path, manifest: Manifest) -> None:
         """Add the verified backup of a further partition."""
@@ -532,9 +534,9 @@ class _Copier:
         )
         if node_id:
             manifest = self._add_node(node_id, manifest)
-        for name, (form, position) in self._positions.items():
+        for name, (form, cursor) in self._cursors.items():
             try:
-                check_not_ahead(Path(name), form, position, manifest)
+                check_not_ahead(Path(name), form, cursor, manifest)
             except Unusable as error:
                 raise BackupError(
                     f"{name} {error}: its data does not match the log of the nodes. `exchange "
@@ -569,7 +571,7 @@ class _Copier:
         return self._made(manifest)
 
     def _made(self, manifest: Manifest) -> Made:
-        config, has_node = self._config, not manifest.is_part
+        config, has_node = self._config, not manifest.is_partial
 
         def is_here(process: Process) -> bool:
             """Either folder of a pair has all its sessions."""
@@ -596,7 +598,7 @@ class _Copier:
                 for path in files_of(kind, source.root):
                     if (name := self._name_in_backup(source, path)) is None:
                         continue
-                    is_file_unused = post_trade.in_postgres(self._config) and not source.is_part
+                    is_file_unused = post_trade.in_postgres(self._config) and not source.is_partial
                     if kind.format is Format.STORE and is_file_unused:
                         self.notes.append(f"{path} is NOT in the backup: store.postgres is set")
                         continue
@@ -632,16 +634,16 @@ class _Copier:
     def _add_database(
         self, source: _Source, path: Path, name: str, form: Format, last: int | None = None
     ) -> int | None:
-        """Add a checked copy and return its position; None if it is damaged. Candles are cut back
+        """Add a checked copy and return its cursor; None if it is damaged. Candles are cut back
         to message `last`."""
         copy = self._container.scratch / path.name
         try:
-            if last is not None and not source.is_part:
+            if last is not None and not source.is_partial:
                 _wait_for_candles(path, last)
-            if form in post_trade.SPANS and not source.is_part:
+            if form in post_trade.SPANS and not source.is_partial:
                 _wait_for_checkpoint(path, form, self._first_event_seq)
-            copy_database(_DISK, path, copy, is_frozen=source.is_part)
-            position = open_file(copy, form)
+            copy_database(_DISK, path, copy, is_frozen=source.is_partial)
+            cursor = open_file(copy, form)
         except (sqlite3.DatabaseError, Unusable) as error:
             if not (isinstance(error, Unusable | NewerFormat) or is_damage(error)):
                 raise
@@ -649,27 +651,27 @@ class _Copier:
             self.damaged.append(f"{path} is NOT in the backup: {error}")
             self._left_out[name] = str(error)
             return None
-        if last is not None and position > last:
+        if last is not None and cursor > last:
             cut_back_candles(self._config, copy, last)
-        elif last is not None and position < last:
+        elif last is not None and cursor < last:
             self.notes.append(
-                f"the candles end with feed message {position}. After a restore, market data reads "
+                f"the candles end with feed message {cursor}. After a restore, market data reads "
                 f"the rest up to {last}, if the backup has the start of that day"
             )
         self._move_database(copy, name, form)
-        return position
+        return cursor
 
     def _add_postgres(self, store: Location, node_id: int, event_seq: int) -> int | None:
-        """Add the store, and return its position; None if there is none, if it cannot be read, or
+        """Add the store, and return its cursor; None if there is none, if it cannot be read, or
         if it has events that the node lacks. The node had `event_seq` when the backup started."""
         copy = self._container.scratch / Path(STORE_FILE).name
         try:
             store_copy.save(store, copy)
-            position = open_file(copy, Format.STORE)
-            is_later = node_id and position > event_seq
-            if is_later and position > system.run(_last_event(self._config, node_id)):
+            cursor = open_file(copy, Format.STORE)
+            is_later = node_id and cursor > event_seq
+            if is_later and cursor > system.run(_last_event(self._config, node_id)):
                 raise Unavailable(
-                    f"{store} has event {position}, which these nodes lack, as after a rehearsal "
+                    f"{store} has event {cursor}, which these nodes lack, as after a rehearsal "
                     "or a reset. Do what `exchange status` says about the store, and then make "
                     "another backup"
                 )
@@ -680,7 +682,7 @@ class _Copier:
                 self._left_out[STORE_FILE] = str(error)
             return None
         self._move_database(copy, STORE_FILE, Format.STORE)
-        return position
+        return cursor
 
     def _move_database(self, copy: Path, name: str, form: Format) -> None:
         if form in post_trade.SPANS:
@@ -688,7 +690,7 @@ class _Copier:
         self._files[name] = self._container.move(copy, name)
 
     def _add_node(self, node_id: int, manifest: Manifest) -> Manifest:
-        """Set the position, and add the node's files up to it."""
+        """Set the cursor, and add the node's files up to it."""
         index = system.run(_take_snapshot(self._config, node_id))
         node = _node_folder(self._config, node_id, self._plan.included)
         made_at_s = int(system.time())
@@ -735,9 +737,9 @@ def _wait_for_candles(path: Path, last: int) -> None:
     reached, deadline_s = -1, 0.0
     while path.with_name(f"{path.name}-wal").exists():  # else no process has the file open
         with closing(open_to_read(path)) as connection:
-            position = last_message(connection)
-        if position > reached:
-            reached, deadline_s = position, system.monotonic() + _CANDLES_PATIENCE_S
+            cursor = last_message(connection)
+        if cursor > reached:
+            reached, deadline_s = cursor, system.monotonic() + _CANDLES_PATIENCE_S
         if reached >= last or system.monotonic() > deadline_s:
             return
         system.sleep(_LOOK_EVERY_S)

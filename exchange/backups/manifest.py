@@ -51,7 +51,8 @@ class Manifest:
     `event_seq` and `event_time` belong to the last event; `feed_message` is the last message of the
     feed. `restore_term` is the term of that log entry after a restore (restore.py).
 
-    A *part* has only the folders of processes on a machine without a node. Its numbers are 0.
+    A *partial backup* has only the folders of processes on a machine without a node. Its numbers
+    are 0.
     """
 
     program: str
@@ -71,7 +72,7 @@ class Manifest:
     left_out: dict[str, str] = dataclasses.field(default_factory=dict)
     """The finding for each database that was damaged, by the path that it would have had."""
     behind: dict[str, int] = dataclasses.field(default_factory=dict)
-    """The position of each database that needs earlier events than the backup has, by its path."""
+    """The cursor of each database that needs earlier events than the backup has, by its path."""
     store_postgres: str = ""
     """The URL of the database from which the store was copied. It has no password."""
     partition: int = 0
@@ -103,7 +104,7 @@ class Manifest:
         return sum(file.size for name, file in self.files.items() if Path(name).parts[0] in folders)
 
     @property
-    def is_part(self) -> bool:
+    def is_partial(self) -> bool:
         """Whether it has no node."""
         return not self.node_id
 
@@ -120,10 +121,10 @@ class Manifest:
     def lacks(self, processes: Container[str] | None = None) -> Iterator[tuple[str, str]]:
         """The path of each database that was left out or cannot catch up, and a text that follows
         it. `processes` selects those of some folders."""
-        for name, position in self.behind.items():
+        for name, cursor in self.behind.items():
             if processes is None or (Path(name).parts[0] in processes):
                 text = (
-                    f"cannot catch up from this backup: it resumes after event {position}, but the "
+                    f"cannot catch up from this backup: it resumes after event {cursor}, but the "
                     f"backup starts with event {self.first_event_seq}"
                 )
                 yield name, f"{text}. Only an archive can supply the events between them"
@@ -143,7 +144,7 @@ class Manifest:
     def describe(self, zone: tzinfo | None = None) -> str:
         """A one-sentence description, with the times as stored or in a zone."""
         what = f"partition {self.partition} of exchange" if self.partition_count else "exchange"
-        if self.is_part:
+        if self.is_partial:
             names = ", ".join([*self.processes, *self.partition_folders])
             made_at = in_zone(self.made_at, zone)
             return f"part of a backup of {what} {self.exchange_id}, made at {made_at}: {names}"

@@ -75,14 +75,17 @@ def has_run_in(data: Path) -> bool:
     return any(any(data.glob(each)) for each in (*traces, SPARE_RECORDS))
 
 
-def copy_to_back_up(config: Config, folders: Sequence[Path], parts: Sequence[Path]) -> Path | None:
+def copy_to_back_up(
+    config: Config, folders: Sequence[Path], partial_backups: Sequence[Path]
+) -> Path | None:
     """A backup has the records of one process of a pair: preferably of the one that serves, then
-    those of a part. Returns the folder that has them; None without a spare, or without records."""
+    those of a partial backup. Returns the folder that has them; None without a spare, or without
+    records."""
     if config.addresses.posttrade_spare is None:
         return None
     first, spare = folders, [folder / SPARE_RECORDS for folder in folders]
     serving, waiting = (spare, first) if of_serving(config).of_spare else (first, spare)
-    return next(filter(has_records, (*serving, *parts, *waiting)), None)
+    return next(filter(has_records, (*serving, *partial_backups, *waiting)), None)
 
 
 def folders_of_spare(config: Config, manifest: Manifest) -> list[str]:

@@ -234,8 +234,8 @@ def _stage_journal(manifest: Manifest, backup: Path, name: Path, staging: Path) 
             if each in manifest.files:
                 copy_file(_DISK, backup / each, scratch / Path(each).name)
         try:
-            position = open_file(scratch / name.name, Format.WEB_JOURNAL, is_in_use=True)
-            check_not_ahead(name, Format.WEB_JOURNAL, position, manifest)
+            cursor = open_file(scratch / name.name, Format.WEB_JOURNAL, is_in_use=True)
+            check_not_ahead(name, Format.WEB_JOURNAL, cursor, manifest)
         except Unusable as error:
             say(f"{name} is left out: {error}. The gateway reads the events that the backup has")
         else:
@@ -386,8 +386,8 @@ def folders_ahead(data: Path, event_seq: int) -> Iterator[str]:
             for path in files_of(kind, data):
                 name = path.relative_to(data).parts[0]
                 try:
-                    if (position := open_file(path, kind.format, is_in_use=True)) > event_seq:
-                        found.setdefault(name, f"has event {position}, which may be lost")
+                    if (cursor := open_file(path, kind.format, is_in_use=True)) > event_seq:
+                        found.setdefault(name, f"has event {cursor}, which may be lost")
                 except Unusable as error:
                     found.setdefault(name, f"has an unusable file, {path.name} ({error})")
     for name, finding in sorted(found.items()):

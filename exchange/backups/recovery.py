@@ -94,7 +94,7 @@ def recovered(
             _DISK.make_directory(parent)
             folder = stack.enter_context(scratch_folder(parent))
             with closing(_Replay(backup, manifest, moments.archive, folder)) as replay:
-                replay.check_is_same_history(moments.parts, spans or [moment])
+                replay.check_is_same_history(moments.segments, spans or [moment])
                 for span in spans:
                     replay.add(span)
                 result = replay.finish()
@@ -150,14 +150,16 @@ class _Replay:
 
     # --- the backup and the archive ---
 
-    def check_is_same_history(self, parts: Sequence[archived.Manifest], way: list[Span]) -> None:
+    def check_is_same_history(self, segments: Sequence[archived.Manifest], way: list[Span]) -> None:
         """An exchange that was reset has the same id and the same numbers, at other times."""
         last, backup_ns = self._manifest.event_seq, self._start.time_ns
-        for part, _ in way:
-            is_too_late = part.last_event <= last and part.last_time_ns > backup_ns
-            if is_too_late or (part.first_event > last and part.first_time_ns < backup_ns):
+        for segment, _ in way:
+            is_too_late = segment.last_event <= last and segment.last_time_ns > backup_ns
+            if is_too_late or (segment.first_event > last and segment.first_time_ns < backup_ns):
                 raise self._other_history()
-        having = [part for part in parts if part.first_event <= last <= part.last_event]
+        having = [
+            segment for segment in segments if segment.first_event <= last <= segment.last_event
+        ]
         folder = self._backup / NODE / EVENTS
         if having and EVENT_FILES.firsts(_DISK.list_directory(folder)):
             *_, record = stored_records(folder, last, last + 1)
@@ -177,14 +179,14 @@ class _Replay:
 
     def add(self, span: Span) -> None:
         """Apply the commands of a span, and store and compare what is new."""
-        part, archive, stored = span.part, self._archive, self._events
-        assert part.commands_after is not None, "the way has only parts with commands"
-        # Entries without events may be missing between two parts, and a restore changes the nodes.
-        if part.starts_replay and (part.commands_after > self._index or part.follows_loss):
-            self._start_at_snapshot(part)
+        segment, archive, stored = span.segment, self._archive, self._events
+        assert segment.commands_after is not None, "the way has only parts with commands"
+        # Entries without events may be missing between segments, and a restore changes the nodes.
+        if segment.starts_replay and (segment.commands_after > self._index or segment.follows_loss):
+            self._start_at_snapshot(segment)
         with (
-            closing(archive.frames(part, archived.COMMANDS)) as entries,
-            closing(archive.events(part)) as events,
+            closing(archive.frames(segment, archived.COMMANDS)) as entries,
+            closing(archive.events(segment)) as events,
         ):
             known = stored.next_event_seq
             expected = dropwhile(lambda each: each[0] < known, events)
@@ -195,22 +197,22 @@ class _Replay:
                     messages = self._feed.messages(batch)
                     self._commands.append(index, term, self._feed.next_sequence_number, payload)
                     if batch.events and batch.first_event_seq >= known:
-                        self._store(self._compare(batch, expected, part), messages)
+                        self._store(self._compare(batch, expected, segment), messages)
                     if self._replica.next_event_seq > span.last_event:
                         break
         if stored.next_event_seq <= span.last_event:
-            raise self._mismatch(part, stored.next_event_seq)
+            raise self._mismatch(segment, stored.next_event_seq)
         self._note_losses()
 
-    def _start_at_snapshot(self, part: archived.Manifest) -> None:
+    def _start_at_snapshot(self, segment: archived.Manifest) -> None:
         """The files of commands start again there, because they must have every entry."""
-        if archived.SNAPSHOT in part.files:
-            name = Path(part.files[archived.SNAPSHOT].key)
-            self._load(decode_snapshot(self._archive.read(part, archived.SNAPSHOT), name))
+        if archived.SNAPSHOT in segment.files:
+            name = Path(segment.files[archived.SNAPSHOT].key)
+            self._load(decode_snapshot(self._archive.read(segment, archived.SNAPSHOT), name))
         else:
             self._replica, self._feed, self._index = Replica(ExchangeService()), ItchFeed(), 0
         if self._replica.next_event_seq > self._events.next_event_seq:
-            raise self._mismatch(part, self._events.next_event_seq)
+            raise self._mismatch(segment, self._events.next_event_seq)
         self._commands.files.close()
         for path in (self._node / EVENTS).glob(f"*{COMMAND_FILES.suffix}"):
             path.unlink()
@@ -218,21 +220,21 @@ class _Replay:
         self._continues_commands = False
 
     def _compare(
-        self, batch: AppliedBatch, expected: Iterator[Any], part: archived.Manifest
+        self, batch: AppliedBatch, expected: Iterator[Any], segment: archived.Manifest
     ) -> AppliedBatch:
         """Return the batch with the secrets of the backup."""
         events = unpack(pack(list(batch.events)))
         for event_seq, event in enumerate(events, batch.first_event_seq):
             if next(expected, None) != (event_seq, batch.time_ns, event):
-                raise self._mismatch(part, event_seq)
+                raise self._mismatch(segment, event_seq)
         self._compared += len(events)
         if EVENT_KINDS.isdisjoint([event[0] for event in events]):
             return batch
         return batch._replace(events=[event_without_secrets(one, self._reveal) for one in events])
 
-    def _mismatch(self, part: archived.Manifest, event_seq: int) -> BackupError:
+    def _mismatch(self, segment: archived.Manifest, event_seq: int) -> BackupError:
         return BackupError(
-            f"the replay of part {part.number} of {self._archive.location} does not give the "
+            f"the replay of part {segment.number} of {self._archive.location} does not give the "
             f"archived event {event_seq}. Check the archive with `exchange records archive verify "
             f"--replay`. The last event that matches is --at {self._events.next_event_seq - 1}"
         )

@@ -25,7 +25,9 @@ from replicated_exchange.posttrade.surveillance.notes import Settings
 
 def counting_spans(archive: Archive, first: date, last: date) -> list[Span]:
     """The events of these days that no restore has lost."""
-    return [each for each in history(archive.parts()) if f"{first}" <= each.part.day <= f"{last}"]
+    return [
+        each for each in history(archive.segments()) if f"{first}" <= each.segment.day <= f"{last}"
+    ]
 
 
 def run(
@@ -43,20 +45,20 @@ def run(
     """
     wanted = counting_spans(archive, *days)
     spans = counting_spans(archive, days[0] - timedelta(days=lead_days), days[1])
-    monitor = _monitor_before(archive, spans[0].part, warn)
+    monitor = _monitor_before(archive, spans[0].segment, warn)
     kinds = KINDS - {int(EventKind.SURVEILLANCE_NOTED)} if settings else KINDS
     _use(monitor, settings or Settings(), changes)
     for span in spans:
-        if span.part.missing_events and span is not spans[0]:
-            warn(f"the archive lacks events before {span.part.day}, so later books may be wrong")
+        if span.segment.missing_events and span is not spans[0]:
+            warn(f"the archive lacks events before {span.segment.day}, so later books may be wrong")
         for batch in archive.batches_of(span, kinds):
             monitor.take(batch.time_ns, batch.events)
             if monitor.notes:
                 monitor.notes.clear()
                 _use(monitor, monitor.memory.settings, changes)
-            yield from (a for a in monitor.alerts if a.event_seq >= wanted[0].part.first_event)
+            yield from (a for a in monitor.alerts if a.event_seq >= wanted[0].segment.first_event)
             monitor.alerts.clear()
-    yield from (a for a in monitor.pending() if a.event_seq >= wanted[0].part.first_event)
+    yield from (a for a in monitor.pending() if a.event_seq >= wanted[0].segment.first_event)
 
 
 def _use(monitor: Monitor, settings: Settings, changes: Mapping[str, str]) -> None:
@@ -70,7 +72,7 @@ def _monitor_before(archive: Archive, part: Manifest, warn: Callable[[str], None
     monitor = Monitor(Memory())
     if part.first_event <= Gaps(part.gaps).base + 1:
         return monitor
-    parts = [each for each in archive.parts() if each.number <= part.number]
+    parts = [each for each in archive.segments() if each.number <= part.number]
     try:
         rebuilt = replay(ExchangeService, archive, parts, part.first_event - 1)
     except (Damaged, OutOfReach):

@@ -163,7 +163,7 @@ async def check_is_shared(config: Config, process: Process) -> None:
     def last_event() -> int:
         archive = _open(config.archive, FEW_ATTEMPTS)
         numbers = archive.numbers()
-        return archive.part(numbers[-1]).last_event if numbers else 0
+        return archive.segment(numbers[-1]).last_event if numbers else 0
 
     nodes = archive_client(config, process)
     reported = await nodes.archived()

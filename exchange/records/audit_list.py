@@ -41,7 +41,7 @@ class Selection(NamedTuple):
 
 def archived_actions(archive: Archive, wanted: Selection, gaps: Gaps) -> list[Numbered]:
     """Read as few parts as the selection needs. Raises Unavailable and OSError."""
-    parts = archive.parts()
+    parts = archive.segments()
     ends, found = counting(parts), dict[tuple[int, int, int], Numbered]()
     # After a second restore a part repeats older events. Their first copy has more details.
     for part in sorted(parts, key=lambda part: (part.last_time_ns, part.number), reverse=True):

@@ -18,7 +18,7 @@ from replicated_exchange.exchange.exchange_ids import configured_exchange
 from replicated_exchange.exchange.records.archive_location import open_archive
 from replicated_exchange.exchange.records.own_records import confirm_archive
 from replicated_exchange.posttrade.archive.history import counting
-from replicated_exchange.posttrade.audit.archived import ArchivedPart
+from replicated_exchange.posttrade.audit.archived import ArchivedSegment
 from replicated_exchange.posttrade.audit.notes import Invalid, Key
 from replicated_exchange.posttrade.audit.questions import NodeClient
 from replicated_exchange.posttrade.audit.witnesses import Witnesses
@@ -39,18 +39,18 @@ def witnesses(config: Config, process: str = OPERATOR) -> Witnesses:
     return Witnesses(client, configured_exchange(config))
 
 
-def configured_parts(config: Config, key: Path | None) -> list[ArchivedPart]:
+def configured_parts(config: Config, key: Path | None) -> list[ArchivedSegment]:
     """The parts of the configured archive, if there is one. Raises Unavailable and OSError."""
     archive = open_archive(config, key=key)
     if archive is None:
         return []
-    confirm_archive(config, archive.location, archive.parts())
+    confirm_archive(config, archive.location, archive.segments())
     return all_parts(archive)
 
 
-def all_parts(archive: Archive) -> list[ArchivedPart]:
+def all_parts(archive: Archive) -> list[ArchivedSegment]:
     """Raises Unavailable and OSError."""
-    parts = archive.parts()
+    parts = archive.segments()
     ends = counting(parts)
     return [
         one._replace(lost=range(ends[part.number] + 1, part.last_event + 1))
@@ -58,9 +58,9 @@ def all_parts(archive: Archive) -> list[ArchivedPart]:
     ]
 
 
-def archived_parts(archive: Archive, parts: Iterable[Manifest]) -> list[ArchivedPart]:
+def archived_parts(archive: Archive, parts: Iterable[Manifest]) -> list[ArchivedSegment]:
     return [
-        ArchivedPart(
+        ArchivedSegment(
             f"{part.day}, part {part.number}",
             part.first_event,
             part.last_event,

@@ -42,7 +42,7 @@ _TIME_IN_TITLE: Final = re.compile(r"\d\d?:\d\d(:\d\d)? ?([ap]m)?( [a-z]{2,3},)?
 _RECENT_DAYS: Final = 31
 """A list whose last movement is older may be a download of another period."""
 _SUMS: Final = ("summary", "total", "position")
-"""In the column `level`."""
+"""Values of the column `level` that mark a row as a total."""
 _NO_SINGLE_LOT: Final = ("", "various", "multiple", "total", "summary")
 
 

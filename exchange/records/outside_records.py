@@ -52,5 +52,5 @@ def archive_owner(config: Config) -> str:
     with suppress(Unavailable, OSError, ConfigError):
         archive = open_archive(without_key, attempts=FEW_ATTEMPTS)
         if archive and (numbers := archive.numbers()):
-            return archive.part(numbers[-1]).exchange_id
+            return archive.segment(numbers[-1]).exchange_id
     return ""

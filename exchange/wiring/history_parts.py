@@ -55,4 +55,4 @@ async def _is_level(reader: EventReader, follower: ConsumerRunner) -> bool:
     except (ClientRefused, NoQuorum, Unreachable):
         return False
     await asyncio.tasks.sleep(2 * HistoryWriter.pause_s)
-    return follower.position is not None and follower.position.number >= end
+    return follower.cursor is not None and follower.cursor.number >= end

@@ -31,7 +31,7 @@ from replicated_exchange.posttrade.notifications.standing import Log, Standing
 from replicated_exchange.posttrade.notifications.watcher import NewEvents, Watcher
 from replicated_exchange.posttrade.notifications.webhooks import Webhooks
 from replicated_exchange.posttrade.restore_confirmation import Takeover
-from replicated_exchange.posttrade.server import Part
+from replicated_exchange.posttrade.server import ConsumerTask
 from replicated_exchange.posttrade.surveillance.merging import AskAlerts
 from replicated_exchange.posttrade.surveillance.writer import AlertWriter
 
@@ -43,7 +43,7 @@ def notification_parts(
     takeover: Takeover,
     surveillance: tuple[ConsumerRunner, AlertWriter] | None,
     share: Callable[[], Awaitable[None]] | None,
-) -> list[Part]:
+) -> list[ConsumerTask]:
     """Return the parts, and add their routes to `for_web`. Raises ConfigError."""
     own, database = config.notifications, Database(config.records_dir / FILE_NAME)
     if own.push_contact and find_spec("pywebpush") is None:
@@ -76,7 +76,7 @@ def notification_parts(
     logs = [log_of(each) for each in (config, *further)]
     standing = Standing(database, own, *logs[0], wake, logs[1:])
     for_web += Requests(database, own, standing, wake, share).routes()
-    parts: list[Part] = [*(log.follower for log in logs), dispatcher, standing]
+    parts: list[ConsumerTask] = [*(log.follower for log in logs), dispatcher, standing]
     if (signup := config.signup).is_enabled:
         limits = signup.mails_per_address, signup.mails_per_hour, signup.link_minutes
         rules = LetterRules(*limits, config.web.public_url)

@@ -50,7 +50,7 @@ from replicated_exchange.posttrade.retention_holds import (
     report_of,
     report_of_archive,
 )
-from replicated_exchange.posttrade.server import Part, PostTradeServer
+from replicated_exchange.posttrade.server import ConsumerTask, PostTradeServer
 from replicated_exchange.posttrade.skip_gap import gap_routes
 from replicated_exchange.posttrade.store.source import LateOpening, StoreSource
 from replicated_exchange.posttrade.store.writer import StoreWriter
@@ -75,7 +75,7 @@ class Holder(NamedTuple):
 def server(config: Config, process: Process, holder: Holder | None = None) -> PostTradeServer:
     """Raises ConfigError."""
     fence = holder.fence if holder else None
-    parts: list[Part] = []
+    parts: list[ConsumerTask] = []
     for_web: list[PortRoute] = []
     counters: list[BusinessCounter] = []
     runners: list[ConsumerRunner] = []
@@ -182,9 +182,9 @@ def _caretaker(
     config: Config,
     process: Process,
     of_store: ConsumerRunner,
-    parts: list[Part],
+    parts: list[ConsumerTask],
     fence: Fence | None,
-) -> Part:
+) -> ConsumerTask:
     def archived_seq() -> int:
         ends = (each.facts()["event_seq"] for each in parts if each.name == "archive")
         return next(ends, NEVER_SEQ)
@@ -201,7 +201,7 @@ async def _next_kept(config: Config, process: Process, after: int) -> tuple[int,
     if archive is not None:
         from replicated_exchange.posttrade.archive.history import history  # noqa: PLC0415
 
-        for part, last in history(await asyncio.to_thread(archive.parts), await nodes.gaps()):
+        for part, last in history(await asyncio.to_thread(archive.segments), await nodes.gaps()):
             if after < last and part.first_event < first:
                 return max(part.first_event, after + 1), part.first_time_ns
     if first > (await nodes.extent()).end.number:

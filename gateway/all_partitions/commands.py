@@ -27,7 +27,7 @@ from replicated_exchange.oms.operators.reach import (
     Reach,
     divided,
     is_followed,
-    may_be_stop,
+    may_be_halt,
     reach_of,
     symbols_in,
 )
@@ -111,7 +111,7 @@ async def give(
     except _Refused as refusal:
         return Given({HOME: [_refusal(str(refusal))]})
     reach = Reach.COMMON if command[0] == GRANT else reach_of(command)
-    kinds = _EFFECTS.get(command[0], ()) if reach in (Reach.COMMON, Reach.STOP) else ()
+    kinds = _EFFECTS.get(command[0], ()) if reach in (Reach.COMMON, Reach.HALT) else ()
     others = [number for number in partitions.nodes if number != HOME]
     starts: dict[int, int] = {}
 
@@ -133,17 +133,17 @@ async def give(
         )
         return answer_to(own, operator, reason, events)
 
-    if reach == Reach.EACH or (reach == Reach.STOP and len(parts) > 1):
+    if reach == Reach.EACH or (reach == Reach.HALT and len(parts) > 1):
         given = Given(await partitions.of_those_there(submit, parts))
         if not given.answers:
             raise partitions.away[min(parts)]
     else:
-        unread = await _with_unread_stops(partitions, others) if reach == Reach.STOP else {}
+        unread = await _with_unread_stops(partitions, others) if reach == Reach.HALT else {}
         await partitions.of_those_there(note_start, others)
         given = await _in_turn(partitions, parts, submit)
         if result_of(given.events).has_effect:
             given.missing, given.must_repeat = unread, bool(unread)
-    if reach == Reach.STOP:
+    if reach == Reach.HALT:
         _drop_refused_lowerings(given)
     else:
         _name_refusers(given)
@@ -155,7 +155,7 @@ async def give(
         changes_market = EventKind.TRADING_ACTION in kinds
         work_s = options.get("timeout_s", admin.TIMEOUT_S) if changes_market else 0.0
         late = await await_followers(partitions, sources, work_s)
-        has_it = given.answers.keys() if reach == Reach.STOP else ()  # also without its relay
+        has_it = given.answers.keys() if reach == Reach.HALT else ()  # also without its relay
         given.missing |= {number: why for number, why in late.items() if number not in has_it}
         for number in sorted(starts.keys() - given.missing.keys()):
             with suppress(*AWAY, ClientRefused):  # the command has succeeded all the same
@@ -182,9 +182,9 @@ async def _route(partitions: Partitions, command: Command) -> tuple[dict[int, Co
         return {partition: (kind, number, command[2])}, bool(found and found["is_followed"])
     if kind in _BY_NUMBER:
         return {partitions.of_number(command[1]): command}, False
-    if reach == Reach.STOP and only is not None:
+    if reach == Reach.HALT and only is not None:
         raise _Refused("this holds in all partitions: leave out --partition, or name instruments")
-    if reach == Reach.STOP and may_be_stop(command):
+    if reach == Reach.HALT and may_be_halt(command):
         return dict.fromkeys(partitions.nodes, command), True
     await partitions.place(symbols := symbols_in(command))
     parts = divided(command, partitions.known_place, len(partitions.nodes))

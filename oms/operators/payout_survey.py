@@ -1,7 +1,8 @@
-"""Before cash or shares leave an account, its partition asks all others about their parts.
+"""Before cash or shares leave an account, its partition asks all others about their sub-accounts.
 
-The question is the survey of the operator's command. By its end the other parts have sent the cash
-that the payout needs, and have got the cash that they lack, so the usual checks judge a true part.
+The question is the survey of the operator's command. By its end the other sub-accounts have sent
+the cash that the payout needs, and have got the cash that they lack, so the usual checks judge a
+true sub-account.
 """
 
 from __future__ import annotations
@@ -88,7 +89,7 @@ def survey_payouts(
 
 def _refusal(state: ExchangeState, payout: _Payout) -> str:
     """Each figure less the cash that has moved sums to that of the whole account, whenever each
-    part was read."""
+    sub-account was read."""
     account, name = payout.account, payout.account.name
     want = state.partitions.wants[Purpose.PAYOUT].pop(name, None)
     if want is None:

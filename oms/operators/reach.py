@@ -15,7 +15,7 @@ from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.operators.confirmations import CONFIRMING
 from replicated_exchange.oms.state.customers_idle import if_awake
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.partitions import GIVEN, MARKET, Topic, stop_name
+from replicated_exchange.oms.state.partitions import GIVEN, MARKET, Topic, halt_name
 from replicated_exchange.oms.trading.partition_cash import book_unbooked
 
 RESUMED: Final = 0
@@ -23,7 +23,7 @@ LEVELS: Final[dict[int, int]] = {int(each): 1 + each for each in TradingState} |
     TradingState.HALTED: 100,
     TradingState.EMERGENCY_CLOSED: 101,
 }
-"""The level of each trading state in the stop MARKET."""
+"""The level of each trading state in the halt MARKET."""
 HALT_LEVEL: Final = LEVELS[TradingState.HALTED]
 
 
@@ -38,9 +38,9 @@ class Reach(StrEnum):
     """At home, which alone has its subject."""
     COMMON = "common"
     """At home. The others follow its effect, and cannot refuse."""
-    STOP = "stop"
+    HALT = "halt"
     """Anywhere, if it makes a status stricter or halts the market. The others follow. Only home
-    ends a stop."""
+    ends a halt."""
     NOWHERE = "nowhere"
 
 
@@ -67,7 +67,7 @@ _KINDS: Final[dict[Reach, str]] = {
         ADD_USER ADD_USER_KEY SET_PASSWORD RESET_FACTOR LINK_USER SET_RATE_CLASS SET_USER_ROLE
         REVOKE_USER REVOKE_USER_KEY SET_USER_ADDRESS
     """,
-    Reach.STOP: "SET_STATUS SET_STATUS_AS_FIRM SET_TRADING_STATE RESUME_TRADING",
+    Reach.HALT: "SET_STATUS SET_STATUS_AS_FIRM SET_TRADING_STATE RESUME_TRADING",
     Reach.NOWHERE: "ADD_TEAMS CHANGE_ROUND REMOVE_TEAM SET_ROUND_TIMER",
 }
 REACHES: Final[dict[int, Reach]] = {
@@ -137,17 +137,17 @@ def reach_of(command: Command) -> Reach:
 def is_followed(command: Command) -> bool:
     """Whether the other partitions learn of its effect."""
     is_addition = command[0] == CommandKind.ADD_REFERENCE_DATA
-    return is_addition or reach_of(command) in (Reach.COMMON, Reach.STOP)
+    return is_addition or reach_of(command) in (Reach.COMMON, Reach.HALT)
 
 
-def may_be_stop(command: Command) -> bool:
-    """Whether a command with the reach STOP is one, unless it lowers a status."""
+def may_be_halt(command: Command) -> bool:
+    """Whether a command with the reach HALT is one, unless it lowers a status."""
     return bool(command[4]) if command[0] in _STATUSES else market_level(command) >= HALT_LEVEL
 
 
 def divided(command: Command, partition_of: Callable[[str], int], count: int) -> dict[int, Command]:
     """The commands that an operator's command becomes, by partition. It is empty for a local one
-    that names no instrument, and has only home for a stop."""
+    that names no instrument, and has only home for a halt."""
     reach, symbols = reach_of(command), symbols_in(command)
     numbers = {*map(partition_of, symbols), *([] if reach == Reach.LOCAL else [HOME])}
     numbers = set(range(count)) if reach == Reach.EACH else numbers
@@ -177,7 +177,7 @@ def _divided_identifiers(
 # --- in the state machine -------------------------------------------------------------------------
 
 
-def _is_stop(state: ExchangeState, command: Command) -> bool:
+def _is_halt(state: ExchangeState, command: Command) -> bool:
     if command[0] in _STATUSES:
         now = state.statuses.of(Party(*command[1:4]), by_firm=command[0] != CommandKind.SET_STATUS)
         return bool(command[4] and command[4] >= now)
@@ -207,7 +207,7 @@ def check_reach(state: ExchangeState, command: Command) -> None:
             )
     if partitions.is_home or reach in (Reach.LOCAL, Reach.EACH):
         return
-    if reach != Reach.STOP or not _is_stop(state, command):
+    if reach != Reach.HALT or not _is_halt(state, command):
         raise RefusedError(
             f"partition {partitions.number} takes this from partition {HOME}, which owns members, "
             "cash and common rules, and ends stops: give the command without --partition"
@@ -221,13 +221,13 @@ def pass_on(
     further events. The leader of each partition gives the commands that name no operator.
     `given_ns` is the time of the command, which is earlier if it has waited for an approval."""
     partitions, reach, now_ns = state.partitions, reach_of(command), state.last_time_ns
-    if command[0] in _STATUSES and reach == Reach.STOP:
+    if command[0] in _STATUSES and reach == Reach.HALT:
         by_firm = command[0] != CommandKind.SET_STATUS
-        partitions.note_stop(stop_name(command[1], command[2], by_firm), command[4], now_ns)
-    elif reach == Reach.STOP and state.operator:
-        partitions.note_stop(MARKET, market_level(command), now_ns)
+        partitions.note_halt(halt_name(command[1], command[2], by_firm), command[4], now_ns)
+    elif reach == Reach.HALT and state.operator:
+        partitions.note_halt(MARKET, market_level(command), now_ns)
         if partitions.is_home:
-            partitions.stops[MARKET][GIVEN] = given_ns or now_ns, RESUMED
+            partitions.halts[MARKET][GIVEN] = given_ns or now_ns, RESUMED
     elif command[0] == CommandKind.SET_TRADING_STATE and market_level(command) >= HALT_LEVEL:
         partitions.halted_ns.update(dict.fromkeys(symbols_in(command), now_ns))
     elif command[0] in _ACTIONS and state.operator:
@@ -240,7 +240,7 @@ def pass_on(
         if command[0] == CommandKind.GRANT_ROLE:
             partitions.share(Topic.ROLE, command[1])
         if command[0] == CommandKind.MOVE_ACCOUNT:
-            note_present_stops(state, partitions.stops)
+            note_present_halts(state, partitions.halts)
         return share_members(state, command, events)
     return []
 
@@ -271,18 +271,18 @@ def _texts_in(values: Iterable[Any]) -> Iterator[str]:
 
 
 def party_of(name: str) -> tuple[Party, bool]:
-    """The inverse of `stop_name`. Raises ValueError."""
+    """The inverse of `halt_name`. Raises ValueError."""
     scope, by_firm, who = name.split(" ", 2)
     return Party(int(scope), who, ""), by_firm == "1"
 
 
-def note_present_stops(state: ExchangeState, names: Iterable[str]) -> None:
-    """Record the statuses that differ from their stops, apart from the pauses of market makers."""
+def note_present_halts(state: ExchangeState, names: Iterable[str]) -> None:
+    """Record the statuses that differ from their halts, apart from the pauses of market makers."""
     partitions, frozen = state.partitions, state.ledger.frozen if state.ledger else {}
     for name in [each for each in names if each != MARKET]:
         party, by_firm = party_of(name)
         status = state.statuses.of(party, by_firm=by_firm)
-        if name == stop_name(Scope.ACCOUNT, party.name, False) and (party.name, "") in frozen:
+        if name == halt_name(Scope.ACCOUNT, party.name, False) and (party.name, "") in frozen:
             status = frozen[party.name, ""][1]
         if status != partitions.level_of(name):
-            partitions.note_stop(name, status, state.last_time_ns)
+            partitions.note_halt(name, status, state.last_time_ns)

@@ -18,31 +18,34 @@ from replicated_exchange.oms.trading.partition_cash import (
     book_again,
     end_request,
     give,
-    part_of,
     receive,
     standing_of,
+    sub_account_of,
     wake_payout,
 )
 from replicated_exchange.oms.trading.partition_turnover import state_turnover
 from replicated_exchange.oms.trading.work import require
 
 PAYOUT_ROUNDS: Final = 3
-"""A payout asks again if the answers show that it needs more, and that a part has more."""
+"""A payout asks again if the answers show that it needs more, and that a sub-account has more."""
 
 
 class Cash(NamedTuple):
-    """What one part of an account tells another."""
+    """What one sub-account tells another."""
 
     sent: Total
     received: Total
-    answered: Number  # the latest request of the other part that `sent` includes
+    answered: Number  # the latest request of the other sub-account that `sent` includes
     requests: tuple[tuple[int, Number, Number], ...]  # (Purpose, number, amount)
     is_called: bool
-    standing: Standing | None  # while the other part asks for a payout
+    standing: Standing | None  # while the other sub-account asks for a payout
 
 
 def _read(state: ExchangeState, target: int, name: str) -> Cash:
-    link, account = state.partitions.peers[target].links.get(name, Link()), part_of(state, name)
+    link, account = (
+        state.partitions.peers[target].links.get(name, Link()),
+        sub_account_of(state, name),
+    )
     wants = ((purpose, each.get(name)) for purpose, each in state.partitions.wants.items())
     requests = tuple(
         (purpose, want.number, 0 if target in want.probed else max(want.amount, 0))
@@ -63,7 +66,7 @@ def _take(state: ExchangeState, source: int, name: str, cash: Cash) -> Iterator[
     requests = [each for each in cash.requests if each[1] > link.answered]
     if requests or totals[1] > link.sent or name in partitions.wants[Purpose.PAYOUT]:
         require(state, SOME_ACCOUNTS)
-    account = part_of(state, name)
+    account = sub_account_of(state, name)
     if account is None:
         peer.unbooked[name] = totals
     else:
@@ -113,7 +116,8 @@ def _note_answer(
 
 
 def _asks_again(state: ExchangeState, purpose: int, want: Want) -> bool:
-    """Cash that was on its way between two other parts is in neither of their first answers."""
+    """Cash that was on its way between two other sub-accounts is in neither of their first
+    answers."""
     is_final = purpose in (Purpose.ORDER, Purpose.CALL)
     return is_final and not want.rounds and len(state.partitions.peers) > 1
 
@@ -123,8 +127,8 @@ def _without(numbers: tuple[int, ...], number: int) -> tuple[int, ...]:
 
 
 def _cover_shortfalls(state: ExchangeState, account: AccountState, want: Want) -> Iterator[Event]:
-    """All parts have answered a payout. Fetch more if that helps; otherwise give those that lack
-    cash what this part can spare, and let the payout be judged."""
+    """All sub-accounts have answered a payout. Fetch more if that helps; otherwise give those that
+    lack cash what this sub-account can spare, and let the payout be judged."""
     standings = [(number, each) for number, each in want.standings if not each.problem]
     lacking = sum(max(-each.surplus, 0) for _, each in standings)
     lacking += want.payout - surplus(state, account)

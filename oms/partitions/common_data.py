@@ -2,7 +2,7 @@
 
 The same messages bring a change, fill a new partition, and repair one that was restored. A
 partition compares each value with its own, and carries out the command that has the difference. It
-cannot refuse: a part that misfits its new account type gets a call.
+cannot refuse: a sub-account that misfits its new account type gets a call.
 """
 
 from __future__ import annotations
@@ -217,16 +217,16 @@ def _take_firm(state: ExchangeState, source: int, name: str, firm: CommonFirm) -
 
 
 def read_account(state: ExchangeState, target: int, name: str) -> CommonAccount:
-    part = None if state.ledger is None else state.ledger.accounts[name]
-    guard, record = part and part.quotes.get(""), state.kyc.of(name)
+    sub_account = None if state.ledger is None else state.ledger.accounts[name]
+    guard, record = sub_account and sub_account.quotes.get(""), state.kyc.of(name)
     today, tomorrow = _schedules(state)
     sessions = sorted(state.sessions_of.get(name, ()))
     return CommonAccount(
         _revalue_ns(state),
         state.accounts[name],
         name in state.customers.accounts,
-        int(AccountType.HOUSE if part is None else part.account_type),
-        (part and part.own_margin) or OwnMargin(),
+        int(AccountType.HOUSE if sub_account is None else sub_account.account_type),
+        (sub_account and sub_account.own_margin) or OwnMargin(),
         _limits_of(state, Scope.ACCOUNT, name),
         (record.state, record.shown),
         (today.tier_of(name), tomorrow.tier_of(name)),
@@ -269,25 +269,25 @@ def _take_account(
     member = Kind.SET_CLEARING_MEMBER, name, *common.clearing
     yield from _follow_if(state, ours.clearing != common.clearing, *member)
     if state.ledger is not None:
-        yield from _take_part(state, state.ledger, ours, common)
+        yield from _take_sub_account(state, state.ledger, ours, common)
     yield from _take_sessions(state, ours, common)
     yield from book_unbooked(state, name)
     if is_new and common.is_customer:
         add_customer(state, name)
 
 
-def _take_part(
+def _take_sub_account(
     state: ExchangeState, ledger: Ledger, ours: CommonAccount, common: CommonAccount
 ) -> Iterator[Event]:
     name = common.account.account
-    part = ledger.accounts[name]
+    sub_account = ledger.accounts[name]
     if ours.account_type != common.account_type:
-        part.set_type(common.account_type)
-        part.review()
+        sub_account.set_type(common.account_type)
+        sub_account.review()
         yield from define_accounts(state, [name])
     if ours.own_margin != common.own_margin and not common.own_margin.problems():
-        ledger.set_own_margin(part, common.own_margin)
-        part.review()
+        ledger.set_own_margin(sub_account, common.own_margin)
+        sub_account.review()
         yield int(EventKind.ACCOUNT_MARGIN_SET), "", name, *common.own_margin
     yield from _follow_limits(state, Scope.ACCOUNT, name, common.limits)
     block = Kind.BLOCK_PAYOUTS, name, common.block is not None, common.block or ""

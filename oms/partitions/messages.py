@@ -1,7 +1,7 @@
 """How messages leave one partition and enter another, and how an exchange gets its partitions.
 
 A relay asks the source for the next page of its outbox, and submits that page to the target. The
-target keeps its position, so the relay has no state of its own.
+target keeps its cursor, so the relay has no state of its own.
 """
 
 from __future__ import annotations
@@ -11,15 +11,15 @@ from typing import Any, Final
 from replicated_exchange.oms.commands import HOME, PARTITIONS_MAX, Command
 from replicated_exchange.oms.events import OF_THE_RELAY, Event, TradingState
 from replicated_exchange.oms.handlers.accounts import RefusedError
-from replicated_exchange.oms.operators.reach import LEVELS, note_present_stops
+from replicated_exchange.oms.operators.reach import LEVELS, note_present_halts
 from replicated_exchange.oms.partitions.cash import CASH
 from replicated_exchange.oms.partitions.common_data import COMMON, common_names
+from replicated_exchange.oms.partitions.halts import ACTIONS, HALTS, LISTINGS
 from replicated_exchange.oms.partitions.indices import INDICES
-from replicated_exchange.oms.partitions.stops import ACTIONS, LISTINGS, STOPS
 from replicated_exchange.oms.partitions.summaries import SUMMARIES, greet
 from replicated_exchange.oms.partitions.topics import Messages
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.partitions import MARKET, Partitions, Peer, Topic, stop_name
+from replicated_exchange.oms.state.partitions import MARKET, Partitions, Peer, Topic, halt_name
 from replicated_exchange.oms.trading.kill_switch import watch_limits
 from replicated_exchange.oms.trading.margin_calls import follow_calls_elsewhere
 from replicated_exchange.oms.trading.work import NotNow, room_of_a_command, spend
@@ -36,7 +36,7 @@ def _take_earlier_history(state: ExchangeState, source: int, name: str, _: None)
 _EARLIER: Final = Messages(Topic.EARLIER_HISTORY, None, lambda *_: None, _take_earlier_history)
 TOPICS: Final[dict[int, Messages[Any]]] = {
     int(each.topic): each
-    for each in (CASH, STOPS, LISTINGS, ACTIONS, _EARLIER, *COMMON, *SUMMARIES, *INDICES)
+    for each in (CASH, HALTS, LISTINGS, ACTIONS, _EARLIER, *COMMON, *SUMMARIES, *INDICES)
 }
 MESSAGES_TOGETHER: Final = 100
 _PAGE_BYTES: Final = 1 << 18
@@ -63,9 +63,9 @@ def set_partitions(state: ExchangeState, command: Command) -> list[Event]:
         # A new log may replace a lost one, and a backup may be older than the partitions.
         if is_new or now_ns // 10**9 - _ORIGIN_S - state.restores.restored_s < _JUST_RESTORED_S:
             state.start_comparing()
-        _note_first_stops(state, is_new)
+        _note_first_halts(state, is_new)
     greet(state, added)
-    for name in partitions.stops:
+    for name in partitions.halts:
         partitions.post(Topic.STOP, name, added)
     for symbol in state.listings:
         partitions.post(Topic.LISTING, symbol, added)
@@ -75,18 +75,18 @@ def set_partitions(state: ExchangeState, command: Command) -> list[Event]:
     return []
 
 
-def _note_first_stops(state: ExchangeState, is_new: bool) -> None:
-    """The stops of an exchange that becomes home hold for its further partitions, too."""
-    note_present_stops(state, [stop_name(*party) for party in state.statuses.parties()])
+def _note_first_halts(state: ExchangeState, is_new: bool) -> None:
+    """The halts of an exchange that becomes home hold for its further partitions, too."""
+    note_present_halts(state, [halt_name(*party) for party in state.statuses.parties()])
     held = {
         each.held[0] if each.held and each.is_held else None for each in state.listings.values()
     }
     for halt in (TradingState.HALTED, TradingState.EMERGENCY_CLOSED):
         if held == {halt} and not is_new:
-            state.partitions.note_stop(MARKET, LEVELS[halt], state.last_time_ns)
+            state.partitions.note_halt(MARKET, LEVELS[halt], state.last_time_ns)
 
 
-def position_in(state: ExchangeState, session: str, source: int) -> tuple[int, int] | None:
+def cursor_in(state: ExchangeState, session: str, source: int) -> tuple[int, int] | None:
     """A query: the history and the version up to which this partition has read the source's outbox.
     None while it does not know that partition."""
     peer = state.partitions.peers.get(source)
@@ -96,7 +96,7 @@ def position_in(state: ExchangeState, session: str, source: int) -> tuple[int, i
 def messages_page(
     state: ExchangeState, session: str, target: int, since_ns: int, after: int
 ) -> tuple[Any, ...] | None:
-    """A query: the fields of the next TakeMessages from `source` on, for a target at this position.
+    """A query: the fields of the next TakeMessages from `source` on, for a target at this cursor.
     None while this partition does not know the target."""
     partitions, peer = state.partitions, state.partitions.peers.get(target)
     if session != OF_THE_RELAY:
@@ -134,7 +134,7 @@ def take_messages(state: ExchangeState, command: Command) -> list[Event]:
         if peer.since_ns:
             partitions.post(Topic.EARLIER_HISTORY, to=[source])
         events += _follow_history(state, partitions, peer, since_ns)
-    # A page behind the position was read for the part of this log that a restore has lost.
+    # A page behind the cursor was read for the part of this log that a restore has lost.
     if after > peer.taken or _is_founding(state):
         return events
     room = room_of_a_command(state)

@@ -76,7 +76,7 @@ def moved_page(state: ExchangeState, other: int, first: int = 0) -> dict[str, An
     return {"moved": rows, "total": len(peer.links)}
 
 
-def part_facts(state: ExchangeState, account: str) -> dict[str, Any]:
+def sub_account_facts(state: ExchangeState, account: str) -> dict[str, Any]:
     """What this partition keeps of an account's cash, and the net cash from each other one."""
     partitions = state.partitions
     links = ((number, peer.links.get(account, Link())) for number, peer in partitions.peers.items())

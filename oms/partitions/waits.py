@@ -1,4 +1,4 @@
-"""An order that lacks cash waits once for the other parts of its account.
+"""An order that lacks cash waits once for the other sub-accounts of its account.
 
 Its own handler finds the lack, so nodes with and without the compiled core agree on what waits. The
 handler has then used the order's names. The second attempt may use these again, and is final.

@@ -11,13 +11,13 @@ from replicated_exchange.oms.operators import routing
 from replicated_exchange.oms.operators.fair_access import access_facts
 from replicated_exchange.oms.operators.identifiers import currency_on, identifiers_page
 from replicated_exchange.oms.operators.kyc import kyc_facts, kyc_page
-from replicated_exchange.oms.partitions.messages import messages_page, position_in
+from replicated_exchange.oms.partitions.messages import cursor_in, messages_page
 from replicated_exchange.oms.partitions.queries import (
     common_page,
     moved_page,
-    part_facts,
     partition_facts,
     placed_page,
+    sub_account_facts,
 )
 from replicated_exchange.oms.partitions.summaries import share_facts
 from replicated_exchange.oms.queries import instrument_names, orders
@@ -125,7 +125,7 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "partition": partition_facts,
     "placed": placed_page,
     "messages": messages_page,
-    "messages_read": position_in,
+    "messages_read": cursor_in,
 }
 """The queries of gateways and readers. Each takes the state, and then the client's arguments."""
 
@@ -175,7 +175,7 @@ OPERATOR_QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "account_sessions": orders.sessions_of_account,
     "common": common_page,
     "moved": moved_page,
-    "part": part_facts,
+    "part": sub_account_facts,
     "limit_shares": share_facts,
 }
 """The queries that only operators may ask."""

@@ -98,7 +98,7 @@ class Source(NamedTuple):
 
 
 class Turnover(NamedTuple):
-    """The value that an account's part has ever traded: when the partition learned of the payment
+    """The value that a sub-account has ever traded: when the partition learned of the payment
     with the number `booking`, and at the latest payout since."""
 
     booking: int = 0

@@ -15,9 +15,9 @@ from replicated_exchange.oms.commands import HOME, PARTITIONS_MAX, as_tuples
 from replicated_exchange.oms.state.big_dict import BigDict
 
 MARKET: Final = "market"
-"""Among the names of stops: the trading state of all instruments."""
+"""Among the names of halts: the trading state of all instruments."""
 GIVEN: Final = PARTITIONS_MAX
-"""In place of a partition in the stops of MARKET: when an operator gave home's latest command."""
+"""In place of a partition in the halts of MARKET: when an operator gave home's latest command."""
 _SECOND_NS: Final = 10**9
 _CASH_LINE: Final = "cash "
 
@@ -26,7 +26,7 @@ class Topic(IntEnum):
     """The subject of a message between partitions. The numbers are part of the log."""
 
     CASH = 1
-    STOP = 2
+    STOP = 2  # the halts; comparisons of partitions print this name
     LISTING = 3
     ACTION = 4
     RULES = 5
@@ -46,7 +46,7 @@ class Topic(IntEnum):
 
 
 class Purpose(IntEnum):
-    """Why a part asks for cash. The numbers are part of the log."""
+    """Why a sub-account asks for cash. The numbers are part of the log."""
 
     ORDER = 1
     KEEP = 2
@@ -80,11 +80,13 @@ class CashLacking(Exception):
 
 
 class Standing(NamedTuple):
-    """A part's answer to the question whether its account may pay out."""
+    """A sub-account's answer to the question whether its account may pay out."""
 
     surplus: int = 0  # the settled cash that it can spare; below 0 it lacks so much
-    moved: int = 0  # all cash that it has received from other parts, less all that it has sent
-    firm_worth: int = 0  # of the parts of all accounts of the firm
+    moved: int = (
+        0  # all cash that it has received from other sub-accounts, less all that it has sent
+    )
+    firm_worth: int = 0  # of the sub-accounts of all accounts of the firm
     firm_has_debts: bool = False
     problem: str = ""  # why nothing may leave
 
@@ -112,8 +114,8 @@ class Link(NamedTuple):
     pays_out: bool = False  # one of its requests is for a payout
 
 
-Stops: TypeAlias = dict[int, tuple[int, int]]
-"""By partition: the time and the level of the latest stop that it has set. A stop that home has
+Halts: TypeAlias = dict[int, tuple[int, int]]
+"""By partition: the time and the level of the latest halt that it has set. A halt that home has
 ended keeps its time, and has level 0."""
 
 
@@ -160,7 +162,7 @@ def wait_text(number: int, comparing: Collection[int]) -> str:
     )
 
 
-def stop_name(scope: int, name: str, by_firm: bool) -> str:
+def halt_name(scope: int, name: str, by_firm: bool) -> str:
     """The name of the status that the exchange, or a firm, gives a party in all instruments."""
     return f"{int(scope)} {int(by_firm)} {name}"
 
@@ -186,7 +188,7 @@ _TABLES: Final = (
 class Partitions:
     """`peers` is empty while the exchange has one partition."""
 
-    __slots__ = (*_HEAD, *_TABLES, "attempt", "peers", "stops", "wants")
+    __slots__ = (*_HEAD, *_TABLES, "attempt", "halts", "peers", "wants")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start alone, or restore from the result of `rows`."""
@@ -209,7 +211,7 @@ class Partitions:
         """By purpose and account, the earliest deadline first."""
         self.retries: dict[str, None] = {}  # the sessions whose next order has waited for cash
         self.refused_until_ns: dict[str, int] = {}  # by account: no order waits until then
-        self.stops: dict[str, Stops] = {}
+        self.halts: dict[str, Halts] = {}
         self.actions: dict[str, tuple[Any, ...]] = {}
         """By kind: the latest command of home that all partitions carry out, with its time."""
         self.halted_ns: dict[str, int] = {}  # when operators have halted single instruments
@@ -235,8 +237,8 @@ class Partitions:
             case "want", (purpose, account, *fields):
                 self.wants[purpose][account] = want = Want(*fields)
                 want.standings = tuple((peer, Standing(*each)) for peer, each in want.standings)
-            case "stop", (subject, number, *stop):
-                self.stops.setdefault(subject, {})[number] = stop[0], stop[1]
+            case "stop", (subject, number, *halt):
+                self.halts.setdefault(subject, {})[number] = halt[0], halt[1]
             case _:
                 assert name in _TABLES, f"the partitions have no table {name}"
                 getattr(self, name)[values[0]] = values[1]
@@ -256,8 +258,8 @@ class Partitions:
         for purpose, wants in self.wants.items():
             for account, want in wants.items():
                 yield "want", purpose, account, *as_tuples(astuple(want))
-        for subject, stops in self.stops.items():
-            yield from (("stop", subject, number, *stop) for number, stop in stops.items())
+        for subject, halts in self.halts.items():
+            yield from (("stop", subject, number, *halt) for number, halt in halts.items())
         for name in _TABLES:
             yield from ((name, *row) for row in getattr(self, name).items())
 
@@ -278,20 +280,20 @@ class Partitions:
         if self.is_home:
             self.post(topic, name)
 
-    def note_stop(self, name: str, level: int, now_ns: int) -> None:
+    def note_halt(self, name: str, level: int, now_ns: int) -> None:
         """Record the level that this partition has given a party or the market. At home it replaces
         all that are known here."""
         if not self.peers:
             return
-        stops = self.stops.setdefault(name, {})
+        halts = self.halts.setdefault(name, {})
         if self.is_home:
-            stops.update({number: (time_ns, 0) for number, (time_ns, _) in stops.items()})
-        stops[self.number] = max(now_ns, stops.get(self.number, (0, 0))[0] + 1), level
+            halts.update({number: (time_ns, 0) for number, (time_ns, _) in halts.items()})
+        halts[self.number] = max(now_ns, halts.get(self.number, (0, 0))[0] + 1), level
         self.post(Topic.STOP, name)
 
     def level_of(self, name: str) -> int:
-        """The strictest stop of a party or of the market that has not ended."""
-        return max((level for _, level in self.stops.get(name, {}).values()), default=0)
+        """The strictest halt of a party or of the market that has not ended."""
+        return max((level for _, level in self.halts.get(name, {}).values()), default=0)
 
     def restrictions(self) -> tuple[dict[str, int], ...]:
         """The entry of Session.statuses that sends all orders through refusal_of_session."""
@@ -300,8 +302,8 @@ class Partitions:
     # --- cash -------------------------------------------------------------------------------------
 
     def want(self, purpose: Purpose, account: str, amount: int, now_ns: int) -> Want:
-        """Ask all other parts of an account for cash. An open request grows by the amount, and
-        keeps its deadline. Its number rises with the time, so it also does after a restore."""
+        """Ask all other sub-accounts of an account for cash. An open request grows by the amount,
+        and keeps its deadline. Its number rises with the time, so it also does after a restore."""
         wants = self.wants[purpose]
         want = wants.setdefault(account, Want(0, 0, now_ns + WAIT_NS[purpose], ()))
         self.asked_ns = want.number = max(now_ns, self.asked_ns + 1)
@@ -312,7 +314,7 @@ class Partitions:
 
     def note_lack(self, account: str, amount: int, now_ns: int) -> None:
         """An order is about to be rejected for lack of cash or credit. Raises CashLacking if it may
-        wait for the other parts instead."""
+        wait for the other sub-accounts instead."""
         refused = self.refused_until_ns
         if self.attempt == Attempt.FIRST and now_ns >= refused.get(account, 0):
             raise CashLacking(amount)
@@ -331,7 +333,7 @@ class Partitions:
         return min((each.deadline_ns for each in firsts), default=None)
 
     def moved(self, account: str) -> int:
-        """All cash that an account's part has received from the others, less all that it sent."""
+        """All cash that a sub-account has received from the others, less all that it sent."""
         links = filter(None, (peer.links.get(account) for peer in self.peers.values()))
         return sum(link.received - link.sent for link in links)
 

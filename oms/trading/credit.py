@@ -112,7 +112,7 @@ def settled_part(state: ExchangeState, account: AccountState, free: int, unsettl
 
 
 def surplus(state: ExchangeState, account: AccountState) -> int:
-    """The settled cash that the part of an account in one partition can spare. Below 0, it lacks so
+    """The settled cash that a sub-account can spare. Below 0, it lacks so
     much before it could spare any. Cash raises each bound of `withdrawable` by its amount, so this
     is the result with plenty of cash, less that cash."""
     account.pay(_PLENTY)

@@ -20,7 +20,7 @@ from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.state.customers_idle import if_awake
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.partitions import stop_name
+from replicated_exchange.oms.state.partitions import halt_name
 from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.trading.cancels import continue_cancels, queue_halts
 from replicated_exchange.oms.trading.exit_fitting import fit_exits
@@ -71,10 +71,10 @@ def put_status(
 def put_ordered_status(
     state: ExchangeState, party: Party, status: int, *, by_firm: bool = False
 ) -> list[Event]:
-    """The same for a command. Its sender gives a stop to all partitions, and a relay may have
+    """The same for a command. Its sender gives a halt to all partitions, and a relay may have
     brought it first, so the sessions do not hear of it again."""
-    is_stop = state.partitions.peers and status and not party.symbol
-    is_known = is_stop and state.statuses.of(party, by_firm=by_firm) == status
+    is_halt = state.partitions.peers and status and not party.symbol
+    is_known = is_halt and state.statuses.of(party, by_firm=by_firm) == status
     events = put_status(state, party, status, by_firm=by_firm)
     return [e for e in events if e[0] != _STATUS_SET or not e[1]] if is_known else events
 
@@ -221,7 +221,7 @@ def raise_status(state: ExchangeState, party: Party, status: int) -> list[Event]
     if party.scope == Scope.ACCOUNT and whose in frozen:
         until_ns, after = frozen[whose]
         frozen[whose] = until_ns, max(after, status)
-    partitions, name = state.partitions, stop_name(party.scope, party.name, False)
+    partitions, name = state.partitions, halt_name(party.scope, party.name, False)
     if not party.symbol and partitions.peers and partitions.level_of(name) < status:
-        partitions.note_stop(name, status, state.last_time_ns)
+        partitions.note_halt(name, status, state.last_time_ns)
     return put_status(state, party, status) if state.statuses.of(party) < status else []

@@ -53,7 +53,7 @@ def review(
     state: ExchangeState, ledger: Ledger, account: AccountState, *, has_asked: bool = False
 ) -> list[Event]:
     """Start or end the call of an account that `AccountState.review` has marked. In a partition, a
-    margin call starts only when the part `has_asked` the others for cash."""
+    margin call starts only when the sub-account `has_asked` the others for cash."""
     account.needs_review = False
     if not state.rules.calls_accounts:
         return []
@@ -251,7 +251,7 @@ def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]
     # Any other block may belong to an investigation, which the account must not learn of.
     is_play_money = state.bookings.blocks.get(account.name) == BLOCK_NOTE
     free = settled_part(state, account, withdrawable(state, account), unsettled)
-    if state.partitions.peers and not free:  # so that the sum over all parts is right
+    if state.partitions.peers and not free:  # so that the sum over all sub-accounts is right
         free = min(surplus(state, account), 0)
     return (
         clamped(account.maintenance if is_margin else 0),

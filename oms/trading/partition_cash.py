@@ -1,4 +1,4 @@
-"""The cash of an account follows demand between its parts, exactly once.
+"""The cash of an account follows demand between its sub-accounts, exactly once.
 
 A giver books an amount at once, and states the total that it has ever sent. The taker books the
 increase of that total. Nothing is refunded, and after a restore the higher total wins.
@@ -31,13 +31,13 @@ from replicated_exchange.oms.trading.payouts import refusal_by_block
 from replicated_exchange.oms.trading.work import queue_job, spend
 
 ASKS_EVERY_NS: Final = 2 * 10**9
-"""How often a part asks again for a call, or for the cash that it keeps."""
+"""How often a sub-account asks again for a call, or for the cash that it keeps."""
 _TOGETHER: Final = 100
 """The most requests that one command repeats or ends."""
 _REQUEST_UNITS: Final = 20
 
 
-def part_of(state: ExchangeState, name: str) -> AccountState | None:
+def sub_account_of(state: ExchangeState, name: str) -> AccountState | None:
     return None if state.ledger is None else state.ledger.accounts.get(name)
 
 
@@ -66,7 +66,7 @@ def standing_of(state: ExchangeState, account: AccountState | None) -> Standing:
 def book_unbooked(state: ExchangeState, name: str) -> Iterator[Event]:
     """Book the totals that other partitions have stated before this one had the account."""
     for number, peer in state.partitions.peers.items():
-        if name in peer.unbooked and (account := part_of(state, name)) is not None:
+        if name in peer.unbooked and (account := sub_account_of(state, name)) is not None:
             sent, received = peer.unbooked.pop(name)
             yield from book_again(state, account, number, received)
             yield from receive(state, account, number, sent)
@@ -87,7 +87,8 @@ def _move(state: ExchangeState, account: AccountState, other: int, amount: int) 
 
 
 def book_again(state: ExchangeState, account: AccountState, other: int, total: int) -> list[Event]:
-    """The other part has received `total`. A restore may have lost the giving of some of it."""
+    """The other sub-account has received `total`. A restore may have lost the giving of some of
+    it."""
     sent = state.partitions.peers[other].links.get(account.name, Link()).sent
     return _move(state, account, other, min(sent - total, 0))
 
@@ -104,7 +105,7 @@ def receive(state: ExchangeState, account: AccountState, other: int, total: int)
 def give(
     state: ExchangeState, account: AccountState, asker: int, purpose: int, amount: int
 ) -> list[Event]:
-    """A part gives at least half of what it can spare, so that few orders have to wait."""
+    """A sub-account gives at least half of what it can spare, so that few orders have to wait."""
     if amount <= 0:
         return []
     spare = _spare(state, account, asker, purpose)
@@ -124,7 +125,7 @@ def _spare(state: ExchangeState, account: AccountState, asker: int, purpose: int
     if needed := credit_of_limits(account):
         free = min(free, credit_of(account, state.rules) - needed)
     if purpose in (Purpose.ORDER, Purpose.KEEP):
-        # Two parts that lack cash at once would swap theirs, and both orders would fail.
+        # Two sub-accounts that lack cash at once would swap theirs, and both orders would fail.
         if name in partitions.wants[Purpose.ORDER] and partitions.number < asker:
             return 0
         payout = partitions.wants[Purpose.PAYOUT].get(name)
@@ -132,7 +133,7 @@ def _spare(state: ExchangeState, account: AccountState, asker: int, purpose: int
     return max(free, 0)
 
 
-# --- this part's own requests ---------------------------------------------------------------------
+# --- this sub-account's own requests --------------------------------------------------------------
 
 
 def wake_payout(state: ExchangeState) -> None:
@@ -176,8 +177,8 @@ def ask_for_kept_cash(state: ExchangeState, account: AccountState) -> None:
 
 
 def requests_are_due(state: ExchangeState, now_ns: int) -> bool:
-    """Whether a part with a call, or with less than it should keep, must ask again: no message says
-    that another part has cash again. O(accounts that keep cash)."""
+    """Whether a sub-account with a call, or with less than it should keep, must ask again: no
+    message says that another sub-account has cash again. O(accounts that keep cash)."""
     partitions, ledger = state.partitions, state.ledger
     if not partitions.peers or ledger is None or now_ns < partitions.duty_ns:
         return False

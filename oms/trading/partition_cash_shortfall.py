@@ -1,4 +1,4 @@
-"""The cash that a part of an account lacks. The checks decide whether it lacks any; these amounts
+"""The cash that a sub-account lacks. The checks decide whether it lacks any; these amounts
 only size the request to the other partitions (partition_cash.py)."""
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ def note_refusal(
     state: ExchangeState, refusal: Refusal, position: Position, side: int, *change: int
 ) -> Refusal:
     """Raise CashLacking if an order that gets this refusal may wait for cash. Otherwise return the
-    refusal, which says that its figures are those of a part. `change` has the shares, the value and
-    the loss that the order would add."""
+    refusal, which says that its figures are those of a sub-account. `change` has the shares, the
+    value and the loss that the order would add."""
     (reason, found, limit), partitions = refusal, state.partitions
     if not partitions.attempt or reason not in _CURED_BY_CASH:
         return refusal
@@ -72,12 +72,13 @@ def credit_of_limits(account: AccountState) -> int:
 
 
 def lack_of_margin(state: ExchangeState, account: AccountState) -> int:
-    """The cash that would bring a part to its initial margin; 0 or less if it has that."""
+    """The cash that would bring a sub-account to its initial margin; 0 or less if it has that."""
     return account.need + account.held_fees() - credit_of(account, state.rules)
 
 
 def ask_for_margin(state: ExchangeState, account: AccountState, least: int = 0) -> bool:
-    """Ask the other parts for what this one lacks, unless it has asked. Return whether it asks."""
+    """Ask the other sub-accounts for what this one lacks, unless it has asked. Return whether it
+    asks."""
     is_margin = account.account_type == AccountType.MARGIN
     amount = max(least, lack_of_margin(state, account) if is_margin else 0)
     asks = amount > 0 and account.name not in state.partitions.wants[Purpose.MARGIN]

@@ -54,5 +54,5 @@ def note_trip(state: ExchangeState, level: int, index: int, ends_ns: int) -> int
     )
     state.summaries.trips[partitions.number] = trip
     partitions.post(Topic.TRIP)  # to its source too, which a restore may take back
-    set_ns, _ = partitions.stops.get(MARKET, {}).get(HOME, (0, 0))
+    set_ns, _ = partitions.halts.get(MARKET, {}).get(HOME, (0, 0))
     return 0 if trip.time_ns < min(set_ns, state.last_time_ns) else trip.ends_ns

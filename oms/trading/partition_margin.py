@@ -1,7 +1,8 @@
-"""A partition visits its accounts in rounds, and each part below its initial margin asks for cash.
+"""A partition visits its accounts in rounds, and each sub-account below its initial margin asks for
+cash.
 
 A revaluation asks at once. The rounds cover all other causes, such as an operator's mark or a
-higher rate, and the cash that another part gets later.
+higher rate, and the cash that another sub-account gets later.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ _FEW_ACCOUNTS: Final = 100
 
 
 def _is_short(state: ExchangeState, account: AccountState) -> bool:
-    """A part with a call asks by the rule of calls."""
+    """A sub-account with a call asks by the rule of calls."""
     is_margin = account.account_type == AccountType.MARGIN and not account.is_called
     return is_margin and lack_of_margin(state, account) > 0
 

@@ -1,8 +1,8 @@
-"""The part of the post-trade process that writes the archive.
+"""The consumer of the post-trade process that writes the archive.
 
 It follows the events into a draft. When the draft is due, it fetches the commands, the snapshot and
-the feed messages that belong to those events, uploads the part, and reports the new end to the
-nodes. The archive itself is the only record of the position.
+the feed messages that belong to those events, uploads the segment, and reports the new end to the
+nodes. The archive itself is the only record of the cursor.
 """
 
 from __future__ import annotations
@@ -52,14 +52,16 @@ from replicated_exchange.posttrade.follower import FIRST_WAIT_S, LONGEST_WAIT_S
 from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
 
 Supplement: TypeAlias = Callable[[int, int], Awaitable[dict[str, bytes]]]
-"""Returns further files for the part with this first and last event. It may raise Unavailable."""
+"""Returns further files for the segment with this first and last event. It may raise
+Unavailable."""
 
 _POLL_S: Final = 0.25
 _REPORT_EVERY_S: Final = 1.0
 _STAY_S: Final = 10.0
 """How long the archive reads from a node that is no level follower, before it chooses again."""
 _REPLAY_BYTES: Final = 1 << 30
-"""A part gets a snapshot of its own when a replay would otherwise apply more commands than this."""
+"""A segment gets a snapshot of its own when a replay would otherwise apply more commands than
+this."""
 _FEED: Final = "itch"
 _MESSAGES_PER_QUERY: Final = 2_000
 _OF_NODES: Final = (NodeFailure, ClientRefused, Unreachable, NoQuorum)
@@ -84,7 +86,7 @@ class ArchiverSettings(NamedTuple):
 
 
 class Archiver:
-    """A posttrade.server.Part."""
+    """A posttrade.server.ConsumerTask."""
 
     name = "archive"
 
@@ -107,7 +109,7 @@ class Archiver:
         self._last: Manifest | None = None
         self._first_event = 0
         self._last_own: Manifest | None = None
-        """The same, unless a restored copy of this exchange has added parts."""
+        """The same, unless a restored copy of this exchange has added segments."""
         self._behind = self._drafted = self._failures = self._flush_through = 0
         self._wait_s = FIRST_WAIT_S
         self._reported_s = self._advanced_s = system.monotonic()
@@ -129,7 +131,7 @@ class Archiver:
             try:
                 if archive is None:
                     archive = await self._call(self._open)
-                await self._archive_part(archive)
+                await self._archive_segment(archive)
                 continue
             except _OF_NODES as error:
                 if system.monotonic() - self._advanced_s > _FAILOVER_S:
@@ -168,11 +170,11 @@ class Archiver:
         numbers = archive.numbers()
         self._check_nothing_is_gone(archive.location, numbers)
         archive.storage.prepare()
-        self._last = last = archive.part(numbers[-1]) if numbers else None
-        self._first_event = archive.part(numbers[0]).first_event if numbers else 0
+        self._last = last = archive.segment(numbers[-1]) if numbers else None
+        self._first_event = archive.segment(numbers[0]).first_event if numbers else 0
         if last is not None:
             add_checksums(self._drafts, last, archive.storage)
-            self._note_part(archive.location, last)
+            self._note_segment(archive.location, last)
         self._upload(archive)
         return archive
 
@@ -188,26 +190,33 @@ class Archiver:
                     f"recovery set-aside {self._noted}`"
                 )
 
-    def _note_part(self, location: str, part: Manifest) -> None:
-        self._first_event = self._first_event or part.first_event
-        write_file(self._noted, json.dumps([location, part.number]).encode())
+    def _note_segment(self, location: str, segment: Manifest) -> None:
+        self._first_event = self._first_event or segment.first_event
+        write_file(self._noted, json.dumps([location, segment.number]).encode())
 
     def _upload(self, archive: Archive) -> None:
         """The disk can be unmounted at any time, also during the upload. The draft then stays."""
         draft = completed(self._drafts)
         if draft is not None and draft.previous == (self._last.sha256 if self._last else ""):
             self._check_nothing_is_gone(archive.location, archive.numbers())
-            part = upload(self._drafts, draft, archive.storage)
+            segment = upload(self._drafts, draft, archive.storage)
             self._check_nothing_is_gone(archive.location, archive.numbers())
-            self._last = self._last_own = part
-            self._note_part(archive.location, part)
+            self._last = self._last_own = segment
+            self._note_segment(archive.location, segment)
             text = "archived part %d of %s: events %d to %d, %d bytes"
-            logger.info(text, part.number, part.day, part.first_event, part.last_event, part.size)
+            logger.info(
+                text,
+                segment.number,
+                segment.day,
+                segment.first_event,
+                segment.last_event,
+                segment.size,
+            )
         discard(self._drafts)
 
-    # --- one part ---
+    # --- one segment ---
 
-    async def _archive_part(self, archive: Archive) -> None:
+    async def _archive_segment(self, archive: Archive) -> None:
         leader, holdings = await self._nodes.holdings()
         after = await self._continuation(archive, leader, holdings)
         await self._admit(archive, leader, after)
@@ -245,14 +254,16 @@ class Archiver:
         if last is None:
             return 0
         if last.exchange_id == leader.cluster_id:
-            parts = await self._call(archive.parts) if leader.gaps != last.gaps else [last]
-            own, copy = list(parts), await self._copy_in(last, leader)
+            segments = await self._call(archive.segments) if leader.gaps != last.gaps else [last]
+            own, copy = list(segments), await self._copy_in(last, leader)
             while copy and own and _follows_other_restore(own[-1], leader):
                 own.pop()
             after = await self._end_among(own, leader, holdings) if own else 0
             if after is not None:
                 if self._takeover and after < last.last_event:
-                    later = _later_events(archive.location, parts, after, Gaps(leader.gaps), copy)
+                    later = _later_events(
+                        archive.location, segments, after, Gaps(leader.gaps), copy
+                    )
                     await self._call(self._takeover.require, later)
                 self._last_own = own[-1] if own else None
                 return after
@@ -275,34 +286,34 @@ class Archiver:
         return await self._call(self._takeover.copy_among, Gaps(last.gaps), *end)
 
     async def _end_among(
-        self, parts: Sequence[Manifest], leader: LogFacts, holdings: Sequence[Holding]
+        self, segments: Sequence[Manifest], leader: LogFacts, holdings: Sequence[Holding]
     ) -> int | None:
-        """The last event of these parts that the exchange has; None for another history."""
-        has_new_gap = not set(leader.gaps) <= set(parts[-1].gaps)
-        spans = history(parts, Gaps(leader.gaps))
+        """The last event of these segments that the exchange has; None for another history."""
+        has_new_gap = not set(leader.gaps) <= set(segments[-1].gaps)
+        spans = history(segments, Gaps(leader.gaps))
         while spans and spans[-1].last_event <= leader.last:
             if await self._is_on_nodes(spans[-1], holdings):
                 return spans[-1].last_event
             if not has_new_gap:
                 break
             # A rescue has kept the entries of a leader that had been replaced.
-            part, end = spans[-1]
-            cut_back(spans, max(first for first, _ in part.epochs if first <= end) - 1)
-        if has_new_gap and not spans and leader.gaps[-1][0] < parts[0].first_event:
+            segment, end = spans[-1]
+            cut_back(spans, max(first for first, _ in segment.epochs if first <= end) - 1)
+        if has_new_gap and not spans and leader.gaps[-1][0] < segments[0].first_event:
             return leader.gaps[-1][0]  # the backup is older than the archive
         return None
 
     async def _is_on_nodes(self, span: Span, holdings: Sequence[Holding]) -> bool:
-        part, event_seq = span
+        segment, event_seq = span
         holding = _best(holdings, event_seq)
         first = max(event_seq, holding.facts.first)
         _, records = await self._nodes.records(holding.node_id, first)
         if first > event_seq:  # it is deleted, so only the order of time can be checked
-            return all(one.time_ns >= part.first_time_ns for one in records if one.events)
+            return all(one.time_ns >= segment.first_time_ns for one in records if one.events)
         if not records:
             raise NodeFailure(f"node {holding.node_id} has not reached event {event_seq}")
-        same_time = event_seq < part.last_event or records[0].time_ns == part.last_time_ns
-        return same_time and records[0].term == part.epoch_of(event_seq)
+        same_time = event_seq < segment.last_event or records[0].time_ns == segment.last_time_ns
+        return same_time and records[0].term == segment.epoch_of(event_seq)
 
     async def _gather(self, draft: Draft, leader: LogFacts, holding: Holding, first: int) -> None:
         """Fill a draft with events until it is due."""
@@ -346,7 +357,7 @@ class Archiver:
         assert first is not None, "a draft without events is never due"
         assert last is not None
         now_s, last_event = int(system.time()), last.first_event_seq + last.events - 1
-        part = Manifest(
+        segment = Manifest(
             number=before.number + 1 if before else 1,
             previous=before.sha256 if before else "",
             previous_kept_until_s=before.kept_until_s if before else 0,
@@ -370,68 +381,71 @@ class Archiver:
         if now.gaps != leader.gaps or not level:
             raise NodeFailure("the nodes have been restored")
         level.sort(key=lambda one: one.facts.standing)
-        part, next_message = await self._add_commands(draft, part, first.log_index, level)
-        part = await self._add_messages(draft, part, next_message, level)
-        part = await self._add_actions(draft, part, level[0].node_id)
+        segment, next_message = await self._add_commands(draft, segment, first.log_index, level)
+        segment = await self._add_messages(draft, segment, next_message, level)
+        segment = await self._add_actions(draft, segment, level[0].node_id)
         for supplement in self._supplements:
-            for name, data in (await supplement(part.first_event, last_event)).items():
+            for name, data in (await supplement(segment.first_event, last_event)).items():
                 assert name not in OWN_FILES, f"a supplement must not be called {name}"
                 await self._call(draft.write, name, data)
-        await self._call(draft.complete, part, archive.cipher)
+        await self._call(draft.complete, segment, archive.cipher)
 
     def _nodes_with_next_commands(self, holdings: Sequence[Holding]) -> list[Holding]:
-        """The nodes whose commands continue those of the last part."""
+        """The nodes whose commands continue those of the last segment."""
         last = self._last
         if last is None or last.commands_after is None:
             return []
         return [one for one in holdings if one.kept.first_index <= last.last_index + 1]
 
     async def _add_commands(
-        self, draft: Draft, part: Manifest, first_index: int, holdings: Sequence[Holding]
+        self, draft: Draft, segment: Manifest, first_index: int, holdings: Sequence[Holding]
     ) -> tuple[Manifest, int]:
-        """Add what replays the part. Also return the number of the feed message that follows it."""
+        """Add what replays the segment. Also return the number of the feed message that follows
+        it."""
         before = self._last
-        follows = before is not None and before.last_event == part.first_event - 1
+        follows = before is not None and before.last_event == segment.first_event - 1
         continuing = self._nodes_with_next_commands(holdings) if follows else []
         bases = [(at, one) for one in holdings for at in one.kept.snapshots if at < first_index]
-        is_near = before and before.day == part.day and before.replay_bytes < _REPLAY_BYTES
+        is_near = before and before.day == segment.day and before.replay_bytes < _REPLAY_BYTES
         if before and continuing and (is_near or not bases):
             holding = continuing[0]
-            part = dataclasses.replace(
-                part, commands_after=before.last_index, replay_bytes=before.replay_bytes
+            segment = dataclasses.replace(
+                segment, commands_after=before.last_index, replay_bytes=before.replay_bytes
             )
         elif bases:
             index, holding = max(bases, key=lambda each: each[0])
-            part = dataclasses.replace(part, commands_after=index, starts_replay=True)
+            segment = dataclasses.replace(segment, commands_after=index, starts_replay=True)
             if index:
                 async for data in self._nodes.snapshot(holding.node_id, index):
                     await self._call(draft.write, SNAPSHOT, data)
         else:
-            return await self._without_commands(part, holdings)
-        assert part.commands_after is not None
-        end, wanted = (0, 0, 0), (part.last_index, part.epochs[-1][1])
-        async for piece in self._nodes.entries(holding.node_id, part.commands_after + 1, wanted[0]):
+            return await self._without_commands(segment, holdings)
+        assert segment.commands_after is not None
+        end, wanted = (0, 0, 0), (segment.last_index, segment.epochs[-1][1])
+        async for piece in self._nodes.entries(
+            holding.node_id, segment.commands_after + 1, wanted[0]
+        ):
             rows = [(one.log_index, one.term, one.payload) for one in piece]
             await self._call(draft.write_frames, COMMANDS, rows)
             end = piece[-1][:3]
         if end[:2] != wanted:
-            raise NodeFailure(f"node {holding.node_id} lacks log entry {part.last_index}")
-        replay_bytes = part.replay_bytes + draft.size_of(COMMANDS)
-        return dataclasses.replace(part, replay_bytes=replay_bytes), end[2]
+            raise NodeFailure(f"node {holding.node_id} lacks log entry {segment.last_index}")
+        replay_bytes = segment.replay_bytes + draft.size_of(COMMANDS)
+        return dataclasses.replace(segment, replay_bytes=replay_bytes), end[2]
 
     async def _without_commands(
-        self, part: Manifest, holdings: Sequence[Holding]
+        self, segment: Manifest, holdings: Sequence[Holding]
     ) -> tuple[Manifest, int]:
         """No node has the commands of events from before the archive was configured. The feed
-        messages up to the first kept command then go into these parts."""
+        messages up to the first kept command then go into these segments."""
         holding = min(holdings, key=lambda one: one.kept.first_index)
         if not holding.kept.snapshots:
             await self._nodes.mark(holding.node_id)
         lacks = ("the nodes no longer had its commands, so it cannot be replayed",)
-        return dataclasses.replace(part, lacks=lacks), holding.kept.first_message
+        return dataclasses.replace(segment, lacks=lacks), holding.kept.first_message
 
     async def _add_messages(
-        self, draft: Draft, part: Manifest, end: int, holdings: Sequence[Holding]
+        self, draft: Draft, segment: Manifest, end: int, holdings: Sequence[Holding]
     ) -> Manifest:
         """Add the feed messages before number `end`."""
         feeds = {
@@ -445,7 +459,7 @@ class Archiver:
             feeds.items(),
             key=lambda each: (bool(each[1]["store_failed"]), max(wanted, each[1]["first"])),
         )
-        number, count, lacks = max(wanted, feed["first"]), 0, part.lacks
+        number, count, lacks = max(wanted, feed["first"]), 0, segment.lacks
         if before and number > wanted:
             lacks += (f"the nodes no longer had the feed messages {wanted} to {number - 1}",)
         most_bytes = self._settings.part_bytes + 2 * draft.size_of(EVENTS)
@@ -459,30 +473,30 @@ class Archiver:
             number, count = number + len(messages), count + len(messages)
         number = gaps.at_or_before(number - 1) + 1  # the jump may be that of a rehearsal
         return dataclasses.replace(
-            part, feed_session=feed["session"], messages=count, next_message=number, lacks=lacks
+            segment, feed_session=feed["session"], messages=count, next_message=number, lacks=lacks
         )
 
-    async def _add_actions(self, draft: Draft, part: Manifest, node_id: int) -> Manifest:
+    async def _add_actions(self, draft: Draft, segment: Manifest, node_id: int) -> Manifest:
         since_ns = self._last_own.last_time_ns if self._last_own else 0
         of_nodes = [Action(*each) for each in await self._nodes.actions(node_id)]
-        recent = (one for one in of_nodes if since_ns < one.time_ns <= part.last_time_ns)
+        recent = (one for one in of_nodes if since_ns < one.time_ns <= segment.last_time_ns)
         actions = with_details(draft.actions.found, recent)
         await self._call(draft.write_frames, ACTIONS, actions)
-        return dataclasses.replace(part, actions=len(actions))
+        return dataclasses.replace(segment, actions=len(actions))
 
 
-def _follows_other_restore(part: Manifest, leader: LogFacts) -> bool:
-    return any(resumed <= part.first_event for _, resumed in {*part.gaps} - {*leader.gaps})
+def _follows_other_restore(segment: Manifest, leader: LogFacts) -> bool:
+    return any(resumed <= segment.first_event for _, resumed in {*segment.gaps} - {*leader.gaps})
 
 
 def _later_events(
-    location: str, parts: Sequence[Manifest], after: int, gaps: Gaps, copy: Gap | None
+    location: str, segments: Sequence[Manifest], after: int, gaps: Gaps, copy: Gap | None
 ) -> LaterEvents:
     """The events that would no longer count if the archive continued behind event `after`."""
-    last, spans = parts[-1], history(parts)
+    last, spans = segments[-1], history(segments)
     gap = copy or gaps.around(last.last_event) or [*gaps][-1]
     after = min(after, gap.kept)
-    events = sum(max(end - max(after, part.first_event - 1), 0) for part, end in spans)
+    events = sum(max(end - max(after, segment.first_event - 1), 0) for segment, end in spans)
     destination = f"the archive {location}"
     return LaterEvents(destination, gap, after, events, last.last_time_ns, is_of_copy=bool(copy))
 

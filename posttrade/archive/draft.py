@@ -1,4 +1,4 @@
-"""A part on the local disk, from its first event to its upload.
+"""A segment on the local disk, from its first event to its upload.
 
 Nothing reaches the archive before the draft is complete and synced. After a kill, a complete draft
 is uploaded again, which skips the objects that are there. Any other draft is read again from the
@@ -65,7 +65,7 @@ class _Output:
 
 
 class Draft:
-    """Replaces whatever `folder` has. The part ends before the first log entry that is beyond a
+    """Replaces whatever `folder` has. The segment ends before the first log entry that is beyond a
     limit, of another date, or after `until_index`. Methods block, and raise OSError."""
 
     def __init__(
@@ -95,12 +95,12 @@ class Draft:
         return self._outputs[name].size if name in self._outputs else 0
 
     def is_due(self, now_ns: int) -> bool:
-        """Whether a log entry of this time belongs to the next part."""
+        """Whether a log entry of this time belongs to the next segment."""
         is_full = self.size_of(EVENTS) >= self._most_bytes
         return self.last is not None and (self.ends_day or is_full or now_ns >= self._end_ns)
 
     def add_events(self, records: Iterable[Record]) -> bool:
-        """Take the next records. Return False if one of them belongs to the next part."""
+        """Take the next records. Return False if one of them belongs to the next segment."""
         for record in records:
             last, noted = self.last, self._noted_events(record)
             if last is not None and record.log_index != last.log_index:
@@ -143,7 +143,7 @@ class Draft:
         return ended.occasion == Occasion.CLOSING and not is_earlier
 
     def write(self, name: str, data: bytes) -> None:
-        """Append bytes to a file of the part."""
+        """Append bytes to a file of the segment."""
         if name not in self._outputs:
             self._outputs[name] = _Output(self._folder / f"{len(self._outputs)}.tmp")
         self._outputs[name].file.write(data)
@@ -197,30 +197,30 @@ def completed(folder: Path) -> Manifest | None:
 
 
 def upload(folder: Path, draft: Manifest, storage: Storage) -> Manifest:
-    """Store a complete draft, and return the part. Raises Unavailable and OSError."""
+    """Store a complete draft, and return the segment. Raises Unavailable and OSError."""
     files = {}
     for name, file in draft.files.items():
         version = storage.add(file.key, folder / Path(file.key).name, _lock_date_s(draft))
         files[name] = file._replace(version=version)
-    part = dataclasses.replace(draft, files=files)
-    _add_bytes(folder, storage, part, manifest_key(part.number), part.encode())
-    add_checksums(folder, part, storage)
-    return part
+    segment = dataclasses.replace(draft, files=files)
+    _add_bytes(folder, storage, segment, manifest_key(segment.number), segment.encode())
+    add_checksums(folder, segment, storage)
+    return segment
 
 
-def add_checksums(folder: Path, part: Manifest, storage: Storage) -> None:
-    """Store the last object of a part, unless it is there."""
-    _add_bytes(folder, storage, part, checksums_key(part.number), part.checksums())
+def add_checksums(folder: Path, segment: Manifest, storage: Storage) -> None:
+    """Store the last object of a segment, unless it is there."""
+    _add_bytes(folder, storage, segment, checksums_key(segment.number), segment.checksums())
 
 
-def _add_bytes(folder: Path, storage: Storage, part: Manifest, key: str, data: bytes) -> None:
+def _add_bytes(folder: Path, storage: Storage, segment: Manifest, key: str, data: bytes) -> None:
     make_folder(folder)
     path = folder / "outgoing.tmp"
     path.write_bytes(data)
-    storage.add(key, path, _lock_date_s(part))
+    storage.add(key, path, _lock_date_s(segment))
 
 
-def _lock_date_s(part: Manifest) -> int:
+def _lock_date_s(segment: Manifest) -> int:
     """The retention period counts from the upload, because a bucket refuses a date that has passed
     during an outage. The manifest cannot change, and has the earliest date."""
-    return part.kept_until_s + max(int(system.time()) - part.made_s, 0)
+    return segment.kept_until_s + max(int(system.time()) - segment.made_s, 0)

@@ -1,6 +1,6 @@
-"""The manifest of a part, and the names of the archive's objects. Pure.
+"""The manifest of a segment, and the names of the archive's objects. Pure.
 
-    manifests/00000012.json                          written after the files: it commits the part
+    manifests/00000012.json                          written after the files: commits the segment
     days/2030-01-31/00000012-events-1f2e3d4c.zst     the name has the start of the file's SHA-256
     checksums/00000012.sha256                        written last, in the format of sha256sum
 
@@ -44,8 +44,8 @@ class Damaged(Unavailable):
 
 
 class Stored(NamedTuple):
-    """One file of a part. `size` and `sha256` are those of the stored bytes, and `version` is the
-    object's version in a bucket."""
+    """One file of a segment. `size` and `sha256` are those of the stored bytes, and `version` is
+    the object's version in a bucket."""
 
     key: str
     size: int
@@ -56,7 +56,7 @@ class Stored(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Manifest:
-    """One part: the events of whole log entries of one day, and what belongs to them."""
+    """One segment: the events of whole log entries of one day, and what belongs to them."""
 
     number: int
     previous: str
@@ -71,7 +71,7 @@ class Manifest:
     ends_day: bool
     """Whether the last log entry has ended a trading day."""
     after_event: int
-    """The archived event that precedes `first_event`. Earlier parts count only up to it."""
+    """The archived event that precedes `first_event`. Earlier segments count only up to it."""
     first_event: int
     last_event: int
     first_time_ns: int
@@ -79,15 +79,15 @@ class Manifest:
     epochs: tuple[tuple[int, int], ...]
     """(first event, epoch) of each run of events with one epoch."""
     gaps: tuple[tuple[int, int], ...]
-    """The numbers that restores and rescues had skipped when the part was made."""
+    """The numbers that restores and rescues had skipped when the segment was made."""
     last_index: int
     commands_after: int | None = None
     """The commands are those after this log entry, up to `last_index`. None: there are none."""
     starts_replay: bool = False
-    """Whether the part has the state at `commands_after`: a snapshot, or at 0 the empty state.
-    Otherwise its commands continue those of the previous part."""
+    """Whether the segment has the state at `commands_after`: a snapshot, or at 0 the empty state.
+    Otherwise its commands continue those of the previous segment."""
     replay_bytes: int = 0
-    """The size of the commands since that state, including those of earlier parts."""
+    """The size of the commands since that state, including those of earlier segments."""
     feed_session: str = ""
     messages: int = 0
     next_message: int = 0
@@ -103,12 +103,12 @@ class Manifest:
 
     @property
     def follows_loss(self) -> bool:
-        """Whether the part starts with the first event after a restore or a rescue."""
+        """Whether the segment starts with the first event after a restore or a rescue."""
         return Gap(self.after_event, self.first_event) in list(Gaps(self.gaps))
 
     @property
     def missing_events(self) -> range:
-        """The events before this part that no node had any more."""
+        """The events before this segment that no node had any more."""
         follows = self.follows_loss or self.number == 1
         return range(0) if follows else range(self.after_event + 1, self.first_event)
 
@@ -172,5 +172,5 @@ def file_key(manifest: Manifest, name: str, sha256: str) -> str:
 
 
 def number_in(key: str) -> int | None:
-    """The part to which an object belongs; None for a foreign name."""
+    """The segment to which an object belongs; None for a foreign name."""
     return int(found[1]) if (found := _NUMBER.fullmatch(key)) else None

@@ -63,11 +63,11 @@ class Archive:
         self._manifests: dict[int, Manifest] = {}
 
     def numbers(self) -> list[int]:
-        """The numbers of the parts that have a manifest, ascending."""
+        """The numbers of the segments that have a manifest, ascending."""
         keys = self.storage.keys(MANIFESTS)
         return sorted(n for key in keys if (n := number_in(key)) and key == manifest_key(n))
 
-    def part(self, number: int) -> Manifest:
+    def segment(self, number: int) -> Manifest:
         if number not in self._manifests:
             key = manifest_key(number)
             with self.storage.opened(key) as path:
@@ -77,104 +77,110 @@ class Archive:
             self._manifests[number] = manifest
         return self._manifests[number]
 
-    def parts(self) -> list[Manifest]:
-        """All parts, oldest first. Raises Damaged unless they form one chain."""
+    def segments(self) -> list[Manifest]:
+        """All segments, oldest first. Raises Damaged unless they form one chain."""
         with system.executor(_THREADS, "archive") as threads:
-            parts = list(threads.map(self.part, self.numbers()))
-        for before, part in pairwise(parts):
-            if part.previous != before.sha256:
+            segments = list(threads.map(self.segment, self.numbers()))
+        for before, segment in pairwise(segments):
+            if segment.previous != before.sha256:
                 raise Damaged(
-                    f"part {part.number} of {self.location} does not follow part {before.number}: "
-                    "`exchange records archive verify` shows what is missing or changed"
+                    f"part {segment.number} of {self.location} does not follow part "
+                    f"{before.number}: `exchange records archive verify` shows what is missing or "
+                    "changed"
                 )
-        return parts
+        return segments
 
     def days(self) -> list[Day]:
-        return days_of(self.parts())
+        return days_of(self.segments())
 
     # --- files ---
 
-    def can_read(self, part: Manifest) -> bool:
-        return not part.is_encrypted or (self.cipher is not None and self.cipher.can_read)
+    def can_read(self, segment: Manifest) -> bool:
+        return not segment.is_encrypted or (self.cipher is not None and self.cipher.can_read)
 
     @contextmanager
-    def checked(self, part: Manifest, name: str) -> Iterator[Path]:
+    def checked(self, segment: Manifest, name: str) -> Iterator[Path]:
         """Yield a file as it is stored."""
-        stored = part.files[name]
+        stored = segment.files[name]
         with self.storage.opened(stored.key, stored.version) as path:
             if (path.stat().st_size, sha256_of(path)) != (stored.size, stored.sha256):
                 raise Damaged(f"{stored.key} was changed: its SHA-256 is not that of its manifest")
             yield path
 
-    def chunks(self, part: Manifest, name: str) -> Iterator[bytes]:
-        """Yield the content of a file; nothing if the part has no such file."""
-        if name not in part.files:
+    def chunks(self, segment: Manifest, name: str) -> Iterator[bytes]:
+        """Yield the content of a file; nothing if the segment has no such file."""
+        if name not in segment.files:
             return
-        if not self.can_read(part):
+        if not self.can_read(segment):
             remedy = "name its file in archive.key or with --key"
             if self.cipher is not None:
                 remedy = f"the given file has only public keys, so {remedy}"
             raise Unavailable(
-                f"part {part.number} of {self.location} is encrypted, and reading needs the secret "
-                f"key: {remedy}"
+                f"part {segment.number} of {self.location} is encrypted, and reading needs the "
+                f"secret key: {remedy}"
             )
         with ExitStack() as stack:
-            path = stack.enter_context(self.checked(part, name))
-            cipher = self.cipher if part.is_encrypted else None
+            path = stack.enter_context(self.checked(segment, name))
+            cipher = self.cipher if segment.is_encrypted else None
             file = stack.enter_context(cipher.reading(path) if cipher else path.open("rb"))
             try:
                 yield from zstandard.ZstdDecompressor().read_to_iter(file, write_size=_CHUNK_BYTES)
             except zstandard.ZstdError as error:
-                raise Damaged(f"{part.files[name].key} cannot be decompressed: {error}") from error
+                raise Damaged(
+                    f"{segment.files[name].key} cannot be decompressed: {error}"
+                ) from error
 
-    def read(self, part: Manifest, name: str) -> bytes:
-        return b"".join(self.chunks(part, name))
+    def read(self, segment: Manifest, name: str) -> bytes:
+        return b"".join(self.chunks(segment, name))
 
-    def frames(self, part: Manifest, name: str) -> Generator[Any, None, None]:
+    def frames(self, segment: Manifest, name: str) -> Generator[Any, None, None]:
         """Yield the values of a file; manifest.py has their fields."""
         reader = FrameReader(MAX_FRAME_BYTES)
         try:
-            for chunk in self.chunks(part, name):
+            for chunk in self.chunks(segment, name):
                 yield from map(unpack, reader.feed(chunk))
         except CodecError as error:
-            raise Damaged(f"{part.files[name].key} cannot be read: {error}") from error
+            raise Damaged(f"{segment.files[name].key} cannot be read: {error}") from error
 
     # --- contents ---
 
-    def events(self, part: Manifest) -> Generator[tuple[int, int, Event], None, None]:
-        """Yield number, time and fields of all events of a part."""
-        for _, _, time_ns, first, events in self.frames(part, EVENTS):
+    def events(self, segment: Manifest) -> Generator[tuple[int, int, Event], None, None]:
+        """Yield number, time and fields of all events of a segment."""
+        for _, _, time_ns, first, events in self.frames(segment, EVENTS):
             for event_seq, event in enumerate(events, first):
                 yield event_seq, time_ns, event
 
-    def messages(self, part: Manifest) -> Iterator[tuple[int, bytes]]:
-        """Yield number and bytes of the part's ITCH messages."""
-        for first, messages in self.frames(part, MESSAGES):
+    def messages(self, segment: Manifest) -> Iterator[tuple[int, bytes]]:
+        """Yield number and bytes of the segment's ITCH messages."""
+        for first, messages in self.frames(segment, MESSAGES):
             yield from enumerate(messages, first)
 
-    def actions(self, part: Manifest) -> Iterator[Numbered]:
-        """Yield the part's commands of operators."""
-        return (Numbered(number, Action(*one)) for number, one in self.frames(part, ACTIONS))
+    def actions(self, segment: Manifest) -> Iterator[Numbered]:
+        """Yield the segment's commands of operators."""
+        return (Numbered(number, Action(*one)) for number, one in self.frames(segment, ACTIONS))
 
     def batches(
         self, after: Position | None, kinds: Collection[int], gaps: Gaps | None = None
     ) -> Iterator[ReadBatch]:
-        """Yield the events of these kinds that follow a position, as EventReader does, up to the
+        """Yield the events of these kinds that follow a cursor, as EventReader does, up to the
         archive's end. None starts at the oldest event from which none is missing. Events that a
         restore has lost are left out; `gaps` are those of the nodes. Raises ClientRefused rather
         than skip an event."""
-        spans = history(self.parts(), gaps)
+        spans = history(self.segments(), gaps)
         if after is None:
-            holes = (at for at, span in enumerate(spans) if span.part.missing_events)
+            holes = (at for at, span in enumerate(spans) if span.segment.missing_events)
             spans = spans[max(holes, default=0) :]
-            after = Position(number=spans[0].part.first_event - 1 if spans else 0)
-        passed = max(after.number, Gaps(spans[0].part.gaps).base) if spans else 0
+            after = Position(number=spans[0].segment.first_event - 1 if spans else 0)
+        passed = max(after.number, Gaps(spans[0].segment.gaps).base) if spans else 0
         for span in (span for span in spans if span.last_event >= after.number):
-            part = span.part
-            if passed >= part.first_event:
-                _check_epoch(after, part)
-            elif passed + 1 < part.first_event and (passed, part.first_event) not in part.gaps:
-                Gaps(part.gaps).check_event(passed)
+            segment = span.segment
+            if passed >= segment.first_event:
+                _check_epoch(after, segment)
+            elif (
+                passed + 1 < segment.first_event
+                and (passed, segment.first_event) not in segment.gaps
+            ):
+                Gaps(segment.gaps).check_event(passed)
                 text = f"event {passed + 1} is neither on the nodes nor in {self.location}"
                 raise ClientRefused(text, Refusal.NOT_KEPT)
             if passed < span.last_event:
@@ -183,25 +189,25 @@ class Archive:
 
     def batches_of(self, span: Span, kinds: Collection[int]) -> Iterator[ReadBatch]:
         """Yield the events of these kinds in one span, whatever precedes it."""
-        return self._batches(span, span.part.first_event - 1, frozenset(kinds), span.last_event)
+        return self._batches(span, span.segment.first_event - 1, frozenset(kinds), span.last_event)
 
     def _batches(
         self, span: Span, passed: int, kinds: frozenset[int], end: int
     ) -> Iterator[ReadBatch]:
-        shard = Gaps(span.part.gaps).shard
-        for log_index, epoch, time_ns, first, events in self.frames(span.part, EVENTS):
+        shard = Gaps(span.segment.gaps).shard
+        for log_index, epoch, time_ns, first, events in self.frames(span.segment, EVENTS):
             last = min(first + len(events) - 1, span.last_event)
             if last > passed:
                 numbered = zip(range(first, last + 1), events, strict=False)
                 wanted = [each for each in numbered if each[1][0] in kinds and each[0] > passed]
                 if wanted or last == span.last_event:
-                    position = Position(shard, epoch, last)
-                    yield ReadBatch(log_index, time_ns, wanted, position, end - last)
+                    cursor = Position(shard, epoch, last)
+                    yield ReadBatch(log_index, time_ns, wanted, cursor, end - last)
             if last == span.last_event:
                 return
 
 
-def _check_epoch(after: Position, part: Manifest) -> None:
-    if after.epoch not in (0, epoch := part.epoch_of(after.number)):
+def _check_epoch(after: Position, segment: Manifest) -> None:
+    if after.epoch not in (0, epoch := segment.epoch_of(after.number)):
         text = f"event {after.number} has epoch {epoch} in the archive, not {after.epoch}"
         raise ClientRefused(f"{text}: it comes from a different event log", Refusal.OTHER_HISTORY)

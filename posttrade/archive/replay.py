@@ -18,12 +18,14 @@ from replicated_exchange.posttrade.consumer import Unavailable
 NEVER = 1 << 63
 
 
-def start(service: type[Service], archive: Archive, part: Manifest) -> Rebuilt:
-    """Return the state from which the commands of a part with `starts_replay` start."""
-    if SNAPSHOT not in part.files:
+def start(service: type[Service], archive: Archive, segment: Manifest) -> Rebuilt:
+    """Return the state from which the commands of a segment with `starts_replay` start."""
+    if SNAPSHOT not in segment.files:
         return Rebuilt(Replica(service()), (b"", 0, 0), 0, 0)
     try:
-        snapshot = decode_snapshot(archive.read(part, SNAPSHOT), Path(part.files[SNAPSHOT].key))
+        snapshot = decode_snapshot(
+            archive.read(segment, SNAPSHOT), Path(segment.files[SNAPSHOT].key)
+        )
         index, term = snapshot.header.log_index, snapshot.header.term
         return Rebuilt(restore(service, snapshot), (b"", index, term), index, 0)
     except SnapshotError as error:
@@ -31,45 +33,53 @@ def start(service: type[Service], archive: Archive, part: Manifest) -> Rebuilt:
 
 
 def advance(
-    rebuilt: Rebuilt, archive: Archive, part: Manifest, event_seq: int = NEVER, time_ns: int = NEVER
+    rebuilt: Rebuilt,
+    archive: Archive,
+    segment: Manifest,
+    event_seq: int = NEVER,
+    time_ns: int = NEVER,
 ) -> Iterator[AppliedBatch]:
-    """Apply the commands of a part, up to the entry with an event or the last one at a time."""
+    """Apply the commands of a segment, up to the entry with an event or the last one at a time."""
     replica = rebuilt.replica
     try:
-        for index, term, payload in archive.frames(part, COMMANDS):
+        for index, term, payload in archive.frames(segment, COMMANDS):
             is_later = decode_batch(payload, type(replica.service)).time_ns > time_ns
             if is_later or replica.next_event_seq > event_seq:
                 return
             yield replica.apply(index, term, payload)
             rebuilt.entry, rebuilt.replayed = (b"", index, term), index - rebuilt.base_index
     except CodecError as error:
-        raise Unavailable(f"part {part.number} cannot be replayed: {error}") from error
-    if replica.next_event_seq - 1 != part.last_event:
+        raise Unavailable(f"part {segment.number} cannot be replayed: {error}") from error
+    if replica.next_event_seq - 1 != segment.last_event:
         raise Damaged(
-            f"the replay of part {part.number} ends with event {replica.next_event_seq - 1}, but "
-            f"the part ends with event {part.last_event}"
+            f"the replay of part {segment.number} ends with event {replica.next_event_seq - 1}, "
+            f"but the part ends with event {segment.last_event}"
         )
 
 
 def replay(
     service: type[Service],
     archive: Archive,
-    parts: Sequence[Manifest],
+    segments: Sequence[Manifest],
     event_seq: int = NEVER,
     time_ns: int = NEVER,
 ) -> Rebuilt:
-    """Rebuild the state at an event or a time within the last of these parts. Raises Unavailable
+    """Rebuild the state at an event or a time within the last of these segments. Raises Unavailable
     and OSError."""
-    first = len(parts) - 1
-    while first > 0 and parts[first].commands_after is not None and not parts[first].starts_replay:
+    first = len(segments) - 1
+    while (
+        first > 0
+        and segments[first].commands_after is not None
+        and not segments[first].starts_replay
+    ):
         first -= 1
-    if not parts[first].starts_replay:
+    if not segments[first].starts_replay:
         raise Unavailable(
-            f"{parts[-1].day} cannot be replayed up to that time: the archive has its events, but "
-            "not the snapshot and the commands before them. Choose a later time"
+            f"{segments[-1].day} cannot be replayed up to that time: the archive has its events, "
+            "but not the snapshot and the commands before them. Choose a later time"
         )
-    rebuilt = start(service, archive, parts[first])
-    for part in parts[first:]:
-        for _ in advance(rebuilt, archive, part, event_seq, time_ns):
+    rebuilt = start(service, archive, segments[first])
+    for segment in segments[first:]:
+        for _ in advance(rebuilt, archive, segment, event_seq, time_ns):
             pass
     return rebuilt

@@ -54,25 +54,27 @@ class ArchiveThenNodes:
     async def _archived(self, after: Position | None) -> AsyncGenerator[ReadBatch, None]:
         gaps, (_, end) = await self._reader.gaps(), await self._reader.extent()
         archive = await asyncio.to_thread(self._open_archive)
-        await check_archive(self._reader, archive.location, await asyncio.to_thread(archive.parts))
+        await check_archive(
+            self._reader, archive.location, await asyncio.to_thread(archive.segments)
+        )
         batches = archive.batches(after, self._kinds, gaps)
         while piece := await asyncio.to_thread(_take, batches):
             for batch in piece:
                 yield batch._replace(behind=gaps.count(batch.position.number, end.number))
 
 
-async def check_archive(nodes: EventReader, location: str, parts: Sequence[Manifest]) -> None:
+async def check_archive(nodes: EventReader, location: str, segments: Sequence[Manifest]) -> None:
     """Raise Unavailable for the archive of another exchange or history. It may have events that a
     restore has lost."""
-    spans = history(parts, await nodes.gaps())
-    if parts and (found := parts[-1].exchange_id) != nodes.cluster_id:
+    spans = history(segments, await nodes.gaps())
+    if segments and (found := segments[-1].exchange_id) != nodes.cluster_id:
         raise Unavailable(
             f"{location} is the archive of exchange {found}, not of {nodes.cluster_id}: "
             "correct [archive]"
         )
     if spans and await is_of_a_copy(nodes, spans[-1].last_event):
         raise of_a_copy(location)
-    if spans and await is_foreign(nodes, spans[-1].last_event, spans[-1].part.last_time_ns):
+    if spans and await is_foreign(nodes, spans[-1].last_event, spans[-1].segment.last_time_ns):
         raise Unavailable(
             f"{location} holds events that the nodes never had, for example after `exchange "
             "reset`: give the exchange a new archive in [archive]. `exchange audit` reads the "

@@ -29,7 +29,7 @@ from replicated_exchange.posttrade.archive.reading import Archive
 class Findings:
     """`head` is the SHA-256 of the last manifest."""
 
-    parts: int = 0
+    parts: int = 0  # the number of segments; the name is a key of --json
     files: int = 0
     size: int = 0
     events: int = 0
@@ -46,7 +46,7 @@ class Verifier:
     def __init__(self, archive: Archive, service: type[Service] | None = None) -> None:
         self.findings = Findings()
         self.readable: list[Manifest] = []
-        """The checked parts whose files are undamaged and can be decrypted."""
+        """The checked segments whose files are undamaged and can be decrypted."""
         self._archive, self._service = archive, service
         self._state: Rebuilt | None = None
 
@@ -59,17 +59,17 @@ class Verifier:
             self.findings.problems.append(f"{day}: {damage}" if day else str(damage))
 
     def check_chain(self, now_s: int, head: str = "") -> list[Manifest]:
-        """Check that no part is missing or changed, and return the readable manifests. `head` is
+        """Check that no segment is missing or changed, and return the readable manifests. `head` is
         that of an earlier check."""
         archive, findings = self._archive, self.findings
-        # In the reverse order of writing, so that a part that is just being written is no problem.
+        # In the reverse order of writing, so that a segment that is being written is no problem.
         summed = {number_in(key) or 0 for key in archive.storage.keys(CHECKSUMS)} - {0}
-        numbers, parts = archive.numbers(), []
+        numbers, segments = archive.numbers(), []
         for number in numbers:
             with self._finding():
-                parts.append(archive.part(number))
-        has_expired = bool(parts) and 0 < parts[0].previous_kept_until_s < now_s
-        oldest = parts[0].number if has_expired else 1
+                segments.append(archive.segment(number))
+        has_expired = bool(segments) and 0 < segments[0].previous_kept_until_s < now_s
+        oldest = segments[0].number if has_expired else 1
         if has_expired:
             findings.notes.append(
                 f"the parts before {oldest} were deleted after their retention period"
@@ -77,24 +77,24 @@ class Verifier:
         present = sorted({oldest - 1, *numbers, max([0, *numbers, *summed]) + 1})
         for before, after in pairwise(present):
             if after > before + 1 >= oldest:
-                findings.problems.append(_missing_parts(before + 1, after - 1, parts))
-        for earlier, part in pairwise(parts):
-            if part.number == earlier.number + 1 and part.previous != earlier.sha256:
+                findings.problems.append(_missing_segments(before + 1, after - 1, segments))
+        for earlier, segment in pairwise(segments):
+            if segment.number == earlier.number + 1 and segment.previous != earlier.sha256:
                 key = manifest_key(earlier.number)
                 findings.problems.append(
                     f"{key} was changed: the next manifest records a different checksum for it"
                 )
-        if head and all(part.sha256 != head for part in parts):
+        if head and all(segment.sha256 != head for segment in segments):
             findings.problems.append(
                 f"no manifest has the SHA-256 {head}: parts are gone or changed"
             )
-        findings.head = parts[-1].sha256 if parts else ""
-        self._note_strangers(parts)
-        return parts
+        findings.head = segments[-1].sha256 if segments else ""
+        self._note_strangers(segments)
+        return segments
 
-    def _note_strangers(self, parts: Sequence[Manifest]) -> None:
+    def _note_strangers(self, segments: Sequence[Manifest]) -> None:
         storage = self._archive.storage
-        known = {file.key for part in parts for file in part.files.values()}
+        known = {file.key for segment in segments for file in segment.files.values()}
         self.findings.notes += [
             f"{key} is not listed in any manifest; an upload may be in progress, or was abandoned"
             for key in storage.keys(DAYS)
@@ -106,79 +106,82 @@ class Verifier:
         ]
         self.findings.notes += storage.remarks()
 
-    def check_part(self, part: Manifest) -> None:
-        """Check the files of a part. Call it for consecutive parts."""
+    def check_segment(self, segment: Manifest) -> None:
+        """Check the files of a segment. Call it for consecutive segments."""
         archive, findings = self._archive, self.findings
         findings.parts += 1
-        findings.notes += [f"{part.day}, part {part.number}: {each}" for each in part.lacks]
-        if hole := part.missing_events:
+        findings.notes += [
+            f"{segment.day}, part {segment.number}: {each}" for each in segment.lacks
+        ]
+        if hole := segment.missing_events:
             text = f"events {hole[0]} to {hole[-1]} were deleted before the archive had them"
-            findings.problems.append(f"{part.day}: {text}")
+            findings.problems.append(f"{segment.day}: {text}")
         known = len(findings.problems)
-        for name, file in part.files.items():
+        for name, file in segment.files.items():
             findings.files, findings.size = findings.files + 1, findings.size + file.size
-            with self._finding(part.day):
-                self._check_file(part, name)
-        if len(findings.problems) == known and archive.can_read(part):
-            self.readable.append(part)
-            with self._finding(part.day):
-                self._check_replay(part)
+            with self._finding(segment.day):
+                self._check_file(segment, name)
+        if len(findings.problems) == known and archive.can_read(segment):
+            self.readable.append(segment)
+            with self._finding(segment.day):
+                self._check_replay(segment)
         with (
-            self._finding(part.day),
-            archive.storage.opened(key := checksums_key(part.number)) as path,
+            self._finding(segment.day),
+            archive.storage.opened(key := checksums_key(segment.number)) as path,
         ):
-            if path.read_bytes() != part.checksums():
+            if path.read_bytes() != segment.checksums():
                 raise Damaged(f"{key} does not match its manifest: one of the two was changed")
 
-    def _check_file(self, part: Manifest, name: str) -> None:
-        archive, file = self._archive, part.files[name]
-        if not archive.can_read(part):
-            with archive.checked(part, name):
+    def _check_file(self, segment: Manifest, name: str) -> None:
+        archive, file = self._archive, segment.files[name]
+        if not archive.can_read(segment):
+            with archive.checked(segment, name):
                 return
         if name == EVENTS:
-            self._check_events(part)
-        elif (size := sum(map(len, archive.chunks(part, name)))) != file.plain_size:
+            self._check_events(segment)
+        elif (size := sum(map(len, archive.chunks(segment, name)))) != file.plain_size:
             raise Damaged(f"{file.key} has {size} bytes of content, not {file.plain_size}")
 
-    def _check_events(self, part: Manifest) -> None:
-        wanted, key = part.first_event, part.files[EVENTS].key
-        for _, _, _, first, events in self._archive.frames(part, EVENTS):
+    def _check_events(self, segment: Manifest) -> None:
+        wanted, key = segment.first_event, segment.files[EVENTS].key
+        for _, _, _, first, events in self._archive.frames(segment, EVENTS):
             if first != wanted:
                 raise Damaged(f"{key} has event {first} in place of event {wanted}")
             wanted += len(events)
-        if wanted != part.last_event + 1:
-            raise Damaged(f"{key} ends with event {wanted - 1}, not {part.last_event}")
-        self.findings.events += wanted - part.first_event
+        if wanted != segment.last_event + 1:
+            raise Damaged(f"{key} ends with event {wanted - 1}, not {segment.last_event}")
+        self.findings.events += wanted - segment.first_event
 
-    def _check_replay(self, part: Manifest) -> None:
-        if self._service is None or part.commands_after is None:
+    def _check_replay(self, segment: Manifest) -> None:
+        if self._service is None or segment.commands_after is None:
             self._state = None
-        elif part.starts_replay:
-            self._state = replay.start(self._service, self._archive, part)
+        elif segment.starts_replay:
+            self._state = replay.start(self._service, self._archive, segment)
         if self._state is not None:
-            self._compare(self._state, part)
+            self._compare(self._state, segment)
 
-    def _compare(self, state: Rebuilt, part: Manifest) -> None:
+    def _compare(self, state: Rebuilt, segment: Manifest) -> None:
         replayed = (
             (event_seq, batch.time_ns, event)
-            for batch in replay.advance(state, self._archive, part)
-            if batch.first_event_seq >= part.first_event
+            for batch in replay.advance(state, self._archive, segment)
+            if batch.first_event_seq >= segment.first_event
             for event_seq, event in enumerate(
                 unpack(pack(list(batch.events))), batch.first_event_seq
             )
         )
-        for ours, stored in zip_longest(replayed, self._archive.events(part)):
+        for ours, stored in zip_longest(replayed, self._archive.events(segment)):
             if ours != stored:
                 number = (stored or ours)[0]
                 raise Damaged(
-                    f"the replay of part {part.number} differs from the archive at event {number}"
+                    f"the replay of part {segment.number} differs from the archive at event "
+                    f"{number}"
                 )
             self.findings.replayed_events += 1
 
 
-def _missing_parts(first: int, last: int, parts: Sequence[Manifest]) -> str:
+def _missing_segments(first: int, last: int, segments: Sequence[Manifest]) -> str:
     what = manifest_key(first) + (f" to {manifest_key(last)} are" if last > first else " is")
-    before = [part.day for part in parts if part.number < first][-1:]
-    after = [part.day for part in parts if part.number > last][:1]
+    before = [segment.day for segment in segments if segment.number < first][-1:]
+    after = [segment.day for segment in segments if segment.number > last][:1]
     around = [*(f"after {day}" for day in before), *(f"before {day}" for day in after)]
     return f"{what} missing" + (f", {' and '.join(around)} or on that day" if around else "")

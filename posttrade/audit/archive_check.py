@@ -1,8 +1,8 @@
 """Computes the trees again from the archive's events, and compares them with the checkpoints.
 
-Checksums show damage. A part that was rewritten together with its checksums is found only here: its
-events no longer give the root that the nodes have signed. The tree continues from part to part, so
-removing a part's checkpoint does not help while a later one exists.
+Checksums show damage. A segment that was rewritten together with its checksums is found only here:
+its events no longer give the root that the nodes have signed. The tree continues from segment to
+segment, so removing a segment's checkpoint does not help while a later one exists.
 """
 
 from __future__ import annotations
@@ -12,7 +12,12 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from replicated_exchange.cluster.node_plans import VOTERS_MIN
-from replicated_exchange.posttrade.audit.archived import ArchivedPart, Stretch, runs, stretches_of
+from replicated_exchange.posttrade.audit.archived import (
+    ArchivedSegment,
+    Stretch,
+    runs,
+    stretches_of,
+)
 from replicated_exchange.posttrade.audit.leaves import Tree
 from replicated_exchange.posttrade.audit.merkle import HASH_BYTES, TILE_WIDTH, Edge, Tile
 from replicated_exchange.posttrade.audit.notes import Checkpoint, Invalid, Key
@@ -20,7 +25,7 @@ from replicated_exchange.posttrade.consumer import OutOfReach, Unavailable
 
 
 class Findings(NamedTuple):
-    """`checkpoints` counts those that hold. `unsigned` are the titles of the parts without a
+    """`checkpoints` counts those that hold. `unsigned` are the titles of the segments without a
     problem that have events which no checkpoint covers."""
 
     checkpoints: int
@@ -28,30 +33,30 @@ class Findings(NamedTuple):
     unsigned: list[str]
 
 
-def check_parts(
-    parts: Sequence[ArchivedPart],
+def check_segments(
+    segments: Sequence[ArchivedSegment],
     keys: Collection[Key],
     needed: int = 0,
     lists: Sequence[Collection[Key]] = (),
 ) -> Findings:
-    """Check successive parts. Without `keys`, each part is checked with those that it names, which
-    shows nothing against somebody who has replaced these, too. `lists` are the groups in which the
-    keys were given. O(events)."""
+    """Check successive segments. Without `keys`, each segment is checked with those that it names,
+    which shows nothing against somebody who has replaced these, too. `lists` are the groups in
+    which the keys were given. O(events)."""
     problems: dict[str, str] = {}
     stretches: list[list[Stretch]] = []
-    for part in parts:
+    for segment in segments:
         try:
-            stretches.append(stretches_of(part))
+            stretches.append(stretches_of(segment))
         except OutOfReach:
             raise
         except (Invalid, Unavailable) as error:
             stretches.append([])
-            problems[part.title] = str(error)
+            problems[segment.title] = str(error)
     checkpoints = 0
     replay = _Replay([each.tree for own in stretches for each in own])
-    for part, own in zip(parts, stretches, strict=True):
+    for segment, own in zip(segments, stretches, strict=True):
         try:
-            replay.take(part, own)
+            replay.take(segment, own)
             for stretch in own:
                 _check_signatures(stretch.checkpoint, keys or stretch.keys, needed, lists)
             checkpoints += len(own)
@@ -59,15 +64,15 @@ def check_parts(
             raise
         except (Invalid, Unavailable) as error:
             replay.start_again()
-            problems.setdefault(part.title, str(error))
+            problems.setdefault(segment.title, str(error))
     replay.start_again()
     signed = {each.tree: each.checkpoint.events for own in stretches for each in own}.values()
-    # The first part may start within a tile whose earlier events the nodes had deleted.
-    may_start_late = bool(parts and stretches[0]) and (
-        stretches[0][0].events.start - parts[0].first_event < TILE_WIDTH
+    # The first segment may start within a tile whose earlier events the nodes had deleted.
+    may_start_late = bool(segments and stretches[0]) and (
+        stretches[0][0].events.start - segments[0].first_event < TILE_WIDTH
     )
     for title, event_seq in replay.unsigned.items():
-        is_excused = may_start_late and title == parts[0].title
+        is_excused = may_start_late and title == segments[0].title
         if not is_excused and any(event_seq in events for events in signed):
             sentence = f"the nodes have signed event {event_seq}, but its checkpoint is missing"
             problems.setdefault(title, sentence)
@@ -94,23 +99,23 @@ class _Replay:
         self._tree: Tree | None = None
         self._edge = Edge()
         self._pending: dict[str, int] = {}
-        """The parts with events since the last checkpoint, and the first such event of each."""
+        """The segments with events since the last checkpoint, and the first such event of each."""
 
     def start_again(self) -> None:
         self.unsigned |= self._pending
         self._tree, self._pending = None, {}
 
-    def take(self, part: ArchivedPart, stretches: list[Stretch]) -> None:
+    def take(self, segment: ArchivedSegment, stretches: list[Stretch]) -> None:
         """Raises Invalid."""
         waiting = list(stretches)
         borders = {*self._starting, *(n for s in waiting for n in (s.events.start, s.events.stop))}
-        for first, time_ns, packed in runs(part.events(), borders):
+        for first, time_ns, packed in runs(segment.events(), borders):
             stretch = waiting[0] if waiting and first in waiting[0].events else None
             self._move_to(first, stretch)
             if self._tree is None:
-                self.unsigned.setdefault(part.title, first)
+                self.unsigned.setdefault(segment.title, first)
                 continue
-            self._pending.setdefault(part.title, first)
+            self._pending.setdefault(segment.title, first)
             hashes = self._tree.leaf_hashes(first, time_ns, packed)
             filled = self._edge.append(hashes)
             if stretch is not None:

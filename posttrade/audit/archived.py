@@ -1,11 +1,11 @@
-"""The trees in the archive: the files that each of its parts gets, and proofs made from them.
+"""The trees in the archive: the files that each of its segments gets, and proofs made from them.
 
-    audit/NAME/tree.json   the tree, its size before the part, and the nodes' keys
-    audit/NAME/checkpoint  signed at the part's last event
-    audit/NAME/tile/...    the tiles above level 0 that the part adds to, and the partial tile of
+    audit/NAME/tree.json   the tree, its size before the segment, and the nodes' keys
+    audit/NAME/checkpoint  signed at the segment's last event
+    audit/NAME/tile/...    the tiles above level 0 that the segment adds to, and the partial tile of
                            level 0 at its start
 
-With its events, a part thus proves each of them without any other part.
+With its events, a segment thus proves each of them without any other segment.
 """
 
 from __future__ import annotations
@@ -43,14 +43,14 @@ logger = system.logger(__name__)
 
 
 async def supplement(nodes: Witnesses, first_event: int, last_event: int) -> dict[str, bytes]:
-    """files_of_part for the archiver. Its thread may wait a minute for the signers, and must not
+    """files_of_segment for the archiver. Its thread may wait a minute for the signers, and must not
     delay the end of the process."""
     result: Future[dict[str, bytes]] = Future()
     result.set_running_or_notify_cancel()
 
     def work() -> None:
         try:
-            result.set_result(files_of_part(nodes, first_event, last_event))
+            result.set_result(files_of_segment(nodes, first_event, last_event))
         except Exception as error:
             result.set_exception(error)
 
@@ -61,8 +61,8 @@ async def supplement(nodes: Witnesses, first_event: int, last_event: int) -> dic
         raise Unavailable(f"no checkpoint for the events up to {last_event}: {why}") from why
 
 
-def files_of_part(nodes: Witnesses, first_event: int, last_event: int) -> dict[str, bytes]:
-    """Have the nodes sign at a part's last event. Raises Unavailable or Invalid while they may
+def files_of_segment(nodes: Witnesses, first_event: int, last_event: int) -> dict[str, bytes]:
+    """Have the nodes sign at a segment's last event. Raises Unavailable or Invalid while they may
     still do so."""
     files: dict[str, bytes] = {}
     try:
@@ -79,7 +79,7 @@ def files_of_part(nodes: Witnesses, first_event: int, last_event: int) -> dict[s
 
 def _files_of_tree(nodes: Witnesses, tree: Tree, start: int, size: int) -> dict[str, bytes]:
     checkpoint, keys = nodes.checkpoint(tree, size).checkpoint, nodes.keys()[0].values()
-    # A node may stop between the two questions, and a part cannot be corrected.
+    # A node may stop between the two questions, and a segment cannot be corrected.
     checkpoint.signed_by(keys, len(checkpoint.signatures))
     files = {"checkpoint": str(checkpoint).encode()}
     if (before := Tile(0, *divmod(start, TILE_WIDTH))).width:
@@ -110,8 +110,8 @@ def _upper_tiles(start: int, size: int) -> Iterator[Tile]:
             yield tile_of(size, level, number)
 
 
-class ArchivedPart(NamedTuple):
-    """What proofs need of a part of the archive. `read` and `events` raise Unavailable."""
+class ArchivedSegment(NamedTuple):
+    """What proofs need of a segment of the archive. `read` and `events` raise Unavailable."""
 
     title: str
     first_event: int
@@ -124,11 +124,11 @@ class ArchivedPart(NamedTuple):
 
 
 class Stretch:
-    """The leaves of one tree in one part, from `start` until before `checkpoint.size`. The
+    """The leaves of one tree in one segment, from `start` until before `checkpoint.size`. The
     constructor and the methods raise Invalid for files that do not fit together."""
 
-    def __init__(self, part: ArchivedPart, folder: str) -> None:
-        self.part, self._folder = part, folder
+    def __init__(self, segment: ArchivedSegment, folder: str) -> None:
+        self.segment, self._folder = segment, folder
         self.checkpoint = Checkpoint.parse(self._read("checkpoint").decode(errors="replace"))
         try:
             facts = json.loads(self._read("tree.json"))
@@ -161,10 +161,10 @@ class Stretch:
     def leaf(self, event_seq: int) -> bytes:
         for run in runs(self._between(event_seq, event_seq + 1)):
             return self.tree.leaves(*run)[0]
-        raise Invalid(f"{self.part.title} lacks event {event_seq}")
+        raise Invalid(f"{self.segment.title} lacks event {event_seq}")
 
     def _between(self, first: int, end: int) -> Iterator[TimedEvent]:
-        for each in self.part.events() if first < end else ():
+        for each in self.segment.events() if first < end else ():
             if each[0] >= end:
                 return
             if each[0] >= first:
@@ -176,28 +176,35 @@ class Stretch:
         return content
 
     def _read(self, name: str) -> bytes:
-        if (path := f"{self._folder}/{name}") not in self.part.names:
+        if (path := f"{self._folder}/{name}") not in self.segment.names:
             raise Invalid(f"{path} is missing")
-        return self.part.read(path)
+        return self.segment.read(path)
 
 
-def stretches_of(part: ArchivedPart) -> list[Stretch]:
+def stretches_of(segment: ArchivedSegment) -> list[Stretch]:
     """Oldest first. Raises Invalid."""
-    folders = {"/".join(name.split("/")[:2]) for name in part.names if name.startswith(FOLDER)}
-    return sorted((Stretch(part, each) for each in folders), key=lambda each: each.events.start)
+    folders = {"/".join(name.split("/")[:2]) for name in segment.names if name.startswith(FOLDER)}
+    return sorted((Stretch(segment, each) for each in folders), key=lambda each: each.events.start)
 
 
-def stretch_with(parts: Iterable[ArchivedPart], event_seq: int) -> Stretch | None:
+def stretch_with(segments: Iterable[ArchivedSegment], event_seq: int) -> Stretch | None:
     """The stretch with the leaf of an event, if possible one that counts. Raises Invalid."""
-    having = [part for part in parts if part.first_event <= event_seq <= part.last_event]
-    having.sort(key=lambda part: event_seq in part.lost)
-    stretches = (stretch for part in having for stretch in stretches_of(part))
+    having = [
+        segment for segment in segments if segment.first_event <= event_seq <= segment.last_event
+    ]
+    having.sort(key=lambda segment: event_seq in segment.lost)
+    stretches = (stretch for segment in having for stretch in stretches_of(segment))
     return next((each for each in stretches if event_seq in each.events), None)
 
 
-def find_event(parts: Sequence[ArchivedPart], is_wanted: Callable[[Event], bool]) -> int:
-    """The number of a wanted event, or 0. It reads the newest part first. O(events)."""
-    found = (seq for part in reversed(parts) for seq, _, event in part.events() if is_wanted(event))
+def find_event(segments: Sequence[ArchivedSegment], is_wanted: Callable[[Event], bool]) -> int:
+    """The number of a wanted event, or 0. It reads the newest segment first. O(events)."""
+    found = (
+        seq
+        for segment in reversed(segments)
+        for seq, _, event in segment.events()
+        if is_wanted(event)
+    )
     return next(found, 0)
 
 

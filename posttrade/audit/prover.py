@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from replicated_exchange.posttrade.audit.archived import ArchivedPart, stretch_with
+from replicated_exchange.posttrade.audit.archived import ArchivedSegment, stretch_with
 from replicated_exchange.posttrade.audit.leaves import Tree
 from replicated_exchange.posttrade.audit.merkle import Tile, TiledTree
 from replicated_exchange.posttrade.audit.notes import Checkpoint, Invalid
@@ -20,14 +20,14 @@ class _Lost(NotKept):
 
 
 class Prover:
-    """`nodes` is None if only the archive is to be used. `parts` lists the archive's parts.
+    """`nodes` is None if only the archive is to be used. `segments` lists the archive's segments.
     `remarks` collects what the operator should know about the results."""
 
-    def __init__(self, nodes: Witnesses | None, parts: Callable[[], Sequence[ArchivedPart]]):
+    def __init__(self, nodes: Witnesses | None, segments: Callable[[], Sequence[ArchivedSegment]]):
         self.remarks: list[str] = []
         self.is_lost = False
         """A restore or a rescue has lost the proved event."""
-        self._nodes, self._parts = nodes, parts
+        self._nodes, self._segments = nodes, segments
         self._is_in_tree = False
         """The nodes count the event. They know of a restore before the archive does."""
 
@@ -38,11 +38,11 @@ class Prover:
                 return self._from_nodes(self._nodes, event_seq)
             except Unavailable as error:
                 why = error
-        stretch = stretch_with(self._parts(), event_seq)
+        stretch = stretch_with(self._segments(), event_seq)
         if stretch is None:
             raise type(why)(f"event {event_seq} cannot be proved: {why}")
-        self.remarks = [f"the proof is from the archive, {stretch.part.title}"]
-        is_lost_in_archive = event_seq in stretch.part.lost and not self._is_in_tree
+        self.remarks = [f"the proof is from the archive, {stretch.segment.title}"]
+        is_lost_in_archive = event_seq in stretch.segment.lost and not self._is_in_tree
         self.is_lost = isinstance(why, _Lost) or is_lost_in_archive
         if self.is_lost:
             self.remarks.append("the event took place, but a restore or a rescue has lost it")
@@ -108,7 +108,7 @@ class Prover:
         try:
             return nodes.tile(tree, tile)
         except Unavailable:
-            stretch = stretch_with(self._parts(), tree.first_event + tile.leaves - 1)
+            stretch = stretch_with(self._segments(), tree.first_event + tile.leaves - 1)
             if stretch is None or stretch.tree.origin != tree.origin:
                 raise
             return stretch.tile(tile)

@@ -1,4 +1,4 @@
-"""The record of the position topic: how far the topics reach, and who writes them. Pure."""
+"""The record of the topic `position`: how far the topics reach, and who writes them. Pure."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _VERSION: Final = 1
 
 
 class Span(msgspec.Struct, frozen=True, array_like=True):
-    """The first and the last position that the bridge has passed in one epoch."""
+    """The first and the last cursor that the bridge has passed in one epoch."""
 
     epoch: int
     first: int
@@ -40,8 +40,8 @@ class Restore(msgspec.Struct, frozen=True, array_like=True):
 
     def batch(self) -> ReadBatch:
         event = int(EventKind.EXCHANGE_RESTORED), "", *self.fields
-        position = Position(number=self.event_seq)
-        return ReadBatch(0, self.time_ns, [(self.event_seq, event)], position, 0)
+        cursor = Position(number=self.event_seq)
+        return ReadBatch(0, self.time_ns, [(self.event_seq, event)], cursor, 0)
 
 
 class Bookmark(msgspec.Struct, frozen=True):
@@ -57,13 +57,13 @@ class Bookmark(msgspec.Struct, frozen=True):
     first_event: int = 0
     """The value of kafka.first_event that was applied last."""
     packed_side: bytes = b""
-    """A FirstSide in msgpack, if the position is between the executions of one trade."""
+    """A FirstSide in msgpack, if the cursor is between the executions of one trade."""
     dead_letters: int = 0
     restores: tuple[Restore, ...] = ()
     """The latest ones in the history that the topics have, oldest first."""
 
     @property
-    def position(self) -> Position | None:
+    def cursor(self) -> Position | None:
         """None before the first event."""
         last = self.spans[-1] if self.spans else None
         return None if last is None else Position(epoch=last.epoch, number=last.last)

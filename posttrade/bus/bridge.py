@@ -1,4 +1,4 @@
-"""The consumer that publishes to Kafka. It commits records and its position together."""
+"""The consumer that publishes to Kafka. It commits records and its cursor together."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class Bridge(Consumer):
         broker.take_over()
         stored = self._stored(broker, history, is_settled=True)
         if stored is None:
-            self._check_without_position(broker, history)
+            self._check_without_cursor(broker, history)
             self._admit(Bookmark(history.exchange_id))
         elif created:
             logger.warning(
@@ -83,7 +83,7 @@ class Bridge(Consumer):
             broker.limits, self._nodes.symbols, bookmark.first_side, self._nodes.account_of
         )
         self._commit(records, replace(bookmark, bridge=self._id))
-        if stored and (old := stored.position) and (new := bookmark.position) and old != new:
+        if stored and (old := stored.cursor) and (new := bookmark.cursor) and old != new:
             why = (
                 "because of kafka.first_event"
                 if new.number > old.number
@@ -92,7 +92,7 @@ class Bridge(Consumer):
             logger.warning(
                 "the Kafka bridge moves from event %d to %d %s", old.number, new.number, why
             )
-        return bookmark.position
+        return bookmark.cursor
 
     def write(self, batches: Sequence[ReadBatch]) -> None:
         epoch = batches[-1].position.epoch
@@ -134,7 +134,7 @@ class Bridge(Consumer):
     def _stored(self, broker: Broker, history: History, is_settled: bool) -> Bookmark | None:
         """The last bookmark, if this bridge may continue behind it."""
         prefix = self._settings.topic_prefix
-        if (data := broker.last_position(is_settled)) is None:
+        if (data := broker.last_cursor(is_settled)) is None:
             return None
         try:
             stored = decode(data)
@@ -162,7 +162,7 @@ class Bridge(Consumer):
                 f"this is {history.exchange_id!r}: {_OTHER_TOPICS}"
             )
 
-    def _check_without_position(self, broker: Broker, history: History) -> None:
+    def _check_without_cursor(self, broker: Broker, history: History) -> None:
         """Refuse to publish events that the topics have already."""
         prefix, newest = self._settings.topic_prefix, 0
         for headers in broker.last_headers():
@@ -181,14 +181,14 @@ class Bridge(Consumer):
     def _continuation(self, bookmark: Bookmark, history: History) -> tuple[Bookmark, list[Record]]:
         """The bookmark in the nodes' present history, and the records that announce the move."""
         records: list[Record] = []
-        is_ahead = bookmark.position and bookmark.position.number > history.last_event_seq
+        is_ahead = bookmark.cursor and bookmark.cursor.number > history.last_event_seq
         if is_ahead and (copy := self._copy_in(bookmark)):
             assert self._broker is not None
             self._require_confirmation(bookmark, copy.gap, is_of_copy=True)
             # Its repetition makes consumers discard everything that the copy has published.
             records = Recorder(self._broker.limits, self._nodes.symbols).records([copy.batch()])
             bookmark = bookmark.rewound(copy.gap.kept)
-        while (position := bookmark.position) and (gap := history.gaps.around(position.number)):
+        while (cursor := bookmark.cursor) and (gap := history.gaps.around(cursor.number)):
             self._require_confirmation(bookmark, gap, is_of_copy=False)
             bookmark = bookmark.rewound(gap.kept)
         if bookmark.witness:
@@ -197,7 +197,7 @@ class Bridge(Consumer):
             end = self._nodes.history().last_event_seq
             if event_seq > end or self._nodes.time_of(event_seq) not in (None, time_ns):
                 raise Unavailable(self._other_history(event_seq))
-        first, passed = self._settings.first_event, position.number if position else 0
+        first, passed = self._settings.first_event, cursor.number if cursor else 0
         if first == bookmark.first_event or first <= passed + 1:
             return replace(bookmark, first_event=first), records
         if first > history.last_event_seq + 1 or history.gaps.around(first - 1):
@@ -205,7 +205,7 @@ class Bridge(Consumer):
                 f"kafka.first_event is {first}, and the exchange has no such event: choose one "
                 "that `exchange records events read` shows"
             )
-        if position is None:
+        if cursor is None:
             return bookmark.moved(first), records
         moved = replace(bookmark.moved(first), dead_letters=bookmark.dead_letters + 1)
         return moved, [*records, skipped(passed + 1, first - 1, system.time_ns())]
@@ -219,12 +219,12 @@ class Bridge(Consumer):
 
     def _admit(self, bookmark: Bookmark) -> None:
         if self._takeover:
-            last = bookmark.position.number if bookmark.position else 0
+            last = bookmark.cursor.number if bookmark.cursor else 0
             self._takeover.admit(self._topics, last)
 
     def _require_confirmation(self, bookmark: Bookmark, gap: Gap, *, is_of_copy: bool) -> None:
-        if self._takeover and (position := bookmark.position):
-            events = Gaps(one.gap for one in bookmark.restores).count(gap.kept, position.number)
+        if self._takeover and (cursor := bookmark.cursor):
+            events = Gaps(one.gap for one in bookmark.restores).count(gap.kept, cursor.number)
             time_ns = bookmark.witness[1] if bookmark.witness else 0
             later = LaterEvents(self._topics, gap, gap.kept, events, time_ns, is_of_copy=is_of_copy)
             self._takeover.require(later)

@@ -166,9 +166,9 @@ class Broker:
 
     # --- reading ---
 
-    def last_position(self, is_settled: bool = True) -> bytes | None:
-        """The last committed record of the position topic. `is_settled`: no transaction is open, so
-        wait for the outcome of all that were."""
+    def last_cursor(self, is_settled: bool = True) -> bytes | None:
+        """The last committed record of the topic `position`. `is_settled`: no transaction is open,
+        so wait for the outcome of all that were."""
         name = self.names[POSITION]
         with self._errors(f"read {name}"):
             found = self._last([(name, 0)], is_settled)
@@ -265,8 +265,8 @@ class Broker:
             for name in self.names.values():  # or the first records wait for a periodic refresh
                 self._producer.list_topics(name, self._timeout_s)
 
-    def commit(self, exchange_id: str, records: Iterable[Record], position: bytes) -> None:
-        """Write the records and the position in one transaction."""
+    def commit(self, exchange_id: str, records: Iterable[Record], cursor: bytes) -> None:
+        """Write the records and the cursor in one transaction."""
         produce, names = self._producer.produce, self.names
         constant: list[tuple[str, bytes]] = []
         self._causes.clear()
@@ -284,7 +284,7 @@ class Broker:
                     continue
                 for partition in self._partitions(names[topic]) or [0]:
                     produce(names[topic], value, partition=partition, headers=headers)
-            produce(names[POSITION], position, b"0", partition=0)
+            produce(names[POSITION], cursor, b"0", partition=0)
             self._producer.commit_transaction(self._timeout_s)
 
     # --- errors ---

@@ -34,7 +34,7 @@ Value: TypeAlias = dict[str, Any]
 OVERHEAD_BYTES: Final = 300
 """At most this much of a topic's limit goes to the headers and to Kafka's framing."""
 SMALLEST_LIMIT_BYTES: Final = 4_096
-"""Of the topics for dead letters and for the position, which must admit every record."""
+"""Of the topics for dead letters and for the cursor, which must admit every record."""
 _REASON_LENGTH: Final = 200
 _UNFIT: Final = (ValueError, TypeError, LookupError, AttributeError, OverflowError, OSError)
 _RESTING: Final = frozenset(

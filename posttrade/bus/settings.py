@@ -36,7 +36,7 @@ class BusSettings(NamedTuple):
             "enable.metrics.push": False,
             "allow.auto.create.topics": False,
             "reconnect.backoff.max.ms": 500,
-            "log_level": 0,  # errors reach the log as the problem of the part
+            "log_level": 0,  # errors reach the log as the problem of the consumer
         }
         if self.authority:
             options["ssl.ca.pem"] = _read("authority", self.authority)

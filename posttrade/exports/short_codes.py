@@ -280,7 +280,7 @@ def _version(database: sqlite3.Connection) -> int:
 
 
 def check_short_codes(database: sqlite3.Connection) -> int:
-    """For `exchange recovery verify`. The register has no position in the log. Raises
+    """For `exchange recovery verify`. The register has no cursor in the log. Raises
     sqlite3.Error."""
     _version(database)
     return 0

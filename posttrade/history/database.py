@@ -207,10 +207,10 @@ class Database:
                 return trade
         return None
 
-    def add_checkpoint(self, position: Position, state: bytes, *, is_daily: bool) -> None:
+    def add_checkpoint(self, cursor: Position, state: bytes, *, is_daily: bool) -> None:
         """Keep the newest checkpoint, and the last ones that precede a date."""
         self._execute("DELETE FROM checkpoints WHERE NOT is_daily")
-        row = (position.number, position.shard, position.epoch, is_daily, zlib.compress(state, 1))
+        row = (cursor.number, cursor.shard, cursor.epoch, is_daily, zlib.compress(state, 1))
         self._execute("INSERT OR IGNORE INTO checkpoints VALUES (?, ?, ?, ?, ?)", row)
         self._execute(
             """DELETE FROM checkpoints WHERE number <= (

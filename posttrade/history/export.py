@@ -2,7 +2,8 @@
 
     python -m replicated_exchange.posttrade.history.export FOLDER DATE running|complete NAME...
 
-The post-trade process runs this as a child, so that a large day does not hold up its other parts.
+The post-trade process runs this as a child, so that a large day does not hold up its other
+consumers.
 """
 
 from __future__ import annotations

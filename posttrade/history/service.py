@@ -1,4 +1,4 @@
-"""The part that keeps the files of the days current, and the routes of the history.
+"""The consumer that keeps the files of the days current, and the routes of the history.
 
 The files of a day that is over are made at once, and again after a bust. Those of the running day
 are made when somebody asks for them.

@@ -63,7 +63,7 @@ class HistoryWriter(SkippingConsumer):
         self._database: Database | None = None
         self._recorder: Recorder | None = None
         """None unless it is level with the file."""
-        self._position = self._saved = Position()
+        self._cursor = self._saved = Position()
         self._due_s = 0.0
         self.calendar: Calendar = new_recorder(b"").calendar
         """That of the recorded dates. Any thread may read it."""
@@ -74,14 +74,14 @@ class HistoryWriter(SkippingConsumer):
             self._database = database = Database(open_database(self._path, MIGRATIONS))
             database.connection.execute(f"PRAGMA journal_size_limit = {64 << 20}")
             prepare_marks(database.connection)
-            self._position, state = database.checkpoint() or (Position(), b"")
-            recorder, self._saved = self._new_recorder(state), self._position
+            self._cursor, state = database.checkpoint() or (Position(), b"")
+            recorder, self._saved = self._new_recorder(state), self._cursor
             with database.connection:
-                database.cut_back(self._position.number, recorder.day)
+                database.cut_back(self._cursor.number, recorder.day)
             self._expire(database, recorder.date)
         self._recorder, self.reached_ns = recorder, recorder.time_ns
         self.calendar = recorder.calendar
-        return self._position if self._position.number else None
+        return self._cursor if self._cursor.number else None
 
     def write(self, batches: Sequence[ReadBatch]) -> None:
         database, recorder, self._recorder = self._database, self._recorder, None
@@ -93,15 +93,15 @@ class HistoryWriter(SkippingConsumer):
             with database.connection:
                 for batch in batches:
                     if recorder.changes_date(batch):
-                        database.add(recorder.drain(), recorder.day, self._position.number)
-                        database.add_checkpoint(self._position, recorder.snapshot(), is_daily=True)
+                        database.add(recorder.drain(), recorder.day, self._cursor.number)
+                        database.add_checkpoint(self._cursor, recorder.snapshot(), is_daily=True)
                         is_due = True
                     knew_books = recorder.knows_books
                     recorder.take(batch)
-                    self._position = batch.position
+                    self._cursor = batch.position
                     if recorder.knows_books and not knew_books:
                         database.end_gaps(batch.time_ns)
-                database.add(recorder.drain(), recorder.day, self._position.number)
+                database.add(recorder.drain(), recorder.day, self._cursor.number)
                 if is_due:
                     self._checkpoint(database, recorder)
             if is_due:
@@ -109,20 +109,20 @@ class HistoryWriter(SkippingConsumer):
         self._recorder = recorder
 
     def check(self) -> None:
-        """Record the position of an idle writer, so that it needs no earlier event after a kill or
+        """Record the cursor of an idle writer, so that it needs no earlier event after a kill or
         from a backup."""
-        if self._position != self._saved and system.monotonic() >= self._due_s:
+        if self._cursor != self._saved and system.monotonic() >= self._due_s:
             self.write([])
 
     def skip(self, missed: Missed) -> None:
         database, before, self._recorder = self._database, self._recorder, None
         assert database is not None and before is not None, "open() comes first"  # noqa: PT018
-        recorder, self._position = self._new_recorder(b""), Position(number=missed.event_seq)
+        recorder, self._cursor = self._new_recorder(b""), Position(number=missed.event_seq)
         recorder.follow_gap(before, missed.event_seq)
         with explained(self._path), database.connection:
             database.add(recorder.drain(), recorder.day, missed.event_seq)
             database.add_gap(missed)
-            database.add_checkpoint(self._position, recorder.snapshot(), is_daily=True)
+            database.add_checkpoint(self._cursor, recorder.snapshot(), is_daily=True)
 
     def close(self) -> None:
         database, recorder = self._database, self._recorder
@@ -150,8 +150,8 @@ class HistoryWriter(SkippingConsumer):
 
     def _checkpoint(self, database: Database, recorder: Recorder) -> None:
         started_s = system.monotonic()
-        database.add_checkpoint(self._position, recorder.snapshot(), is_daily=False)
-        now_s, self._saved = system.monotonic(), self._position
+        database.add_checkpoint(self._cursor, recorder.snapshot(), is_daily=False)
+        now_s, self._saved = system.monotonic(), self._cursor
         self._due_s = now_s + max(CHECKPOINT_S, (now_s - started_s) / CHECKPOINT_SHARE)
 
     def _expire(self, database: Database, today: str) -> None:

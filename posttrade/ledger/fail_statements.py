@@ -174,8 +174,9 @@ async def submit_once(connect: Callable[..., ClusterClient], commands: Iterable[
 
 
 class StatingFollower:
-    """A Part of posttrade/server.py: the follower of the ledger, and the statement of its fails.
-    After a restart it states the fails again, which changes nothing if the nodes have them."""
+    """A ConsumerTask of posttrade/server.py: the follower of the ledger, and the statement of its
+    fails. After a restart it states the fails again, which changes nothing if the nodes have
+    them."""
 
     def __init__(
         self,

@@ -1,5 +1,5 @@
 """The questions that the ledger answers, with plain values. posttrade/reports/questions.py gives
-each the name clearing_NAME. A list starts with a dict of its `total` and the ledger's position."""
+each the name clearing_NAME. A list starts with a dict of its `total` and the ledger's cursor."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _OF_DEBTORS: Final = "account IN (SELECT account FROM clearing_debtors)"
 
 
 def position(database: Database) -> Iterator[dict[str, Any]]:
-    found = reading.position(database)
+    found = reading.cursor(database)
     names = "event_seq", "time_ns", "first_event_seq"
     facts = {"is_settling": bool(found.is_settling), "open_gap": gaps.open_gap(database)}
     yield {name: getattr(found, name) for name in names} | facts
@@ -46,7 +46,7 @@ def _today(database: Database, state: State) -> int:
     """The likely date of the trading day that has not ended."""
     store, ended = database.state(), state.days.get(state.day - 1)
     assert store is not None, "read_store refuses an empty database"
-    now = calendar_in(database, store).date_of(reading.position(database).time_ns)
+    now = calendar_in(database, store).date_of(reading.cursor(database).time_ns)
     return max(now, ended.date if ended else 0)
 
 
@@ -174,7 +174,7 @@ def penalties(database: Database) -> Iterator[dict[str, Any]]:
 
 def differences(database: Database, limit: int | None = None) -> Iterator[dict[str, Any]]:
     """The fields of state.Difference."""
-    reading.position(database)
+    reading.cursor(database)
     found = sorted(reading.rows_of(database, "differences"))
     yield _head(database, len(found))
     yield from (each._asdict() for each in found[:limit])
@@ -224,7 +224,7 @@ def objection(
 
 def loan(database: Database, fields: Mapping[str, Any]) -> Iterator[str]:
     """Why the latest loan with these fields was refused, or ""."""
-    reading.position(database)
+    reading.cursor(database)
     terms = json.dumps(asdict(inputs.input_of(inputs.Lend.__name__, fields)))
     latest = "WHERE name = ? AND fields = ? ORDER BY event_seq DESC LIMIT 1"
     found = list(reading.rows_of(database, "inputs", latest, inputs.Lend.__name__, terms))
@@ -233,7 +233,7 @@ def loan(database: Database, fields: Mapping[str, Any]) -> Iterator[str]:
 
 def outcome(database: Database, event_seq: int = 0) -> Iterator[dict[str, Any]]:
     """The `refusal` of the input with this number, or of the last one, and its `run` or None."""
-    reading.position(database)
+    reading.cursor(database)
     which = "WHERE event_seq = ?" if event_seq else "WHERE event_seq > ?"
     end = f"{which} ORDER BY event_seq DESC LIMIT 1"
     given = next(iter(list(reading.rows_of(database, "inputs", end, event_seq))), None)

@@ -14,7 +14,7 @@ from replicated_exchange.posttrade.clearing.rows import Table
 from replicated_exchange.posttrade.clearing.state import LAYOUTS, RECORDS, SKIPPED, Member, State
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.ledger import schema
-from replicated_exchange.posttrade.ledger.schema import LedgerPosition
+from replicated_exchange.posttrade.ledger.schema import LedgerCursor
 from replicated_exchange.posttrade.missed_events import Missed
 from replicated_exchange.posttrade.store.database import Database, Parameters
 from replicated_exchange.posttrade.store.values import storable
@@ -30,8 +30,8 @@ _KEY_RANGES: Final = (
 """All balances, so divided that a search for one account does not read the cash of all."""
 
 
-def saved_position(database: Database) -> LedgerPosition | None:
-    """Return the ledger's saved position, or None without a ledger. Raises Unavailable for another
+def saved_cursor(database: Database) -> LedgerCursor | None:
+    """Return the ledger's saved cursor, or None without a ledger. Raises Unavailable for another
     schema version."""
     if not database.has_table(schema.POSITION.name):
         return None
@@ -43,12 +43,12 @@ def saved_position(database: Database) -> LedgerPosition | None:
             "would set it aside, and lose everything that cannot be rebuilt from the nodes and "
             "the archive"
         )
-    return LedgerPosition(*row)
+    return LedgerCursor(*row)
 
 
-def position(database: Database) -> LedgerPosition:
+def cursor(database: Database) -> LedgerCursor:
     """Raises Unavailable if the store has no ledger."""
-    if (found := saved_position(database)) is None:
+    if (found := saved_cursor(database)) is None:
         raise Unavailable(
             f"{database.location} has no ledger yet: the post-trade process creates it when it "
             "starts. See `exchange status`"
@@ -103,7 +103,7 @@ class _StoredMembers(Table[Member]):
 
 def whole_state(database: Database) -> State:
     """The state of clearing with all members and balances, which outlasts the transaction."""
-    position(database)
+    cursor(database)
     return _state_of(database, state_rows(database), balances(database))
 
 
@@ -116,7 +116,7 @@ def read_state(
 ) -> State:
     """The state of clearing for a question, with the balances that `balances` selects. Its members
     can only be looked up by name, and only within the transaction."""
-    position(database)
+    cursor(database)
     found = balances(database, kinds, account, symbol, condition=condition)
     state = _state_of(database, state_rows(database, with_members=False), found)
     state.members = _StoredMembers(database)
@@ -131,7 +131,7 @@ def _state_of(database: Database, rows: dict[str, list[Any]], found: Iterator[Ba
 
 
 def calendar_of(database: Database) -> Calendar:
-    position(database)
+    cursor(database)
     closed = {name: list(rows_of(database, name)) for name in ("progress", "closed_days")}
     return State(closed).calendar
 
@@ -147,7 +147,7 @@ def balances(
     """The balances that are not 0, in no order. `symbol` selects the books of that instrument, and
     those of cash that belong to none. With `at` they are the balances after that event, which takes
     time for each later transfer. `condition` is further SQL on the fields of a Balance."""
-    where = position(database)
+    where = cursor(database)
     if not kinds:
         return
     chosen, values = f"kind IN ({', '.join(str(int(kind)) for kind in kinds)})", list[str]()
@@ -190,7 +190,7 @@ def excess(database: Database, chosen: str = "1 = 1", *values: str) -> dict[tupl
 
 def unsaved_keys(database: Database) -> Iterator[Any]:
     """The books and accounts whose saved balances lack transfers."""
-    where = position(database)
+    where = cursor(database)
     first = where.saved_seq, where.saved_number
     halves = schema.halves(f"page >= {where.saved_page} AND (event_seq, number) >= {first}")
     return database.rows(f"SELECT {_BOOK} FROM ({halves}) AS h")
@@ -214,7 +214,7 @@ def page_after(database: Database, event_seq: int) -> int:
 def last_event_of(database: Database, day: int) -> int:
     """The number after which the balances are those at the end of a day of the store."""
     query = f"SELECT min(event_seq) FROM {schema.PAGES.name} WHERE day > ?"
-    last = position(database).event_seq
+    last = cursor(database).event_seq
     (following,) = database.one(query, (day,)) or (None,)
     return last if following is None else int(following) - 1
 
@@ -229,7 +229,7 @@ def transfers(
 ) -> Iterator[tuple[int, int, Transfer]]:
     """(day, time_ns, transfer) in the order of the ledger, for the events behind `after`. `codes`
     selects reasons."""
-    position(database)
+    cursor(database)
     days = f"page >= {page_after(database, after)} AND day BETWEEN {first_day:d} AND {last_day:d}"
     query = f"SELECT page, day FROM {schema.PAGES.name} WHERE {days}"
     day_of: dict[int, int] = dict(database.rows(query))

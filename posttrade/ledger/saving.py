@@ -13,7 +13,7 @@ from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.posttrade.clearing.ledger import BookChanges, Transfer, TransferRow
 from replicated_exchange.posttrade.clearing.state import Changes
 from replicated_exchange.posttrade.ledger import reading, schema
-from replicated_exchange.posttrade.ledger.schema import LedgerPosition, Page
+from replicated_exchange.posttrade.ledger.schema import LedgerCursor, Page
 from replicated_exchange.posttrade.store.database import Database, Row
 from replicated_exchange.posttrade.store.lost_rows import set_aside
 from replicated_exchange.posttrade.store.schema import Dialect, Table, create_table
@@ -29,10 +29,10 @@ _ACCOUNT, _TIME = (itemgetter(Transfer._fields.index(name)) for name in ("accoun
 
 def prepare(database: Database) -> None:
     """Create the tables if they are missing."""
-    if reading.saved_position(database) is None:
+    if reading.saved_cursor(database) is None:
         for statement in schema.creation(database.dialect):
             database.execute(statement)
-        save_position(database, LedgerPosition())
+        save_cursor(database, LedgerCursor())
     missing = [table for table in schema.ADDED if not database.has_table(table.name)]
     for table in missing:
         for statement in create_table(table, database.dialect):
@@ -51,10 +51,10 @@ def _names_transit(database: Database) -> bool:
     return "transit" in (database.one(query) or ("",))[0]
 
 
-def save_position(database: Database, position: LedgerPosition) -> None:
-    places = ", ".join("?" * len(position))
+def save_cursor(database: Database, cursor: LedgerCursor) -> None:
+    places = ", ".join("?" * len(cursor))
     database.execute(f"DELETE FROM {schema.POSITION.name}")
-    database.execute(f"INSERT INTO {schema.POSITION.name} VALUES ({places})", position)
+    database.execute(f"INSERT INTO {schema.POSITION.name} VALUES ({places})", cursor)
 
 
 def are_too_large(transfers: Sequence[TransferRow]) -> bool:
@@ -64,12 +64,12 @@ def are_too_large(transfers: Sequence[TransferRow]) -> bool:
 
 def save_transfers(
     database: Database,
-    position: LedgerPosition,
+    cursor: LedgerCursor,
     transfers: Sequence[TransferRow],
     calendar: Calendar,
-) -> LedgerPosition:
+) -> LedgerCursor:
     """Append transfers. Their pages do not depend on how they are divided into transactions."""
-    page, day, count = position.page, position.page_day, position.page_transfers
+    page, day, count = cursor.page, cursor.page_day, cursor.page_transfers
     start = 0
     while start < len(transfers):
         date = calendar.date_of(_TIME(transfers[start]))
@@ -83,7 +83,7 @@ def save_transfers(
         fitting: Sequence[Row] = _plain(rows) if are_too_large(rows) else rows
         database.insert(schema.TRANSFERS, map((page,).__add__, fitting))
         count, start = count + end - start, end
-    return position._replace(page=page, page_day=day, page_transfers=count)
+    return cursor._replace(page=page, page_day=day, page_transfers=count)
 
 
 def save_tables(database: Database, changes: Changes) -> None:
@@ -166,13 +166,13 @@ def _save_balances(database: Database, balances: Iterable[tuple[Any, ...]]) -> N
     _merge(database, schema.EXCESS, excess)
 
 
-def save_checkpoint(database: Database, position: LedgerPosition, *, with_members: bool) -> None:
+def save_checkpoint(database: Database, cursor: LedgerCursor, *, with_members: bool) -> None:
     """Keep a copy of the state, to which `cut_back` can return. It needs no balances, because they
     follow from the transfers."""
-    assert not position.is_settling, "a run is undone as a whole"
+    assert not cursor.is_settling, "a run is undone as a whole"
     tables = reading.state_rows(database, with_members=with_members)
-    name, content = schema.CHECKPOINTS.name, json.dumps([position, tables])
-    _merge(database, schema.CHECKPOINTS, [(position.event_seq, content)])
+    name, content = schema.CHECKPOINTS.name, json.dumps([cursor, tables])
+    _merge(database, schema.CHECKPOINTS, [(cursor.event_seq, content)])
     newest = f"SELECT event_seq FROM {name} ORDER BY event_seq DESC LIMIT {CHECKPOINTS_KEPT}"
     database.execute(f"DELETE FROM {name} WHERE event_seq NOT IN ({newest})")
     oldest = f"SELECT min(event_seq) FROM {name}"
@@ -216,11 +216,11 @@ def cut_back(database: Database, latest: int) -> int:
         empty(database)
         return 0
     kept, (saved, tables) = int(found[0]), json.loads(found[1])
-    position = LedgerPosition(*saved)
+    cursor = LedgerCursor(*saved)
     balances = sorted(reading.balances(database, at=kept))
     database.execute(
         f"DELETE FROM {schema.TRANSFERS.name} WHERE page >= ? AND event_seq > ?",
-        (position.page, kept),
+        (cursor.page, kept),
     )
     if "members" not in tables:
         tables["members"] = _members_at(database, kept)
@@ -232,8 +232,8 @@ def cut_back(database: Database, latest: int) -> int:
         database.execute(f"DELETE FROM {table.name}")
         database.insert(table, rows)
     _save_balances(database, balances)
-    all_saved = {"saved_page": position.page, "saved_seq": kept + 1, "saved_number": 0}
-    save_position(database, position._replace(**all_saved))
+    all_saved = {"saved_page": cursor.page, "saved_seq": kept + 1, "saved_number": 0}
+    save_cursor(database, cursor._replace(**all_saved))
     return kept
 
 
@@ -245,7 +245,7 @@ def empty(database: Database) -> None:
     else:
         for name in names:
             database.execute(f"DELETE FROM {name}")
-    save_position(database, LedgerPosition())
+    save_cursor(database, LedgerCursor())
 
 
 def remove(database: Database) -> None:

@@ -19,7 +19,7 @@ VERSION: Final = 1
 PAGE_TRANSFERS: Final = 1 << 14
 
 
-class LedgerPosition(NamedTuple):
+class LedgerCursor(NamedTuple):
     """The row of clearing_position. The ledger has the events from `first_event_seq` to
     `event_seq`; the last of them may be a settlement run that `is_settling`."""
 
@@ -49,7 +49,7 @@ class Page(NamedTuple):
 
 
 class Checkpoint(NamedTuple):
-    """The position and the tables of the state after an event, in JSON. If it lacks the members,
+    """The cursor and the tables of the state after an event, in JSON. If it lacks the members,
     they follow from their FormerMember rows."""
 
     event_seq: int
@@ -95,7 +95,7 @@ def _table(name: str, row: type[Any], key: int | str, *indexes: str, before: str
 
 _INDEXES: Final = {"netted": ("day, symbol",), "failed": ("account",), "buy_ins": ("account",)}
 
-POSITION: Final = _table("position", LedgerPosition, 1)
+POSITION: Final = _table("position", LedgerCursor, 1)
 PAGES: Final = _table("pages", Page, 1, "day", "event_seq")
 TRANSFERS: Final = _table("journal", Transfer, "page account event_seq number", before="page")
 BALANCES: Final = _table("saved_balances", Balance, 5)
@@ -150,7 +150,7 @@ def _views(dialect: Dialect, is_divided: bool = False) -> dict[str, str]:
     kinds = {kind: name for kind, name in KIND_NAMES.items() if is_divided or kind != Kind.TRANSIT}
     codes = {code: name for code, name in CODE_NAMES.items() if is_divided or code != MOVE}
     book = "kind, asset, symbol, serial, account"
-    saved = {name: f"(SELECT {name} FROM {POSITION.name})" for name in LedgerPosition._fields}
+    saved = {name: f"(SELECT {name} FROM {POSITION.name})" for name in LedgerCursor._fields}
     unsaved = (
         f"page >= {saved['saved_page']} "
         f"AND (event_seq, number) >= ({saved['saved_seq']}, {saved['saved_number']})"

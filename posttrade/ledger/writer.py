@@ -1,4 +1,4 @@
-"""The consumer that keeps the ledger: transfers, state and position in one transaction."""
+"""The consumer that keeps the ledger: transfers, state and cursor in one transaction."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from replicated_exchange.posttrade.dates import DATE_STARTED, ZoneChanges, chang
 from replicated_exchange.posttrade.ledger import gaps, reading, saving
 from replicated_exchange.posttrade.ledger.debt_statements import LOAN, NOTHING, Findings, findings
 from replicated_exchange.posttrade.ledger.receivables import Row, receivable_rows
-from replicated_exchange.posttrade.ledger.schema import PAGE_TRANSFERS, LedgerPosition, shared_names
+from replicated_exchange.posttrade.ledger.schema import PAGE_TRANSFERS, LedgerCursor, shared_names
 from replicated_exchange.posttrade.missed_events import Missed
 from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
 from replicated_exchange.posttrade.same_history import UNLESS_RESET
@@ -99,14 +99,14 @@ class LedgerWriter(SkippingConsumer):
         self._database: Database | None = None
         self._store = StoreState(0, "", "")
         self._house = ClearingHouse()
-        self._position = LedgerPosition()
+        self._cursor = LedgerCursor()
         self._unsaved = 0
         self._checkpoint = 0, 0
         """The event and the trading day of the last checkpoint, or of the start of this writer."""
         self._facts: dict[str, Any] = {}
         self._fails_may_differ = True
         self._is_followed = False
-        """Whether the nodes have continued behind the position, so the ledger has their history."""
+        """Whether the nodes have continued behind the cursor, so the ledger has their history."""
 
     def open(self) -> Position | None:
         self._is_followed, self._admitted_epoch = False, None
@@ -120,18 +120,18 @@ class LedgerWriter(SkippingConsumer):
         if self._takeover and WAS_EMPTY in json.loads(self._store.carry or "{}"):
             self._takeover.exempt(str(self._location))
         self._load()
-        position = self._position
+        cursor = self._cursor
         if self._house.is_settling:
-            logger.info("the settlement run of event %d continues", position.event_seq)
-            self._settle(position)
+            logger.info("the settlement run of event %d continues", cursor.event_seq)
+            self._settle(cursor)
         self._note_facts()
-        self.reached_ns = position.time_ns
-        return Position(*position[1:4]) if position.event_seq else None
+        self.reached_ns = cursor.time_ns
+        return Position(*cursor[1:4]) if cursor.event_seq else None
 
     def _load(self) -> None:
         """A large ledger takes seconds, during which the store's writer must not wait."""
         with read_store(self._location) as reader:
-            position = self._position = reading.position(reader)
+            cursor = self._cursor = reading.cursor(reader)
             state, self._gap = reading.whole_state(reader), gaps.open_gap(reader)
             state.ledger.mark_changed(reading.unsaved_keys(reader))
             latest = f"WHERE name = ? ORDER BY event_seq DESC LIMIT {REFUSALS_KEPT}"
@@ -139,9 +139,9 @@ class LedgerWriter(SkippingConsumer):
                 sorted(reading.rows_of(reader, "inputs", latest, LOAN)), REFUSALS_KEPT
             )
         self._house, self._fails_may_differ = ClearingHouse(state), True
-        self._cause = position.event_seq
-        self._unsaved = (position.page - position.saved_page) * PAGE_TRANSFERS + 1
-        self._checkpoint = position.event_seq, state.day
+        self._cause = cursor.event_seq
+        self._unsaved = (cursor.page - cursor.saved_page) * PAGE_TRANSFERS + 1
+        self._checkpoint = cursor.event_seq, state.day
 
     def expect_exchange(self, exchange_id: str) -> None:
         self._store.check_exchange(self._location._replace(exchange_id=exchange_id))
@@ -150,13 +150,13 @@ class LedgerWriter(SkippingConsumer):
         epoch = batches[-1].position.epoch
         if self._takeover and self._location.postgres and epoch != self._admitted_epoch:
             # An empty ledger beside a store with rows is no empty destination.
-            last_stored = self._position.event_seq or self._store.event_seq
+            last_stored = self._cursor.event_seq or self._store.event_seq
             self._takeover.admit(str(self._location), last_stored, self._name)
             self._admitted_epoch = epoch  # each restore starts an epoch
         self._calendar = with_changes(self._calendar, changes_in(batches) or self.zone_changes)
         self.zone_changes = None
         house, take, self._is_followed = self._house, self._house.take, True
-        if self.lacks_start and not self._position.event_seq:
+        if self.lacks_start and not self._cursor.event_seq:
             for member in self._members:
                 house.state.members.put(member)
             first = self._at(batches, batches[0].position, 0).first_event_seq
@@ -186,9 +186,9 @@ class LedgerWriter(SkippingConsumer):
         self._house.state.records["inputs"].append(mark)
         self._gap = gaps.gap_after(self._gap, [mark])
 
-    def _at(self, batches: Sequence[ReadBatch], place: Position, time_ns: int) -> LedgerPosition:
-        """The next position, while these batches are written."""
-        before, (_, _, events, first, _) = self._position, batches[0]
+    def _at(self, batches: Sequence[ReadBatch], place: Position, time_ns: int) -> LedgerCursor:
+        """The next cursor, while these batches are written."""
+        before, (_, _, events, first, _) = self._cursor, batches[0]
         oldest = (events[0][0] if events else first.number + 1) if self.lacks_start else 1
         return before._replace(
             shard=place.shard,
@@ -198,53 +198,53 @@ class LedgerWriter(SkippingConsumer):
             first_event_seq=before.first_event_seq or oldest,
         )
 
-    def _settle(self, position: LedgerPosition) -> None:
+    def _settle(self, cursor: LedgerCursor) -> None:
         """Finish the run. Each commit has its cursor, so a later writer continues behind it."""
         house = self._house
-        self._save(position, with_books=False)
+        self._save(cursor, with_books=False)
         while house.is_settling:
             house.step()
             if not house.is_settling or house.state.ledger.new_transfers >= TRANSFERS_PER_COMMIT:
-                self._save(self._position, with_books=not house.is_settling)
+                self._save(self._cursor, with_books=not house.is_settling)
 
-    def _save(self, position: LedgerPosition, *, with_books: bool) -> None:
+    def _save(self, cursor: LedgerCursor, *, with_books: bool) -> None:
         state, is_settling = self._house.state, self._house.is_settling
         changes, ledger = state.take_changes(), state.ledger
         self._gap = gaps.gap_after(self._gap, changes.records.get("inputs", ()))
         self._loans += (each for each in changes.records.get("inputs", ()) if each.name == LOAN)
         database = self._begin()
-        position = saving.save_transfers(database, position, changes.transfers, self._calendar)
-        position = position._replace(is_settling=int(is_settling))
+        cursor = saving.save_transfers(database, cursor, changes.transfers, self._calendar)
+        cursor = cursor._replace(is_settling=int(is_settling))
         has_few_members = len(state.members) <= saving.MEMBERS_COPIED_MAX
         if not has_few_members:
-            saving.save_former_members(database, changes, position.event_seq)
+            saving.save_former_members(database, changes, cursor.event_seq)
         saving.save_tables(database, changes)
         self._unsaved += len(changes.transfers)
         with_books = with_books or saving.are_too_large(changes.transfers)
         if with_books or self._unsaved > UNSAVED_TRANSFERS_MAX:
             saving.save_books(database, ledger.take_books())
             self._unsaved = 0
-            position = position._replace(
-                saved_page=position.page, saved_seq=ledger.event_seq, saved_number=ledger.count
+            cursor = cursor._replace(
+                saved_page=cursor.page, saved_seq=ledger.event_seq, saved_number=ledger.count
             )
         event_seq, day = self._checkpoint
-        is_due = day != state.day or position.event_seq > event_seq + EVENTS_PER_CHECKPOINT
+        is_due = day != state.day or cursor.event_seq > event_seq + EVENTS_PER_CHECKPOINT
         if is_due and not is_settling:
-            saving.save_checkpoint(database, position, with_members=has_few_members)
-            self._checkpoint = position.event_seq, state.day
-        saving.save_position(database, position)
+            saving.save_checkpoint(database, cursor, with_members=has_few_members)
+            self._checkpoint = cursor.event_seq, state.day
+        saving.save_cursor(database, cursor)
         database.commit()
-        self._position = position
+        self._cursor = cursor
         self._note_facts()
 
     def skip(self, missed: Missed) -> None:
         self._house.skip(missed.event_seq, missed._asdict())
-        self._save(self._position._replace(epoch=0, event_seq=missed.event_seq), with_books=True)
+        self._save(self._cursor._replace(epoch=0, event_seq=missed.event_seq), with_books=True)
 
     def check(self) -> None:
         self._is_followed = True
         if self._unsaved:
-            self._save(self._position, with_books=True)
+            self._save(self._cursor, with_books=True)
         else:
             self._begin().commit()
 
@@ -253,10 +253,10 @@ class LedgerWriter(SkippingConsumer):
         database = self._database
         assert database is not None, "the ledger is not open"
         database.begin()
-        if (found := reading.saved_position(database)) != self._position:
+        if (found := reading.saved_cursor(database)) != self._cursor:
             raise Unavailable(
                 f"another program has moved the ledger in {self._location} from event "
-                f"{self._position.event_seq} to {found.event_seq if found else 0}, and this "
+                f"{self._cursor.event_seq} to {found.event_seq if found else 0}, and this "
                 "process continues there. Unless that was a rebuild, stop the second post-trade "
                 "process"
             )
@@ -281,7 +281,7 @@ class LedgerWriter(SkippingConsumer):
         is_outdated = self.open_items is None or self.open_items.gap != self._gap
         is_due = self._is_followed and (self._fails_may_differ or is_outdated)
         if is_due and not self._house.is_settling:
-            places = self._position.event_seq, self._cause
+            places = self._cursor.event_seq, self._cause
             fails, absent = open_fails(state), absent_shares(state)
             receivables = receivable_rows(state) if state.is_started else None
             found = findings(state, fails, self._loans)
@@ -298,7 +298,7 @@ class LedgerWriter(SkippingConsumer):
     def on_lost_history(self, after: Position, sentence: str) -> None:
         """If the checkpoint is lost too, as after a rescue, the source says so again."""
         database, takeover, is_of_copy = self._begin(), self._takeover, False
-        passed, time_ns = lost_rows.gaps_in(database), self._position.time_ns
+        passed, time_ns = lost_rows.gaps_in(database), self._cursor.time_ns
         database.commit()  # no lock is held while the nodes are asked
         if gap := self.gaps.around(after.number):
             latest = gap.kept

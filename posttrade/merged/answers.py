@@ -23,25 +23,25 @@ from replicated_exchange.posttrade.reports.lists import average_price, millionth
 Items = Iterator[Any]
 
 
-def merged(parts: Sequence[Ask], question: str, **values: Any) -> Items:
-    """The items of an answer. `parts` has each partition, by its number. Raises as they do."""
-    yield from _MERGERS[question](parts, **values)
+def merged(partitions: Sequence[Ask], question: str, **values: Any) -> Items:
+    """The items of an answer. `partitions` has each partition, by its number. Raises as they do."""
+    yield from _MERGERS[question](partitions, **values)
 
 
-def _answers(parts: Sequence[Ask], question: str, values: dict[str, Any]) -> list[Items]:
-    return [ask(question, **values) for ask in parts]
+def _answers(partitions: Sequence[Ask], question: str, values: dict[str, Any]) -> list[Items]:
+    return [ask(question, **values) for ask in partitions]
 
 
-def _by_time(question: str, column: int, parts: Sequence[Ask], **values: Any) -> Items:
-    return heapq.merge(*_answers(parts, question, values), key=itemgetter(column))
+def _by_time(question: str, column: int, partitions: Sequence[Ask], **values: Any) -> Items:
+    return heapq.merge(*_answers(partitions, question, values), key=itemgetter(column))
 
 
-def _in_turn(question: str, parts: Sequence[Ask], **values: Any) -> Items:
-    return iter([item for ask in parts for item in ask(question, **values)])
+def _in_turn(question: str, partitions: Sequence[Ask], **values: Any) -> Items:
+    return iter([item for ask in partitions for item in ask(question, **values)])
 
 
-def _of_home(question: str, parts: Sequence[Ask], **values: Any) -> Items:
-    return parts[0](question, **values)
+def _of_home(question: str, partitions: Sequence[Ask], **values: Any) -> Items:
+    return partitions[0](question, **values)
 
 
 def _grouped(answers: Iterable[Items], width: int) -> Iterator[tuple[tuple[Any, ...], list[Any]]]:
@@ -61,17 +61,17 @@ def _column_sums(rows: Sequence[Sequence[Any]]) -> list[int]:
 # --- reports ---
 
 
-def _volume(parts: Sequence[Ask], **values: Any) -> Items:
+def _volume(partitions: Sequence[Ask], **values: Any) -> Items:
     width = len(sums.group_columns(values["by"]))
-    for key, rows in _grouped(_answers(parts, "volume", values), width):
+    for key, rows in _grouped(_answers(partitions, "volume", values), width):
         count, shares, value, _, *rest = _column_sums(rows)
         price = average_price(value, shares) if rows[1:] else rows[0][3]
         yield *key, count, shares, value, price, *rest
 
 
-def _fill_rate(parts: Sequence[Ask], **values: Any) -> Items:
+def _fill_rate(partitions: Sequence[Ask], **values: Any) -> Items:
     width = len(sums.group_columns(values["by"]))
-    for key, rows in _grouped(_answers(parts, "fill_rate", values), width):
+    for key, rows in _grouped(_answers(partitions, "fill_rate", values), width):
         counts = _column_sums(rows)[:-2]
         orders, rejected, whole, partly, _, _, shares, filled = counts
         yield (
@@ -82,16 +82,16 @@ def _fill_rate(parts: Sequence[Ask], **values: Any) -> Items:
         )
 
 
-def _quality(parts: Sequence[Ask], **values: Any) -> Items:
-    for key, rows in _grouped(_answers(parts, "quality_sums", values), len({*values["by"]})):
+def _quality(partitions: Sequence[Ask], **values: Any) -> Items:
+    for key, rows in _grouped(_answers(partitions, "quality_sums", values), len({*values["by"]})):
         total = Counter[str]()
         for (each,) in rows:
             total.update(each)
         yield *key, *quality.figures(total)
 
 
-def _confirmations(parts: Sequence[Ask], **values: Any) -> Items:
-    answers = _answers(parts, "confirmations", values)
+def _confirmations(partitions: Sequence[Ask], **values: Any) -> Items:
+    answers = _answers(partitions, "confirmations", values)
     heads = [next(each) for each in answers]
     yield heads[0] | {
         "gaps": [gap for head in heads for gap in head["gaps"]],
@@ -104,12 +104,12 @@ def _confirmations(parts: Sequence[Ask], **values: Any) -> Items:
 
 
 def _ledger_lists(
-    parts: Sequence[Ask], question: str, values: dict[str, Any]
+    partitions: Sequence[Ask], question: str, values: dict[str, Any]
 ) -> tuple[dict[str, Any], list[Items]]:
     """The merged head, and the rows of each partition with their `partition`. Only one partition
     knows an instrument, so a name is wrong only if all refuse it."""
     heads, answers, refusals = [], list[Items](), []
-    for number, ask in enumerate(parts):
+    for number, ask in enumerate(partitions):
         try:
             heads.append(next(rows := ask(question, **values)))
         except ValueError as error:
@@ -125,18 +125,18 @@ def _ledger_lists(
     return head, answers
 
 
-def _ledger_list(question: str, order: str, parts: Sequence[Ask], **values: Any) -> Items:
-    head, answers = _ledger_lists(parts, question, values)
+def _ledger_list(question: str, order: str, partitions: Sequence[Ask], **values: Any) -> Items:
+    head, answers = _ledger_lists(partitions, question, values)
     yield head
     yield from islice(heapq.merge(*answers, key=itemgetter(*order.split())), values.get("limit"))
 
 
-def _balances(parts: Sequence[Ask], account: str, limit: int | None = None) -> Items:
+def _balances(partitions: Sequence[Ask], account: str, limit: int | None = None) -> Items:
     """The books of an account. The cash that is under way counts as held."""
-    head, answers = _ledger_lists(parts, "clearing_balances", {"account": account})
+    head, answers = _ledger_lists(partitions, "clearing_balances", {"account": account})
     books, names = Counter[tuple[Any, ...]](), ("kind", "asset", "symbol", "serial")
-    asked = {"account": account, "moves_from_ns": moves_from_ns(parts)}
-    books["held", "", "", 0] = -sum(_in_turn("moved_in", parts, **asked))
+    asked = {"account": account, "moves_from_ns": moves_from_ns(partitions)}
+    books["held", "", "", 0] = -sum(_in_turn("moved_in", partitions, **asked))
     for row in chain(*answers):
         books[itemgetter(*names)(row)] += row["amount"]
     found = sorted((key for key, amount in books.items() if amount), key=itemgetter(1))
@@ -145,10 +145,11 @@ def _balances(parts: Sequence[Ask], account: str, limit: int | None = None) -> I
         yield dict(zip(names, key, strict=True)) | {"account": account, "amount": books[key]}
 
 
-def _cash_books(parts: Sequence[Ask]) -> Items:
-    """One item with the sums of parts.cash_books, and the `problems` of the books `transit`."""
-    from_ns, total, problems = moves_from_ns(parts), Counter[str](), []
-    for number, books in enumerate(_in_turn("cash_books", parts, moves_from_ns=from_ns)):
+def _cash_books(partitions: Sequence[Ask]) -> Items:
+    """One item with the sums of sub_accounts.cash_books, and the `problems` of the books
+    `transit`."""
+    from_ns, total, problems = moves_from_ns(partitions), Counter[str](), []
+    for number, books in enumerate(_in_turn("cash_books", partitions, moves_from_ns=from_ns)):
         total.update(books)
         if not from_ns and books.get("transit", 0) != -books["moved"]:
             problems.append(f"the book transit of partition {number} is not the sum of its moves")
@@ -158,20 +159,20 @@ def _cash_books(parts: Sequence[Ask]) -> Items:
 # --- reconciliation ---
 
 
-def _holdings(parts: Sequence[Ask], date: int) -> Items:
-    asked = {"date": date, "moves_from_ns": moves_from_ns(parts)}
-    for key, rows in _grouped(_answers(parts, "custody_holdings", asked), 2):
+def _holdings(partitions: Sequence[Ask], date: int) -> Items:
+    asked = {"date": date, "moves_from_ns": moves_from_ns(partitions)}
+    for key, rows in _grouped(_answers(partitions, "custody_holdings", asked), 2):
         settled, unsettled = _column_sums([row[:2] for row in rows])
         booked = [amount for row in rows for amount in row[2]]
         if settled or unsettled or booked:
             yield [*key, settled, unsettled, booked]
 
 
-def _with_other_notes(question: str, parts: Sequence[Ask], **values: Any) -> Items:
+def _with_other_notes(question: str, partitions: Sequence[Ask], **values: Any) -> Items:
     """Home has the statements, and each partition the corrections of its instruments."""
-    others = list(_in_turn("custody_part", parts[1:]))
+    others = list(_in_turn("custody_part", partitions[1:]))
     notes = sorted(note for each in others for note in each["notes"])
-    head, *rows = parts[0](question, other_notes=notes, **values)
+    head, *rows = partitions[0](question, other_notes=notes, **values)
     if "symbols" in head:
         head["symbols"] += [symbol for each in others for symbol in each["symbols"]]
     return iter([head, *rows])

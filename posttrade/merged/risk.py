@@ -18,9 +18,9 @@ from replicated_exchange.posttrade.exposure.report import (
 from replicated_exchange.posttrade.exposure.returns import Returns
 from replicated_exchange.posttrade.merged.asking import Ask, moves_from_ns
 from replicated_exchange.posttrade.reports import risk as of_one
-from replicated_exchange.posttrade.reports.parts import moved
 from replicated_exchange.posttrade.reports.risk import Day, StoredRecords
 from replicated_exchange.posttrade.reports.selection import Store
+from replicated_exchange.posttrade.reports.sub_accounts import moved
 
 # --- the questions to each store ---
 
@@ -82,20 +82,20 @@ class _Records:
 
     def __init__(
         self,
-        parts: Sequence[Ask],
+        partitions: Sequence[Ask],
         first_of: Callable[[int], int],
         wants_equities: bool,
         selected: dict[str, Any],
     ) -> None:
-        answers = [list(ask("closes", date=selected.get("date", 0))) for ask in parts]
+        answers = [list(ask("closes", date=selected.get("date", 0))) for ask in partitions]
         self.days = [Day(*row[:-1]) for row in answers[0][1:]]
         self.imported: dict[str, int] = {}
         self._positions: defaultdict[int, list[Position]] = defaultdict(list)
         self._equities: defaultdict[Level, Counter[str]] = defaultdict(Counter)
         first, returns = max(first_of(len(self.days)), 0), dict[str, Returns]()
         asked = {"first": first, "wants_equities": wants_equities, **selected}
-        asked["moves_from_ns"] = moves_from_ns(parts)
-        for number, ask in reversed(list(enumerate(parts))):
+        asked["moves_from_ns"] = moves_from_ns(partitions)
+        for number, ask in reversed(list(enumerate(partitions))):
             days, lacking = _aligned(answers[0][1:], answers[number])
             if lacking:
                 raise Unavailable(
@@ -125,15 +125,17 @@ class _Records:
 
 
 def risk(
-    parts: Sequence[Ask],
+    partitions: Sequence[Ask],
     levels: Sequence[str],
     limit: int = 0,
     stress_bps: int = STRESS_BPS,
     **selected: Any,
 ) -> Iterator[dict[str, Any]]:
-    records = _Records(parts, lambda count: count - 1, True, selected)
+    records = _Records(partitions, lambda count: count - 1, True, selected)
     return of_one.portfolio_rows(records, levels, limit, stress_bps)
 
 
-def risk_backtest(parts: Sequence[Ask], **selected: Any) -> Iterator[dict[str, Any]]:
-    return of_one.backtest_rows(_Records(parts, lambda count: count - WINDOW - 1, False, selected))
+def risk_backtest(partitions: Sequence[Ask], **selected: Any) -> Iterator[dict[str, Any]]:
+    return of_one.backtest_rows(
+        _Records(partitions, lambda count: count - WINDOW - 1, False, selected)
+    )

@@ -1,4 +1,5 @@
-"""The daily or monthly statement of an account from the statements of its parts (parts.py)."""
+"""The daily or monthly statement of an account from the statements of its sub-accounts
+(sub_accounts.py)."""
 
 from __future__ import annotations
 
@@ -32,14 +33,14 @@ _AMOUNTS: Final = ("settled_amount", "unsettled_amount", "amount", "quantity")
 
 
 def period_statement(
-    parts: Sequence[Ask], account: str, period: str, most_trades: int = 0
+    partitions: Sequence[Ask], account: str, period: str, most_trades: int = 0
 ) -> Iterator[Row]:
     """The head, whose `event_seq` is that of home, and then the rows."""
-    asked = {"account": account, "period": period, "moves_from_ns": moves_from_ns(parts)}
-    answers = [ask("statement_part", **asked) for ask in parts]
+    asked = {"account": account, "period": period, "moves_from_ns": moves_from_ns(partitions)}
+    answers = [ask("statement_part", **asked) for ask in partitions]
     heads = [next(each) for each in answers]
     if 0 < most_trades < sum(head["executions"] for head in heads):
-        answers = [ask("statement_part", **asked, sums_trades=True) for ask in parts]
+        answers = [ask("statement_part", **asked, sums_trades=True) for ask in partitions]
         heads = [next(each) for each in answers]
     is_final = all(head["is_final"] for head in heads)
     remarks = chain([] if is_final else [PROVISIONAL], *(head["remarks"] for head in heads))
@@ -78,8 +79,10 @@ def _merged(section: str, rows: Iterable[Row]) -> Iterable[Row]:
     return sorted(found, key=_ORDERS[section]) if section in _ORDERS else found
 
 
-def statement_file(parts: Sequence[Ask], account: str, period: str, form: str) -> Iterator[Row]:
-    rows = period_statement(parts, account, period, MOST_TRADES)
+def statement_file(
+    partitions: Sequence[Ask], account: str, period: str, form: str
+) -> Iterator[Row]:
+    rows = period_statement(partitions, account, period, MOST_TRADES)
     try:
         head = next(rows)
     except ValueError as error:
@@ -90,10 +93,10 @@ def statement_file(parts: Sequence[Ask], account: str, period: str, form: str) -
     yield {"text": file.getvalue().decode()}
 
 
-def closing_value(parts: Sequence[Ask], account: str, to_ns: int) -> Iterator[Row]:
-    (period,) = parts[0]("date_ending_at", to_ns=to_ns)
+def closing_value(partitions: Sequence[Ask], account: str, to_ns: int) -> Iterator[Row]:
+    (period,) = partitions[0]("date_ending_at", to_ns=to_ns)
     try:
-        head = next(period_statement(parts, account, period))
+        head = next(period_statement(partitions, account, period))
     except ValueError:  # no date ends then, or the store has no statement of it
         head = {"is_final": False}
     yield {"total_value": head["total_value"] if head["is_final"] else None}

@@ -1,4 +1,4 @@
-"""The file with what users have entered, the notifications that wait, and the position in the log.
+"""The file with what users have entered, the notifications that wait, and the cursor in the log.
 
 It is not derived from the log. No other file of its site has mail addresses and secrets.
 """
@@ -91,7 +91,7 @@ CREATE INDEX recent_requests_by_key ON recent_requests (key, time_ms)
 )
 
 _SEEN: Final = "CREATE TABLE IF NOT EXISTS seen (id TEXT PRIMARY KEY, event_seq INTEGER NOT NULL)"
-"""Destinations and alerts that are ahead of the position (other_site.py). An earlier release
+"""Destinations and alerts that are ahead of the cursor (other_site.py). An earlier release
 ignores the table, so it needs no version."""
 ALL_OTHERS: Final = ""
 """The id in `seen` that stands for all that are not listed."""
@@ -141,16 +141,16 @@ def now_ms() -> int:
     return system.time_ns() // 1_000_000
 
 
-def position_of(db: sqlite3.Connection) -> Position | None:
+def cursor_of(db: sqlite3.Connection) -> Position | None:
     row = db.execute("SELECT shard, epoch, number FROM state").fetchone()
     return None if row[2] is None else Position(*row)
 
 
-def has_positions(db: sqlite3.Connection) -> bool:
+def has_cursors(db: sqlite3.Connection) -> bool:
     return db.execute("SELECT 1 FROM sqlite_master WHERE name = 'positions'").fetchone() is not None
 
 
-def position_in(db: sqlite3.Connection, partition: int) -> Position | None:
+def cursor_in(db: sqlite3.Connection, partition: int) -> Position | None:
     """That in the log of a further partition. One that is new to a file with destinations is read
     from its start, because it may have traded before this process has learned of it."""
     db.execute(POSITIONS)
@@ -171,13 +171,13 @@ def skip_in(db: sqlite3.Connection, partition: int) -> None:
 
 
 def seen_ahead(db: sqlite3.Connection, key: str) -> int:
-    """The last event that a destination or an alert has seen, if that is ahead of the position."""
+    """The last event that a destination or an alert has seen, if that is ahead of the cursor."""
     query = "SELECT event_seq FROM seen WHERE id IN (?, ?) ORDER BY id DESC"
     return next((int(row[0]) for row in db.execute(query, (key, ALL_OTHERS)).fetchall()), 0)
 
 
 def forget_seen(db: sqlite3.Connection, event_seq: int) -> None:
-    """The position has reached this event."""
+    """The cursor has reached this event."""
     if seen_ahead(db, ALL_OTHERS) <= event_seq:
         db.execute("DELETE FROM seen WHERE event_seq <= ?", (event_seq,))
 
@@ -191,8 +191,8 @@ def address_key(db: sqlite3.Connection, key_id: str) -> bytes:
 def check_notifications(db: sqlite3.Connection) -> int:
     """For `exchange recovery verify`: the last event that the file has seen. Raises
     sqlite3.Error."""
-    position = position_of(db) if version_of(db, MIGRATIONS) else None
-    return position.number if position else 0
+    cursor = cursor_of(db) if version_of(db, MIGRATIONS) else None
+    return cursor.number if cursor else 0
 
 
 class Database:

@@ -36,8 +36,8 @@ logger = system.logger(__name__)
 
 
 class Dispatcher:
-    """A part of the post-trade process. A notification is deleted after its receiver has taken it,
-    so a kill in between sends it again."""
+    """A consumer of the post-trade process. A notification is deleted after its receiver has taken
+    it, so a kill in between sends it again."""
 
     name = "notifications-sender"
 

@@ -71,7 +71,7 @@ class LetterRules(NamedTuple):
 
 
 class Letters:
-    """A part of the post-trade process."""
+    """A consumer of the post-trade process."""
 
     name = "signup-mail"
 
@@ -238,7 +238,7 @@ class Letters:
         while True:
             if abs(now_ms() - self._searched_ms) >= _USERS_MS:
                 self._searched_ms = now_ms()
-                # The other parts report that the nodes or the file are away.
+                # The other consumers report that the nodes or the file are away.
                 with contextlib.suppress(
                     Unavailable, ClientRefused, Refusal, TimeoutError, ValueError
                 ):

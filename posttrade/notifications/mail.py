@@ -95,7 +95,7 @@ class Mailer:
         )
 
     def facts(self) -> dict[str, Any]:
-        """For the /status of the part that sends with it."""
+        """For the /status of the consumer that sends with it."""
         return (
             {"mail_waits": 1, "alert": warning} if (warning := self.warning) else {"mail_waits": 0}
         )

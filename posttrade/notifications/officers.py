@@ -78,7 +78,7 @@ def announce(
 
 
 class Announcer:
-    """A part of the post-trade process. `surveillance` runs `writer`."""
+    """A consumer of the post-trade process. `surveillance` runs `writer`."""
 
     name = "notifications-of-alerts"
 

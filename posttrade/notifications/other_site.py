@@ -33,9 +33,9 @@ from replicated_exchange.cluster.reader import Position
 from replicated_exchange.posttrade.notifications.database import (
     ALL_OTHERS,
     POSITIONS,
+    cursor_of,
     forget_seen,
-    has_positions,
-    position_of,
+    has_cursors,
     seen_ahead,
 )
 from replicated_exchange.posttrade.notifications.outbox import Outbox
@@ -184,14 +184,14 @@ def changes_of(db: sqlite3.Connection) -> Changes:
         numbers += [] if offered else [number]
     whole = {table: _rows(db, f"{table} ORDER BY rowid") for table in (*_ADDED, *_REPLACED)}
     whole["seen"] = _rows(db, "seen") if is_complete else _rows(db, "seen WHERE id = ?", ALL_OTHERS)
-    if has_positions(db):
+    if has_cursors(db):
         whole["positions"] = _rows(db, "positions")
     stamp, received, base, turns, _ = progress_of(db)
     stamps = [each for turn, each in turns.items() if turn != turn_of(stamp)]
     facts = base, is_complete, received, stamps
     text = "\n".join([json.dumps(facts), json.dumps(whole), *lines])
-    position = position_of(db)
-    return Changes(position.number if position else 0, text.encode(), numbers, is_complete)
+    cursor = cursor_of(db)
+    return Changes(cursor.number if cursor else 0, text.encode(), numbers, is_complete)
 
 
 def _rows_of(db: sqlite3.Connection, key: str) -> dict[str, list[Row]]:
@@ -299,12 +299,12 @@ def merge(
     db.execute("UPDATE copies SET received = ?", (copy.stamp if has_base else LACKING,))
     if has_all := bool(has_base and copy.is_complete):
         _note_turns(db, [copy.stamp, *copy.stamps])
-    if positions := copy.tables["positions"]:  # they belong to the queues of a whole copy
+    if cursors := copy.tables["positions"]:  # they belong to the queues of a whole copy
         db.execute(POSITIONS)
-        _insert(db, "positions", positions, "OR REPLACE" if is_later and has_all else "OR IGNORE")
+        _insert(db, "positions", cursors, "OR REPLACE" if is_later and has_all else "OR IGNORE")
     if is_later and has_all and copy.event_seq:
         _follow(db, copy, _unshared_rows(db))
-    elif taken or position_of(db) is None:
+    elif taken or cursor_of(db) is None:
         _continue_at_earliest(db, copy, taken, oldest_event)
     if taken:  # the events to come may revoke a user, or declare a queued notification void
         db.execute("UPDATE state SET doubts = max(doubts, 1)")
@@ -388,7 +388,7 @@ def _unshared_rows(db: sqlite3.Connection) -> list[str]:
 
 
 def _follow(db: sqlite3.Connection, copy: Copy, own_rows: list[str]) -> None:
-    """Take the position of the other file, which has all rows as they are here but these."""
+    """Take the cursor of the other file, which has all rows as they are here but these."""
     seen = {ALL_OTHERS: 0} | copy.column("seen", "event_seq")
     seen = {key: max(event_seq, copy.event_seq) for key, event_seq in seen.items()}
     seen |= {key: _last_seen(db, key) for key in own_rows}
@@ -401,20 +401,20 @@ def _continue_at_earliest(
 ) -> None:
     theirs, least = copy.column("seen", "event_seq"), max(copy.event_seq, oldest_event - 1)
     seen = {key: max(theirs.get(key, theirs.get(ALL_OTHERS, 0)), least) for key in taken}
-    if position := position_of(db):
-        db.execute("UPDATE seen SET event_seq = ?1 WHERE event_seq < ?1", (position.number,))
-    _set_seen(db, seen | {ALL_OTHERS: _last_seen(db, ALL_OTHERS) if position else least})
+    if cursor := cursor_of(db):
+        db.execute("UPDATE seen SET event_seq = ?1 WHERE event_seq < ?1", (cursor.number,))
+    _set_seen(db, seen | {ALL_OTHERS: _last_seen(db, ALL_OTHERS) if cursor else least})
 
 
 def _last_seen(db: sqlite3.Connection, key: str) -> int:
-    position = position_of(db)
-    return max(seen_ahead(db, key), position.number if position else 0)
+    cursor = cursor_of(db)
+    return max(seen_ahead(db, key), cursor.number if cursor else 0)
 
 
 def _set_seen(db: sqlite3.Connection, seen: dict[str, int]) -> None:
     db.executemany("REPLACE INTO seen VALUES (?, ?)", seen.items())
     (earliest,) = db.execute("SELECT min(event_seq) FROM seen").fetchone()
-    if earliest != (position_of(db) or Position()).number:
+    if earliest != (cursor_of(db) or Position()).number:
         db.execute("UPDATE state SET shard = ?, epoch = ?, number = ?", Position(number=earliest))
     forget_seen(db, earliest)
 

@@ -1,7 +1,7 @@
 """Compares stored users and instruments with the state of the exchange.
 
 No event reports a delisting, or the users that a restore has lost. An answer of the nodes is used
-only when the events up to its position are processed, so earlier trades still trigger alerts.
+only when the events up to its cursor are processed, so earlier trades still trigger alerts.
 """
 
 from __future__ import annotations
@@ -45,14 +45,14 @@ them: if the restore has lost one, it has lost the account too, which then has n
 
 
 class Log(NamedTuple):
-    """The nodes of a partition, and the part that turns its events into notifications."""
+    """The nodes of a partition, and the consumer that turns its events into notifications."""
 
     reader: EventReader
     follower: ConsumerRunner
 
 
 class Standing:
-    """A part of the post-trade process. It owns the database, and closes it."""
+    """A consumer of the post-trade process. It owns the database, and closes it."""
 
     name = "notifications-checks"
 
@@ -210,10 +210,10 @@ class Standing:
         """Raises TimeoutError, ClientRefused, and ValueError if the nodes refuse the question."""
         reader, follower = log or self._logs[0]
         async with asyncio.timeout(PATIENCE_S):
-            position, answer = await reader.ask(question, *values)
-            while follower.position is None or follower.number < position.number:
+            cursor, answer = await reader.ask(question, *values)
+            while follower.cursor is None or follower.number < cursor.number:
                 await asyncio.tasks.sleep(_POLL_S)
-        return position.number, answer
+        return cursor.number, answer
 
     async def _column(self, query: str, *values: str) -> list[Any]:
         return await self._database.run(lambda db: [row[0] for row in db.execute(query, values)])

@@ -1,4 +1,4 @@
-"""Turns events into queued notifications, in the transaction that stores the position."""
+"""Turns events into queued notifications, in the transaction that stores the cursor."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ from replicated_exchange.posttrade.consumer import Consumer, EventSource
 from replicated_exchange.posttrade.notifications import messages
 from replicated_exchange.posttrade.notifications.database import (
     Database,
+    cursor_in,
+    cursor_of,
     forget_seen,
     now_ms,
-    position_in,
-    position_of,
     seen_ahead,
 )
 from replicated_exchange.posttrade.notifications.messages import Alert, Message, Topic
@@ -212,7 +212,7 @@ class Reactions:
 
 
 def watcher_name(partition: int) -> str:
-    """The part of home's post-trade process that reads the log of a partition."""
+    """The consumer of home's post-trade process that reads the log of a partition."""
     return f"notifications-partition-{partition}" if partition else "notifications"
 
 
@@ -245,9 +245,7 @@ class Watcher(Consumer):
 
     def open(self) -> Position | None:
         with self._database.transaction() as db:
-            self._opened_at = (
-                position_in(db, self._partition) if self._partition else position_of(db)
-            )
+            self._opened_at = cursor_in(db, self._partition) if self._partition else cursor_of(db)
         return self._opened_at
 
     def _require_confirmation(self, takeover: Takeover, gap: Gap) -> None:
@@ -277,13 +275,13 @@ class Watcher(Consumer):
             for batch in batches:
                 reactions.take(batch)
             outbox.schedule()
-            position = batches[-1].position
+            cursor = batches[-1].position
             if self._partition:
-                row = self._partition, position.epoch, position.number
+                row = self._partition, cursor.epoch, cursor.number
                 db.execute("REPLACE INTO positions VALUES (?, ?, ?)", row)
             else:
-                db.execute("UPDATE state SET shard = ?, epoch = ?, number = ?", position)
-                forget_seen(db, position.number)
+                db.execute("UPDATE state SET shard = ?, epoch = ?, number = ?", cursor)
+                forget_seen(db, cursor.number)
         if outbox.changed:
             self._on_queued()
         if reactions.has_erased:

@@ -56,7 +56,7 @@ class _Place(NamedTuple):
 
 def last_complete_event(store: Store) -> int:
     """The store and the ledger both have all events up to this one. Raises Unavailable."""
-    ledger = reading.position(store.database)
+    ledger = reading.cursor(store.database)
     return min(store.state.event_seq, ledger.event_seq - bool(ledger.is_settling))
 
 
@@ -138,7 +138,7 @@ class Confirmations:
     def _expected_date(self, batch: BatchKey, today: int) -> int:
         state, (day, symbol) = self._state, batch
         if day == CORRECTIONS:
-            now = self._store.day_of(reading.position(self._store.database).time_ns)
+            now = self._store.day_of(reading.cursor(self._store.database).time_ns)
             return date_of_corrections(state, max(today, now))
         if (waiting := state.batches.get(day, symbol)) and waiting.date:
             return waiting.date

@@ -20,8 +20,8 @@ from replicated_exchange.posttrade.reconciliation.breaks import Breaks, describe
 from replicated_exchange.posttrade.reconciliation.comparison import Key
 from replicated_exchange.posttrade.reconciliation.notes import breaks_of
 from replicated_exchange.posttrade.reports.entries import NEVER_SEQ
-from replicated_exchange.posttrade.reports.parts import moved
 from replicated_exchange.posttrade.reports.selection import Store
+from replicated_exchange.posttrade.reports.sub_accounts import moved
 
 _NOTES: Final = "SELECT time_ns, day, content, amount FROM notes ORDER BY event_seq"
 _SETTLED: Final = (Kind.HELD, Kind.BORROWED)
@@ -81,7 +81,7 @@ def custody_holdings(
     """Rows of account, asset and the fields of a Holding, at the end of a date. A settlement run
     counts on its settlement date. A date ends at midnight, or with the start of a later date's run,
     because all that follows a run builds on its deliveries. With `moves_from_ns`, the cash is as if
-    none had moved between partitions (parts.py)."""
+    none had moved between partitions (sub_accounts.py)."""
     database = store.database
     sums = {True: Counter[Key](), False: Counter[Key]()}
 
@@ -113,7 +113,7 @@ def custody_holdings(
     )
     if moves_from_ns is not None:
         later += f" AND code <> {MOVE:d}"
-        last_seq = reading.position(database).event_seq
+        last_seq = reading.cursor(database).event_seq
         for account, amount in moved(store, moves_from_ns, last_seq).items():
             add(Kind.HELD, (account, CASH), -amount)
     group = f"account, asset, debit_kind, credit_kind, CASE WHEN code > {Code.BOOKING:d}"

@@ -101,7 +101,7 @@ class PeriodStatement:
 
     def __init__(self, store: Store, account: str, period: Period) -> None:
         self._store, self._name, self._period = store, account, period
-        ledger, last = reading.position(store.database), last_complete_event(store)
+        ledger, last = reading.cursor(store.database), last_complete_event(store)
         self._account, self._entries = Account(store, account), Entries(store, account)
         origin = self._account.origin()
         if origin is None:

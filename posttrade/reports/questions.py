@@ -88,8 +88,8 @@ QUESTIONS.update(
         ("exports.quality", ("execution_quality", "quality_sums")),
         ("reports.custody", ("custody_part",)),
         ("merged.risk", ("closes", "risk_part")),
-        ("reports.parts", ("moves_known_from", "moved_in", "cash_books", "statement_part")),
-        ("reports.parts", ("date_ending_at", "moved_at")),
+        ("reports.sub_accounts", ("moves_known_from", "moved_in", "cash_books", "statement_part")),
+        ("reports.sub_accounts", ("date_ending_at", "moved_at")),
     )
     for name in names
 )

@@ -93,7 +93,7 @@ class Account:
         """The skipped events of the store and of the ledger. Each period lasts until the balances
         were stated again, which is its `event_seq` here."""
         found = {*self._store.gaps()}
-        if reading.saved_position(self._store.database) is not None:
+        if reading.saved_cursor(self._store.database) is not None:
             found |= {*reading.missed(self._store.database)}
         stated, never = self.stated() if found else [], (NEVER_NS, NEVER_NS)
         ends: dict[tuple[int, int], Missed] = {}

@@ -27,7 +27,7 @@ class Unsettled(NamedTuple):
 
 def unsettled(store: Store, before: int) -> list[Unsettled]:
     """Those that start before a day of the calendar, the oldest first."""
-    if reading.saved_position(store.database) is None:
+    if reading.saved_cursor(store.database) is None:
         return []
     found: dict[tuple[str, str, int], Unsettled] = {}
     for each in _unsettled(store, before):
@@ -40,7 +40,7 @@ def _unsettled(store: Store, before: int) -> Iterator[Unsettled]:
     state, days = reading.read_state(database, kinds=()), Entries(store, "")
 
     waiting = [each[:2] for each in state.batches]
-    if reading.position(database).is_settling and state.run:
+    if reading.cursor(database).is_settling and state.run:
         netted = reading.rows_of(database, "netted", "WHERE event_seq = ?", state.run.event_seq)
         waiting += [(each.day, each.symbol) for each in netted]
     cause = "trades wait for their settlement run: see `exchange clearing obligations`"

@@ -81,9 +81,9 @@ class StoreSource:
             await self._compare(*writer.last_event)
         writer.lacks_start = False
         is_empty, start = after is None, after or Position()
-        for position in (start, None):
+        for cursor in (start, None):
             try:
-                async with aclosing(self._source.batches(position)) as batches:
+                async with aclosing(self._source.batches(cursor)) as batches:
                     async for batch in batches:
                         is_empty = False
                         yield batch
@@ -92,7 +92,7 @@ class StoreSource:
                 if refused.code is not Refusal.NOT_KEPT:
                     writer.gaps = await self._nodes.gaps()
                     raise
-                if not is_empty or position is None:
+                if not is_empty or cursor is None:
                     raise
                 writer.lacks_start = True
                 if self._opening is not None:

@@ -1,4 +1,4 @@
-"""The consumer that writes the store: the rows and the position in one transaction."""
+"""The consumer that writes the store: the rows and the cursor in one transaction."""
 
 from __future__ import annotations
 

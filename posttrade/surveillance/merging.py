@@ -35,16 +35,16 @@ def partitions_of_command(command: Command, count: int) -> Sequence[int]:
     return range(count)
 
 
-def merged(parts: Sequence[AskAlerts], question: str, values: Mapping[str, Any]) -> Facts:
-    """Raises as the `parts` do. The settings are those of home, and `differing` lists the
+def merged(partitions: Sequence[AskAlerts], question: str, values: Mapping[str, Any]) -> Facts:
+    """Raises as the `partitions` do. The settings are those of home, and `differing` lists the
     partitions that have others."""
     if "id" in values:
-        return parts[partition_of_alert(values["id"], len(parts))](question, values)
+        return partitions[partition_of_alert(values["id"], len(partitions))](question, values)
     if question == "list":
-        return _list(parts, values)
+        return _list(partitions, values)
     if question == "export":
-        return _export(parts, values)
-    answers = [ask(question, values) for ask in parts]
+        return _export(partitions, values)
+    answers = [ask(question, values) for ask in partitions]
     own = [each | {"event_seq": 0} for each in answers]
     return answers[0] | {"differing": [n for n, each in enumerate(own) if each != own[0]]}
 
@@ -60,22 +60,26 @@ def _joined(pages: Sequence[Facts], most: int | None = None) -> Facts:
     }
 
 
-def _list(parts: Sequence[AskAlerts], values: Mapping[str, Any]) -> Facts:
+def _list(partitions: Sequence[AskAlerts], values: Mapping[str, Any]) -> Facts:
     """The cursor is those of the partitions, with commas between them."""
     before = values.get("before", "")
-    cursors = before.split(",") if before else [""] * len(parts)
-    if len(cursors) != len(parts):
+    cursors = before.split(",") if before else [""] * len(partitions)
+    if len(cursors) != len(partitions):
         raise ValueError(f"`before` cannot be {before!r}: give the `next` of the previous page")
-    pages = [ask("list", {**values, "before": at}) for ask, at in zip(parts, cursors, strict=True)]
+    pages = [
+        ask("list", {**values, "before": at}) for ask, at in zip(partitions, cursors, strict=True)
+    ]
     found = _joined(pages, values.get("limit", 100))
     for alert in found["alerts"]:
-        cursors[partition_of_alert(alert["id"], len(parts))] = "{event_seq}.{id}".format(**alert)
+        cursors[partition_of_alert(alert["id"], len(partitions))] = "{event_seq}.{id}".format(
+            **alert
+        )
     is_cut = len(found["alerts"]) < sum(len(each["alerts"]) for each in pages)
     return found | {"next": ",".join(cursors) if is_cut or any(p["next"] for p in pages) else ""}
 
 
-def _export(parts: Sequence[AskAlerts], values: Mapping[str, Any]) -> Facts:
-    files = [ask("export", {**values, "format": "json"}) for ask in parts]
+def _export(partitions: Sequence[AskAlerts], values: Mapping[str, Any]) -> Facts:
+    files = [ask("export", {**values, "format": "json"}) for ask in partitions]
     found = _joined([json.loads(each["text"]) for each in files])
     text = case_files.list_file(found, values["format"], ZoneInfo(values.get("zone", "UTC")))
     return files[0] | {"text": text, "total": found["total"], "gaps": found["gaps"]}

@@ -59,8 +59,8 @@ class AlertWriter(SkippingConsumer):
         """Increases when the file may have new alerts."""
         self._db: sqlite3.Connection | None = None
         self._monitor: Monitor | None = None
-        """None unless it is level with `_position`."""
-        self._position = self._saved = Position()
+        """None unless it is level with `_cursor`."""
+        self._cursor = self._saved = Position()
         self._exchange_id = ""
         self._due_s = 0.0
         self._facts: dict[str, Any] = {}
@@ -78,20 +78,20 @@ class AlertWriter(SkippingConsumer):
             progress = db.execute("SELECT exchange_id, last_seq, last_ns FROM progress").fetchone()
             self._exchange_id = progress[0]
             self.last_event = (progress[1], progress[2]) if progress[1] else None
-            self._position, memory = self._load(db)
-            self._saved, self._monitor = self._position, Monitor(memory)
+            self._cursor, memory = self._load(db)
+            self._saved, self._monitor = self._cursor, Monitor(memory)
             self._facts = {"open_alerts": questions.count_open(db)}
         self.reached_ns = memory.time_ns
         self.revision += 1
-        return self._position if self._position.number else None
+        return self._cursor if self._cursor.number else None
 
     def _load(self, db: sqlite3.Connection) -> tuple[Position, Memory]:
         newest_first = "SELECT shard, epoch, number, memory FROM checkpoints ORDER BY number DESC"
         with contextlib.closing(db.execute(newest_first)) as rows:
-            for *position, data in rows:
+            for *cursor, data in rows:
                 if memory := checkpoints.decode(data):
-                    return Position(*position), memory
-                logger.warning("the checkpoint of event %d is unusable: it is skipped", position[2])
+                    return Position(*cursor), memory
+                logger.warning("the checkpoint of event %d is unusable: it is skipped", cursor[2])
         return Position(), Memory(firms=dict(self._firms))
 
     def expect_exchange(self, exchange_id: str) -> None:
@@ -106,16 +106,16 @@ class AlertWriter(SkippingConsumer):
         db, monitor, self._monitor = self._db, self._monitor, None
         assert db is not None and monitor is not None, "open() comes first"  # noqa: PT018
         with explained(self.path), db:
-            if self.lacks_start and not self._position.number:
+            if self.lacks_start and not self._cursor.number:
                 # The file may have notes whose events the nodes have deleted.
                 monitor.use(questions.settings_before(db, batches[0].position.number))
             notes = self._take(monitor, batches)
-            self._position, memory = batches[-1].position, monitor.memory
+            self._cursor, memory = batches[-1].position, monitor.memory
             db.executemany("INSERT OR IGNORE INTO notes VALUES (?, ?, ?, ?, ?, ?)", notes)
             has_steps = cases.record(db, batches)
             is_new = db.execute(
                 "UPDATE progress SET exchange_id = ?, event_seq = ? WHERE event_seq <= ?",
-                (self._exchange_id, self._position.number, self._position.number),
+                (self._exchange_id, self._cursor.number, self._cursor.number),
             ).rowcount
             if is_new and (last := _last_of_the_rules(batches)):
                 self.last_event = last
@@ -153,7 +153,7 @@ class AlertWriter(SkippingConsumer):
         """The rules start again without their orders and books, as in a log without its start."""
         db, monitor, self._monitor = self._db, self._monitor, None
         assert db is not None and monitor is not None, "open() comes first"  # noqa: PT018
-        old, self._position = monitor.memory, Position(number=missed.event_seq)
+        old, self._cursor = monitor.memory, Position(number=missed.event_seq)
         memory = Memory(firms=old.firms, makers=old.makers, time_ns=old.time_ns)
         memory.settings = questions.settings_before(db, missed.event_seq)
         with explained(self.path), db:
@@ -166,14 +166,14 @@ class AlertWriter(SkippingConsumer):
 
     def check(self) -> None:
         """Some rules wait a moment for the party's next order, and only an event ends that wait. In
-        a silent market their alerts are stored early, and the position is recorded."""
+        a silent market their alerts are stored early, and the cursor is recorded."""
         db, monitor = self._db, self._monitor
         if db is not None and monitor is not None and (pending := monitor.pending()):
             with explained(self.path), db:
                 add_alerts(db, pending, is_early=True)
                 self._facts = self._facts | {"open_alerts": questions.count_open(db)}
             self.revision += 1
-        is_due = self._position != self._saved and system.monotonic() >= self._due_s
+        is_due = self._cursor != self._saved and system.monotonic() >= self._due_s
         if db is not None and monitor is not None and is_due:
             with explained(self.path), db:
                 self._checkpoint(db, monitor.memory)
@@ -183,7 +183,7 @@ class AlertWriter(SkippingConsumer):
 
     def _checkpoint(self, db: sqlite3.Connection, memory: Memory) -> None:
         started_s = system.monotonic()
-        shard, epoch, number = self._position
+        shard, epoch, number = self._cursor
         with without_collector():
             row = number, shard, epoch, memory.time_ns, checkpoints.encode(memory)
         db.execute(
@@ -192,7 +192,7 @@ class AlertWriter(SkippingConsumer):
             (number, DAY_NS, CHECKPOINT_DAYS),
         )
         db.execute("REPLACE INTO checkpoints VALUES (?, ?, ?, ?, ?)", row)
-        now_s, self._saved = system.monotonic(), self._position
+        now_s, self._saved = system.monotonic(), self._cursor
         self._due_s = now_s + max(CHECKPOINT_S, (now_s - started_s) / CHECKPOINT_SHARE)
 
     def on_lost_history(self, after: Position, sentence: str) -> None:
@@ -220,7 +220,7 @@ class AlertWriter(SkippingConsumer):
         self._db = self._monitor = None
         if db is not None:
             with explained(self.path), contextlib.closing(db), db:
-                if monitor is not None and self._position != self._saved:
+                if monitor is not None and self._cursor != self._saved:
                     self._checkpoint(db, monitor.memory)
 
 

@@ -79,7 +79,8 @@ class Strategy:
     def sell(
         self, symbol: str, quantity: int, price: float | str, **options: Unpack[OrderOptions]
     ) -> Order:
-        """The same for a sale. One of more shares than are held and not yet offered is short."""
+        """The same for a sale. A sale is short if it exceeds the held shares that are not yet
+        offered."""
         return self._place(symbol, False, quantity, price, options)
 
     def orders(self, symbol: str | None = None) -> list[Order]:

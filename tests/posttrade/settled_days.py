@@ -111,7 +111,7 @@ class Operator:
 
     def ledger(self, sql=""):
         with read_store(self.location) as database:
-            return database.one(sql)[0] if sql else reading.position(database)
+            return database.one(sql)[0] if sql else reading.cursor(database)
 
     async def awaits_trades(self):
         of_today = "SELECT COALESCE(SUM(trades), 0) FROM clearing_batches WHERE date = 0"

@@ -134,7 +134,7 @@ async def test_the_spare_takes_over_although_the_same_part_waits_there(tmp_path,
 
 
 async def test_a_part_that_is_no_consumer_waits_and_tries_again(tmp_path, bug, monkeypatch):
-    bug.into(Archiver, "_archive_part")
+    bug.into(Archiver, "_archive_segment")
     async with embedded_exchange(
         tmp_path, {"archive.folder": '"archive"'}, with_pages=True
     ) as exchange:

@@ -186,7 +186,7 @@ async def test_a_failing_part_is_repeated_until_a_stop_in_any_turn(monkeypatch, 
     monkeypatch.setattr(server, "_FIRST_PAUSE_S", 0)
     monkeypatch.setattr(module, "FIRST_WAIT_S", 0)
     for turns in range(40):
-        parts = server.Parts([part := new_part()])
+        parts = server.ConsumerTasks([part := new_part()])
         [task] = parts.start()
         for _ in range(turns):
             await asyncio.sleep(0)

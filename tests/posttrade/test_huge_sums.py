@@ -102,7 +102,7 @@ def test_balances_beyond_64_bits_stay_exact_and_the_others_settle(story, new_sto
         database.commit()
         write_ledger(location, lab)
         database.begin()
-        for page in range(1, reading.position(database).page):
+        for page in range(1, reading.cursor(database).page):
             saving.remove_transfers(database, page, len(lab.log), "1 = 0")
         assert sorted(reading.balances(database)) == exact
         database.commit()

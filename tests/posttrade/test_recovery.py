@@ -128,7 +128,7 @@ def local_time(time_ns, zone="America/New_York"):
 @pytest.mark.parametrize("form", ["latest", "at", "time", "time with a zone", "date", "backup"])
 def test_the_nodes_have_state_events_and_feed_of_the_moment(past, tmp_path, form):
     noon, noon_ns, _ = past.noon
-    parts = open_archive(past.config).parts()
+    parts = open_archive(past.config).segments()
     second_day = max(part.last_event for part in parts if part.day == "2027-03-02")
     words, wanted = {
         "latest": (("--time", "latest"), past.end),
@@ -202,7 +202,7 @@ def rewritten(archive, folder, content=lambda part, name, data: data, manifest=l
     """Copy an archive with changes, and with manifests and checksums that fit them."""
     storage, drafts, previous = Folder(folder), folder.with_name("drafts"), ""
     storage.prepare()
-    for part in archive.parts():
+    for part in archive.segments():
         draft = Draft(drafts, Calendar(UTC), 1 << 20, 3600)
         for name in part.files:
             draft.write(name, content(part, name, archive.read(part, name)))
@@ -225,7 +225,7 @@ def rewritten(archive, folder, content=lambda part, name, data: data, manifest=l
 )
 def test_a_faulty_archive_is_refused_and_serves_earlier_moments(past, tmp_path, fault, sentence):
     archive, copy = open_archive(past.config), tmp_path / "copy"
-    parts = archive.parts()
+    parts = archive.segments()
     bad = next(part for part in parts if part.last_event >= past.noon[0])
 
     def other_side(part, name, data):
@@ -423,7 +423,7 @@ async def test_an_entry_without_events_between_two_parts_is_not_lost(tmp_path):
         await wait_for(lambda: not client.pending, "the session is open", 30)
         end = await lab.flush()
         await client.close()
-        pairs = pairwise(lab.archive.parts())
+        pairs = pairwise(lab.archive.segments())
         ((before, morning),) = (pair for pair in pairs if pair[0].day != pair[1].day)
         assert morning.commands_after > before.last_index
         await loses_all_disks(lab)
@@ -526,7 +526,7 @@ async def test_only_the_secrets_of_the_backup_that_still_hold_come_back(tmp_path
 
             # The archive continues by itself, and has lost nothing.
             await lab.flush()
-            parts = lab.archive.parts()
+            parts = lab.archive.segments()
             assert [*counting(parts).values()] == [part.last_event for part in parts]
             assert (await lab.verb("archive", "verify", "--replay", "--key", key))["ok"]
 

@@ -218,7 +218,7 @@ async def test_the_real_exchange_takes_its_destinations_back(tmp_path, outside, 
         assert "store" not in parts or trades_aside(lab)[-1] == 3
         await lab.stop()
         messages = (
-            one for part, _ in history(lab.archive.parts()) for one in lab.archive.messages(part)
+            one for part, _ in history(lab.archive.segments()) for one in lab.archive.messages(part)
         )
         assert list(messages) == list(scan(lab.config.data_dir / "node-1" / "itch"))
 
@@ -489,7 +489,7 @@ async def test_an_event_that_a_second_restore_has_brought_back_is_not_lost(tmp_p
             assert invoke(*prove)[1]["is_lost"] == is_lost
         gone = next(
             number
-            for number, _, event in lab.archive.events(lab.archive.parts()[1])
+            for number, _, event in lab.archive.events(lab.archive.segments()[1])
             if number > kept and event[0] == EventKind.OPERATOR_ACTED
         )
         assert (await lab.verb("audit", "prove", "--event", gone))["is_lost"]

@@ -18,7 +18,7 @@ from replicated_exchange.oms.commands import as_tuples
 from replicated_exchange.oms.events import OF_THE_RELAY
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.partitions.common_data import COMMON, common_names
-from replicated_exchange.oms.partitions.messages import messages_page, position_in
+from replicated_exchange.oms.partitions.messages import cursor_in, messages_page
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
 from replicated_exchange.oms.trading.credit import withdrawable
 from replicated_exchange.oms.trading.restore_renumbering import count_from, renumber
@@ -158,7 +158,7 @@ class Partitioned:
 
     def page(self, source, target):
         """The command that a relay would submit now."""
-        position = position_in(self.state(target), OF_THE_RELAY, source)
+        position = cursor_in(self.state(target), OF_THE_RELAY, source)
         page = messages_page(self.state(source), OF_THE_RELAY, target, *position)
         return plain((int(Kind.TAKE_MESSAGES), OF_THE_RELAY, *page))
 

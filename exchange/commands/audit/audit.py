@@ -169,8 +169,8 @@ def _reaching_back(
         if config.archive.is_configured:
             gaps = system.run(reader.gaps())
             with opened(config, "", options["key"]) as archive:
-                confirm_archive(config, archive.location, archive.parts())
-                after = end_of(archive.parts(), gaps)
+                confirm_archive(config, archive.location, archive.segments())
+                after = end_of(archive.segments(), gaps)
                 found = archived_actions(archive, wanted, gaps)
             found = [one for one in found if one.event_seq <= after or gaps.around(one.event_seq)]
         found += system.run(recent_actions(reader, after))

@@ -37,7 +37,7 @@ from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.events.table import decode
 
 if TYPE_CHECKING:
-    from replicated_exchange.posttrade.audit.archived import ArchivedPart
+    from replicated_exchange.posttrade.audit.archived import ArchivedSegment
     from replicated_exchange.posttrade.audit.notes import Checkpoint, Key
     from replicated_exchange.posttrade.audit.proofs import Consistency, Inclusion
 
@@ -127,7 +127,7 @@ def prove(
     if (trade is None) != (side is None):
         raise click.UsageError("--trade and --side go together: each side has its own proof")
     with _refusals():
-        parts: Callable[[], list[ArchivedPart]] = cache(partial(configured_parts, config, key))
+        parts: Callable[[], list[ArchivedSegment]] = cache(partial(configured_parts, config, key))
         if archive:
             with opened(config, archive, key) as found:
                 parts = all_parts(found).copy
@@ -153,7 +153,7 @@ def prove(
 
 def _event_of(
     config: Config | None,
-    parts: Callable[[], list[ArchivedPart]],
+    parts: Callable[[], list[ArchivedSegment]],
     order_id: int,
     match_number: int,
     side: str,

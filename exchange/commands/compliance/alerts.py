@@ -471,7 +471,7 @@ def run(
                 shown.append(alert.as_summary())
             if file is not None:
                 print(json.dumps(alert.as_summary() | alert.details), file=file)
-    dates, zone = sorted({span.part.day for span in spans}), trade_calendar(config).zone
+    dates, zone = sorted({span.segment.day for span in spans}), trade_calendar(config).zone
     if counts.total() > len(shown):
         say(f"these are the first {len(shown):,} of {counts.total():,} alerts; --output has all")
     facts = {"days": dates, "total": counts.total(), "by_rule": dict(counts), "alerts": shown}

@@ -112,7 +112,7 @@ def list_days(config: Config, location: str, day: int | None) -> None:
     from replicated_exchange.posttrade.archive.history import counting, days_of
 
     with opened(config, location, None) as found:
-        parts = found.parts()
+        parts = found.segments()
     ends = counting(parts)
     days = [_day_facts(one, ends) for one in days_of(parts) if _is_of(one.date, day, day)]
     if day and not days:
@@ -158,7 +158,7 @@ def _part_facts(part: Manifest, last_counting: int) -> dict[str, Any]:
 
 
 def _day_facts(day: Day, ends: dict[int, int]) -> dict[str, Any]:
-    parts = [_part_facts(part, ends[part.number]) for part in day.parts]
+    parts = [_part_facts(part, ends[part.number]) for part in day.segments]
     summed = ("events", "lost_events", "missing_events", "messages", "size")
     return {
         "day": day.date,
@@ -236,7 +236,7 @@ def verify(config: Config, location: str, key: Path | None, **options: Any) -> i
             option = "--replay" if options["replay"] else "--node-key"
             raise click.UsageError(f"{option} needs the secret key of this archive: add --key FILE")
         for part in parts:
-            verifier.check_part(part)
+            verifier.check_segment(part)
         signed = _check_signed(found, verifier, node_keys, options["signatures"] or 0)
     findings, days = verifier.findings, len({part.day for part in parts})
     if not parts:
@@ -266,11 +266,11 @@ def _check_signed(found: Archive, verifier: Verifier, lists: list[list[Key]], ne
     """Add the findings about the trees, and return the number of checkpoints that hold. With
     keys, a part without a checkpoint is a problem: anybody can remove all of them."""
     from replicated_exchange.exchange.records.audit_sources import archived_parts
-    from replicated_exchange.posttrade.audit.archive_check import check_parts
+    from replicated_exchange.posttrade.audit.archive_check import check_segments
 
     findings, keys = verifier.findings, [key for one in lists for key in one]
     parts = archived_parts(found, verifier.readable)
-    signed, problems, unsigned = check_parts(parts, keys, needed, lists)
+    signed, problems, unsigned = check_segments(parts, keys, needed, lists)
     findings.problems += problems
     remarks = findings.problems if keys else findings.notes
     remarks += [f"{title}: it has events that no checkpoint covers" for title in unsigned]
@@ -358,7 +358,7 @@ def replayed(found: Archive, at: int | None, moment: str | None) -> dict[str, An
     from replicated_exchange.posttrade.archive.history import counting
     from replicated_exchange.posttrade.archive.replay import NEVER, replay
 
-    if not (parts := found.parts()):
+    if not (parts := found.segments()):
         raise Failed(f"{found.location} has no day yet")
     time_ns, end = NEVER, len(parts)
     if moment is not None:

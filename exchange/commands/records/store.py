@@ -134,7 +134,7 @@ def announce_loss(config: Config, location: Location, *, force: bool, of_ledger:
     what = "the ledger" if of_ledger else "the store"
     try:
         with read_store(location) as database:
-            found = reading.saved_position(database), None if of_ledger else database.state()
+            found = reading.saved_cursor(database), None if of_ledger else database.state()
     except Unavailable as error:
         if not force:
             raise
@@ -171,7 +171,7 @@ def _loss(config: Config, location: Location, *, of_ledger: bool) -> str:
     tables = {} if of_ledger else {"order": ORDERS, "trade": TRADES, "booking": BOOKINGS}
     with read_store(location) as database:
         store, items = Store(database), []
-        if reading.saved_position(database) is not None:
+        if reading.saved_cursor(database) is not None:
             tables["transfer"] = TRANSFERS
             items = [counted(store.number("SELECT count(*) FROM clearing_fails"), "open fail")]
         amounts = (
@@ -264,4 +264,4 @@ def _archived_seq(config: Config) -> int:
 
     if (archive := open_archive(config)) is None:
         return NEVER_SEQ
-    return archive.part(numbers[-1]).last_event if (numbers := archive.numbers()) else 0
+    return archive.segment(numbers[-1]).last_event if (numbers := archive.numbers()) else 0

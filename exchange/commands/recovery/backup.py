@@ -234,7 +234,7 @@ def restore_backup(
         root = stack.enter_context(as_folder(backup, keys_in(key), config.data_dir))
         chosen = backups_for(home_last(config), root)
         for own, folder, manifest in chosen:
-            if manifest.is_part:
+            if manifest.is_partial:
                 raise BackupError(
                     f"{backup}: a part of a backup. Restore the backup that has included it, with "
                     f"--process {next(iter(manifest.processes), 'NAME')}"

@@ -209,7 +209,7 @@ def _described(config: Config, result: Recovered, moments: ArchivedMoments) -> S
     if changes.lost_events:
         until = time_text(changes.lost_until_ns, zone)
         later = f"The archive has {counted(changes.lost_events, 'such event')}, until {until}."
-    elif moments.unreadable and moments.unreadable[-1] > moments.parts[-1].number:
+    elif moments.unreadable and moments.unreadable[-1] > moments.segments[-1].number:
         later = "The archive has later parts, which cannot be read."
     before.append(f"LOST, even if acknowledged: everything after this event. {later}")
     if changes.returning_events:

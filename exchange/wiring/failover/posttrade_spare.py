@@ -41,7 +41,7 @@ from replicated_exchange.exchange.wiring.site_copies import SiteCopies
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.fence import Fence
 from replicated_exchange.posttrade.ledger.fail_statements import Submitter
-from replicated_exchange.posttrade.server import Part, PostTradeServer
+from replicated_exchange.posttrade.server import ConsumerTask, PostTradeServer
 
 _POLL_S: Final = 0.1
 _POLLS_WITHOUT_LEADER: Final = 20
@@ -70,8 +70,8 @@ class PostTradeWithSpare:
         self._server: PostTradeServer | None = None
 
     @property
-    def parts(self) -> Sequence[Part]:
-        return self._server.parts if self._server else ()
+    def parts(self) -> Sequence[ConsumerTask]:
+        return self._server.consumers if self._server else ()
 
     async def start(self) -> None:
         """Return when this process serves. A wrong setting or a missing file shows now, and the

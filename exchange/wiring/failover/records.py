@@ -34,7 +34,7 @@ from replicated_exchange.posttrade.follower import ConsumerRunner
 from replicated_exchange.posttrade.ledger.fail_statements import StatingFollower
 from replicated_exchange.posttrade.reports.entries import NEVER_SEQ
 from replicated_exchange.posttrade.retention_holds import HoldReporter
-from replicated_exchange.posttrade.server import Part, Parts
+from replicated_exchange.posttrade.server import ConsumerTask, ConsumerTasks
 from replicated_exchange.posttrade.store.source import StoreSource
 from replicated_exchange.posttrade.store_upkeep import Caretaker
 
@@ -79,7 +79,7 @@ class Standby:
         if config.history.enabled:
             history = history_writer(config)
             parts.append(self._runner(history, self._events(history)))
-        self._parts, self._registry = Parts(parts), CollectorRegistry()
+        self._parts, self._registry = ConsumerTasks(parts), CollectorRegistry()
         self._registry.register(self._parts)
         self._watching: asyncio.Task[None] | None = None
 
@@ -121,7 +121,7 @@ class Standby:
             if config.archive.is_configured:
                 self._archived_seq = await nodes.archived()
 
-    def _of_store(self) -> list[Part]:
+    def _of_store(self) -> list[ConsumerTask]:
         config, process = self._config, self._process
         takeover = posttrade_parts.takeover_of(config, process)
         store = posttrade_parts.store_writer(config, takeover)
@@ -131,7 +131,7 @@ class Standby:
             for each in (store, ledger)
         )
         nodes, days = self._reader(store), config.store.kept_days
-        parts: list[Part] = [
+        parts: list[ConsumerTask] = [
             of_store,
             StatingFollower(of_ledger, ledger, None, nodes.ask),
             Caretaker(store_location(config), of_store, nodes, days, lambda: self._archived_seq),

@@ -101,7 +101,7 @@ async def test_a_locked_bucket_keeps_every_day(s3_server, secret_file, tmp_path)
         assert (found["events"], found["problems"]) == (end, [])
         assert sum("delete marker" in each for each in found["notes"]) == len(versions)
         archive = lab.archive
-        parts = archive.parts()
+        parts = archive.segments()
         assert [each for part in parts for each in archive.events(part)] == events
         numbers = [number for part in parts for number, _ in archive.messages(part)]
         assert numbers == [*range(1, parts[-1].next_message)]

@@ -19,8 +19,8 @@ from replicated_exchange.exchange.exit_codes import exit_code_of
 from replicated_exchange.exchange.new_folder import write_exchange_folder
 from replicated_exchange.exchange.records.archive_location import open_archive
 from replicated_exchange.posttrade.archive.draft import upload
-from replicated_exchange.posttrade.audit.archive_check import check_parts
-from replicated_exchange.posttrade.audit.archived import ArchivedPart
+from replicated_exchange.posttrade.audit.archive_check import check_segments
+from replicated_exchange.posttrade.audit.archived import ArchivedSegment
 from replicated_exchange.posttrade.consumer import OutOfReach
 
 DAY_S = 86_400
@@ -144,7 +144,7 @@ def test_a_bucket_that_fails_during_the_check_of_signatures_is_no_finding():
 
     for files in (["audit/tree.json"], []):
         with pytest.raises(OutOfReach):
-            check_parts([ArchivedPart("a day", 1, 10, files, read, read)], [])
+            check_segments([ArchivedSegment("a day", 1, 10, files, read, read)], [])
 
 
 @pytest.mark.parametrize("outage_s", [3 * DAY_S, DAY_S - 600, -3_600])

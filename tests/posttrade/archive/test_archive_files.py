@@ -43,7 +43,7 @@ def writer(tmp_path):
 def problems(writer, now_s=0, head=""):
     verifier = Verifier(Archive(writer.storage))
     for part in verifier.check_chain(now_s, head):
-        verifier.check_part(part)
+        verifier.check_segment(part)
     return verifier.findings.problems
 
 
@@ -118,7 +118,7 @@ def test_the_oldest_day_may_go_only_after_its_term(writer):
 
 
 def test_verify_finds_a_manifest_that_was_written_again(writer):
-    part = dataclasses.replace(Archive(writer.storage).part(2), exchange_id="forged")
+    part = dataclasses.replace(Archive(writer.storage).segment(2), exchange_id="forged")
     files = {
         "manifests/00000002.json": part.encode(),
         "checksums/00000002.sha256": part.checksums(),
@@ -262,7 +262,7 @@ class Nodes:
 
 
 async def test_readers_refuse_the_records_of_another_history(writer):
-    parts, restored = Archive(writer.storage).parts(), Nodes(2_000, 48, ((25, 1_000),))
+    parts, restored = Archive(writer.storage).segments(), Nodes(2_000, 48, ((25, 1_000),))
     end = parts[-1].last_event, parts[-1].last_time_ns
     await check_store(Nodes(40, 48), "the store", *end)
     for nodes in Nodes(40, 48), restored:

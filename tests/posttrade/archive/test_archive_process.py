@@ -68,7 +68,9 @@ async def test_an_archive_replays_every_moment_and_outlives_a_restore(tmp_path):
         await lab.trade(30)
         sides = sum(each[2][0] == EventKind.ORDER_EXECUTED for each in await lab.events())
         await lab.verb("market", "end-day", "--reason", "first day")
-        await wait_for(lambda: any(p.ends_day for p in lab.archive.parts()), "it is archived", 30)
+        await wait_for(
+            lambda: any(p.ends_day for p in lab.archive.segments()), "it is archived", 30
+        )
         await lab.local.wait_until_level()
         node_keys.write_text("\n".join((await lab.verb("audit", "keys"))["keys"].values()))
         trade = await lab.verb("audit", "prove", "--trade", 1, "--side", "buy", "-o", old)
@@ -92,7 +94,7 @@ async def test_an_archive_replays_every_moment_and_outlives_a_restore(tmp_path):
 
         async def is_trimmed():  # the page of a node shows this fact a moment later
             first = (await lab.local.statuses())[1]["first_log_index"]
-            return first > lab.archive.parts()[-1].last_index
+            return first > lab.archive.segments()[-1].last_index
 
         await wait_for(is_trimmed, "the journal has lost what the archive lacks", 30)
         await lab.start("posttrade")
@@ -110,7 +112,7 @@ async def test_an_archive_replays_every_moment_and_outlives_a_restore(tmp_path):
         assert list(unknown_files(data)) == []
         await lab.stop()
         of_feed = list(scan(data / "node-1" / "itch"))
-        assert [m for p in lab.archive.parts() for m in lab.archive.messages(p)] == of_feed
+        assert [m for p in lab.archive.segments() for m in lab.archive.messages(p)] == of_feed
         stored = {path: path.read_bytes() for path in folder.rglob("*.*")}
         await lab.verb("reset", "--for-restore", "--yes")
         assert all((data / name).is_dir() for name in ("store", "history"))
@@ -143,18 +145,18 @@ async def test_an_archive_replays_every_moment_and_outlives_a_restore(tmp_path):
         assert (await lab.verb("events", "range"))["first"] > trade["event_seq"]
         again = await lab.verb("audit", "prove", "--trade", 1, "--side", "buy", "-o", new)
         assert invoke("audit", "verify", new, "--key", node_keys)[1]["event"] == trade["event"]
-        assert again["last_event"] in [part.last_event for part in lab.archive.parts()]
+        assert again["last_event"] in [part.last_event for part in lab.archive.segments()]
         assert not again["is_lost"]
         halt = next(
             number
-            for part in lab.archive.parts()
+            for part in lab.archive.segments()
             for number, _, event in lab.archive.events(part)
             if kept < number <= lost and event[0] == EventKind.OPERATOR_ACTED
         )
         assert (await lab.verb("audit", "prove", "--event", halt))["is_lost"]
         await lab.stop()
 
-    parts = lab.archive.parts()
+    parts = lab.archive.segments()
     assert [span.last_event for span in history(parts)][-2:] == [kept, end]
     assert sum(day["lost_events"] for day in invoke("archive", "list", folder)[1]["days"]) == (
         lost - kept
@@ -239,7 +241,7 @@ def write_again(archive, folder, change):
     """Copy an archive with changed files, and with manifests and checksums that fit them."""
     storage, drafts, previous = Folder(folder), folder.with_name("drafts"), ""
     storage.prepare()
-    for part in archive.parts():
+    for part in archive.segments():
         draft = Draft(drafts, Calendar(UTC), 1 << 20, 3600)
         for name in part.files:
             if (content := change(name, archive.read(part, name))) is not None:

@@ -7,7 +7,7 @@ from functools import partial
 from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.cluster.storage.event_store import EventStore
 from replicated_exchange.oms.events import EventKind
-from replicated_exchange.posttrade.audit.archived import ArchivedPart, files_of_part
+from replicated_exchange.posttrade.audit.archived import ArchivedSegment, files_of_segment
 from replicated_exchange.posttrade.audit.leaves import trees_of
 from replicated_exchange.posttrade.audit.prover import Prover
 from replicated_exchange.posttrade.audit.questions import Answer, State
@@ -76,10 +76,10 @@ class SignerLab:
             last or self.last,
         )
         events = [(n, *self.events[n]) for n in sorted(self.events) if first <= n <= last]
-        files = files_of_part(self.nodes, events[0][0], last)
+        files = files_of_segment(self.nodes, events[0][0], last)
         title = f"part {len(self.parts) + 1}"
         read = files.__getitem__
-        self.parts.append(ArchivedPart(title, events[0][0], last, files, read, lambda: events))
+        self.parts.append(ArchivedSegment(title, events[0][0], last, files, read, lambda: events))
         return files, events
 
     @property

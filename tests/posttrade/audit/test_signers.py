@@ -4,7 +4,7 @@ import pytest
 from signer_lab import SignerLab
 
 from replicated_exchange.posttrade.audit import own_tree, signer
-from replicated_exchange.posttrade.audit.archive_check import check_parts
+from replicated_exchange.posttrade.audit.archive_check import check_segments
 from replicated_exchange.posttrade.audit.leaves import read_leaf
 from replicated_exchange.posttrade.audit.notes import Invalid, PrivateKey
 from replicated_exchange.posttrade.audit.prover import Prover
@@ -154,18 +154,18 @@ def test_the_archive_alone_proves_each_of_its_events(lab):
         prover = lab.prover()
         prover.inclusion(event_seq)
         assert ("has lost it" in " ".join(prover.remarks)) == is_lost
-    assert check_parts(lab.parts, lab.keys) == (4, [], [])
-    assert check_parts(lab.parts[1:3], lab.keys) == (2, [], [])
+    assert check_segments(lab.parts, lab.keys) == (4, [], [])
+    assert check_segments(lab.parts[1:3], lab.keys) == (2, [], [])
 
 
 def test_the_keys_of_later_nodes_do_not_raise_the_majority(lab):
     three_parts(lab)
     later = [PrivateKey.new(f"node-{n}").key for n in range(4, 9)]
     keys = [*lab.keys, *later]
-    assert check_parts(lab.parts, keys, 0, [lab.keys, later]) == (3, [], [])
-    assert len(check_parts(lab.parts, keys, 0, [[key] for key in keys]).problems) == 3
-    assert len(check_parts(lab.parts, keys, 4, [lab.keys, later]).problems) == 3
-    assert len(check_parts(lab.parts, later, 0, [later]).problems) == 3
+    assert check_segments(lab.parts, keys, 0, [lab.keys, later]) == (3, [], [])
+    assert len(check_segments(lab.parts, keys, 0, [[key] for key in keys]).problems) == 3
+    assert len(check_segments(lab.parts, keys, 4, [lab.keys, later]).problems) == 3
+    assert len(check_segments(lab.parts, later, 0, [later]).problems) == 3
 
 
 def test_an_archive_may_start_after_events_were_deleted(lab):
@@ -173,7 +173,7 @@ def test_an_archive_may_start_after_events_were_deleted(lab):
     lab.prover().checkpoint()
     lab.oldest = dict.fromkeys(lab.node_ids, 300)
     lab.archive(900)
-    assert check_parts(lab.parts, lab.keys) == (1, [], ["part 1"])
+    assert check_segments(lab.parts, lab.keys) == (1, [], ["part 1"])
     assert proved(lab, 513, Prover(None, lambda: lab.parts)) == 3
 
 
@@ -185,7 +185,7 @@ def test_no_part_is_sealed_without_the_key_of_one_of_its_signers(lab, monkeypatc
         lab.archive()
     lab.down = {3}
     lab.archive()
-    assert check_parts(lab.parts, []) == (1, [], [])
+    assert check_segments(lab.parts, []) == (1, [], [])
 
 
 def change_event(files, events):
@@ -223,12 +223,12 @@ def change_tile(files, events):
 )
 def test_a_rewritten_part_is_found(lab, rewrite, place):
     rewrite(*three_parts(lab)[place])
-    assert check_parts(lab.parts, lab.keys).problems
+    assert check_segments(lab.parts, lab.keys).problems
 
 
 def test_an_archive_that_was_signed_again_is_found_with_the_true_keys(lab):
     three_parts(lab)
-    assert check_parts(lab.parts, []) == (3, [], [])
+    assert check_segments(lab.parts, []) == (3, [], [])
     others = [PrivateKey.new(f"node-{node}").key for node in lab.node_ids]
-    holding, problems, _ = check_parts(lab.parts, others)
+    holding, problems, _ = check_segments(lab.parts, others)
     assert (holding, len(problems)) == (0, 3)

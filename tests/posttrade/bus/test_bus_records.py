@@ -273,11 +273,11 @@ def test_nodes_that_are_away_cause_no_dead_letter():
 def test_after_a_restore_the_bookmark_is_at_the_last_event_that_both_sides_have():
     batches = [batch(ACCEPTED, first=n, epoch=1 + n // 5) for n in range(1, 13)]
     bookmark = Bookmark("x").advanced(batches, FirstSide(12, BOUGHT), 0)
-    assert bookmark.rewound(7).position == Position(0, 2, 7)
+    assert bookmark.rewound(7).cursor == Position(0, 2, 7)
     assert bookmark.rewound(7).first_side is None
     # A second restore, of a later backup, brings back events that the topics have given up.
     again = bookmark.rewound(5).advanced([batch(RESTORED, first=10**12, epoch=2)], None, 0)
-    assert again.rewound(11).position == Position(0, 2, 5)
+    assert again.rewound(11).cursor == Position(0, 2, 5)
 
 
 def test_a_bookmark_stays_small_and_refuses_a_changed_record():

@@ -131,7 +131,7 @@ def test_a_writer_that_is_killed_at_any_commit_books_nothing_twice(location, who
     commit = database_class.commit
 
     def commit_or_die(database):
-        chance, is_settling = random.random(), reading.position(database).is_settling
+        chance, is_settling = random.random(), reading.cursor(database).is_settling
         if chance > 0.08:
             commit(database)
         if chance < 0.16:

@@ -9,7 +9,7 @@ from notification_lab import TIME_NS, Office, executed
 from replicated_exchange.cluster.reader import Position
 from replicated_exchange.oms.events import EventKind, ExchangeRestored
 from replicated_exchange.posttrade.notifications import other_site
-from replicated_exchange.posttrade.notifications.database import position_of
+from replicated_exchange.posttrade.notifications.database import cursor_of
 from replicated_exchange.posttrade.notifications.officers import SINGLY_MAX, Raised, announce
 from replicated_exchange.posttrade.notifications.outbox import Outcome, Result
 from replicated_exchange.posttrade.notifications.watcher import Watcher
@@ -106,7 +106,7 @@ def test_a_spare_continues_in_the_log_of_each_partition(office, tmp_path):
     with office.database.transaction() as db:
         other_site.prepare(db)
         copy = other_site.Copy(other_site.changes_of(db).stamped(1))
-        assert position_of(db) is None
+        assert cursor_of(db) is None
     with closing((there := Office(tmp_path / "there")).database):
         with there.of() as own:
             other_site.prepare(own.db)

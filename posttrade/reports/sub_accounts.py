@@ -1,7 +1,8 @@
 """What the store of one partition adds to an answer about all of them (posttrade/merged).
 
-The cash of an account is the sum over its parts of the cash less what has moved in. That figure of
-a part does not change when cash moves, so the sum is right while cash is under way.
+The cash of an account is the sum over its sub-accounts of the cash less what has moved in. That
+figure of a sub-account does not change when cash moves, so the sum is right while cash is under
+way.
 """
 
 from __future__ import annotations
@@ -30,8 +31,8 @@ _OPENING: Final = BookingReason.OPENING_CASH.name.lower()
 
 
 def moves_known_from(store: Store) -> Iterator[int]:
-    """One item: the time from which the store has every move; 0 if it has all. Each part counts
-    only the moves after the latest of these times, because the earlier ones cancel out."""
+    """One item: the time from which the store has every move; 0 if it has all. Each sub-account
+    counts only the moves after the latest of these times, because the earlier ones cancel out."""
     sql = "SELECT number FROM bookings WHERE number > 0 ORDER BY event_seq LIMIT 1"
     has_start = store.state.first_event_seq <= 1 or store.number(sql) == 1  # prune keeps bookings
     start = 0 if has_start else store.number("SELECT min(time_ns) FROM days")
@@ -53,8 +54,8 @@ def moved(store: Store, from_ns: int, last_seq: int, account: str = "") -> Count
 
 
 def moved_in(store: Store, moves_from_ns: int, account: str) -> Iterator[int]:
-    """One item: `moved` of an account at the position of the ledger."""
-    last_seq = reading.position(store.database).event_seq
+    """One item: `moved` of an account at the cursor of the ledger."""
+    last_seq = reading.cursor(store.database).event_seq
     yield moved(store, moves_from_ns, last_seq, account)[account]
 
 
@@ -70,12 +71,12 @@ def cash_books(store: Store, moves_from_ns: int) -> Iterator[dict[str, int]]:
     sums = Counter[str]()
     for each in reading.balances(store.database, condition="asset = ''"):
         sums[Kind(each.kind).name.lower() if each.kind >= Kind.BANK else "accounts"] += each.amount
-    last_seq = reading.position(store.database).event_seq
+    last_seq = reading.cursor(store.database).event_seq
     yield {**sums, "moved": moved(store, moves_from_ns, last_seq).total()}
 
 
-class _PartStatement(PeriodStatement):
-    """The statement of a part as it would be if no cash had moved."""
+class _SubAccountStatement(PeriodStatement):
+    """The statement of a sub-account as it would be if no cash had moved."""
 
     def __init__(self, store: Store, account: str, period: Period, moves_from_ns: int) -> None:
         self._moves_from_ns = moves_from_ns
@@ -101,8 +102,8 @@ def _starts_empty(store: Store) -> bool:
 def statement_part(
     store: Store, account: str, period: str, moves_from_ns: int, sums_trades: bool = False
 ) -> Iterator[Row]:
-    """As the question `period_statement`, with the number of `executions` in the head. A part that
-    did not exist in the period has no rows."""
+    """As the question `period_statement`, with the number of `executions` in the head. A
+    sub-account that did not exist in the period has no rows."""
     account, days = storable(account), Period.of(period)
     origin = Account(store, account).origin()
     if _starts_empty(store) and (origin is None or store.day_of(origin.time_ns) > days.last_day):
@@ -110,7 +111,7 @@ def statement_part(
         head: dict[str, Any] = {"event_seq": store.state.event_seq, "is_final": is_final}
         yield head | {"total_value": 0, "remarks": [], "executions": 0}
         return
-    statement = _PartStatement(store, account, days, moves_from_ns)
+    statement = _SubAccountStatement(store, account, days, moves_from_ns)
     yield statement.head() | {"executions": statement.executions()}
     for row in statement.rows(-1 if sums_trades else 0):
         is_opening = row.get("item") == _OPENING and store.database.location.partition > 0

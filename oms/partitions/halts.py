@@ -1,7 +1,7 @@
-"""Stops spread from any partition, and so do the commands of home for the whole market.
+"""Halts spread from any partition, and so do the commands of home for the whole market.
 
-Each partition keeps the latest stop that each other has set for a party, and obeys the strictest.
-Home ends the stops that it knows, so a reinstatement that arrives late cannot lift a newer stop.
+Each partition keeps the latest halt that each other has set for a party, and obeys the strictest.
+Home ends the halts that it knows, so a reinstatement that arrives late cannot lift a newer halt.
 """
 
 from __future__ import annotations
@@ -26,35 +26,35 @@ from replicated_exchange.oms.trading.kill_switch import put_status
 _STATES: Final = {level: TradingState(state) for state, level in LEVELS.items()}
 _DAY_NS: Final = 86_400 * 10**9
 
-_Stops: TypeAlias = tuple[tuple[Number, Number, Number], ...]
+_Halts: TypeAlias = tuple[tuple[Number, Number, Number], ...]
 """(partition, time, level)."""
 _Phases: TypeAlias = tuple[tuple[Number, Number], ...]
 _Action: TypeAlias = tuple[Number, Number, _Phases, bool]
 """The time, and then as many fields as the command has."""
 
 
-def _read_stops(state: ExchangeState, target: int, name: str) -> _Stops:
-    return tuple((number, *stop) for number, stop in sorted(state.partitions.stops[name].items()))
+def _read_halts(state: ExchangeState, target: int, name: str) -> _Halts:
+    return tuple((number, *halt) for number, halt in sorted(state.partitions.halts[name].items()))
 
 
-def _take_stops(state: ExchangeState, source: int, name: str, theirs: _Stops) -> Iterator[Event]:
+def _take_halts(state: ExchangeState, source: int, name: str, theirs: _Halts) -> Iterator[Event]:
     partitions = state.partitions
-    before = partitions.stops.get(name, {})
-    stops = dict(before)
+    before = partitions.halts.get(name, {})
+    halts = dict(before)
     for number, time_ns, level in theirs:
-        known_ns, known_level = stops.get(number, (0, 0))
+        known_ns, known_level = halts.get(number, (0, 0))
         if (time_ns, -level) > (known_ns, -known_level):
-            stops[number] = time_ns, level
-    if stops == before:
+            halts[number] = time_ns, level
+    if halts == before:
         return
-    level = max(level for _, level in stops.values())
-    home_ns = stops[HOME][0] if stops.get(HOME) != before.get(HOME) else 0
-    is_new = any(stop[1] == level and stop != before.get(number) for number, stop in stops.items())
+    level = max(level for _, level in halts.values())
+    home_ns = halts[HOME][0] if halts.get(HOME) != before.get(HOME) else 0
+    is_new = any(halt[1] == level and halt != before.get(number) for number, halt in halts.items())
     if name != MARKET:
         yield from _follow_status(state, name, level, may_lift=home_ns > 0)
     elif home_ns or (is_new and level >= HALT_LEVEL):
-        yield from _follow_market(state, level, home_ns, stops.get(GIVEN, (home_ns,))[0])
-    partitions.stops[name] = stops
+        yield from _follow_market(state, level, home_ns, halts.get(GIVEN, (home_ns,))[0])
+    partitions.halts[name] = halts
     partitions.post(Topic.STOP, name)  # to its source too, which a restore may take back
 
 
@@ -140,6 +140,6 @@ def _take_listing(state: ExchangeState, source: int, symbol: str, _: None) -> li
     return []
 
 
-STOPS: Final = Messages(Topic.STOP, _Stops, _read_stops, _take_stops)
+HALTS: Final = Messages(Topic.STOP, _Halts, _read_halts, _take_halts)
 ACTIONS: Final = Messages(Topic.ACTION, _Action, _read_action, _take_action, is_of_home=True)
 LISTINGS: Final = Messages(Topic.LISTING, None, lambda state, target, name: None, _take_listing)
