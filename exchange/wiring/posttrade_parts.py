@@ -336,10 +336,10 @@ def store_writer(
 
 
 def ledger_writer(config: Config, takeover: Takeover, fence: Fence | None = None) -> LedgerWriter:
-    from replicated_exchange.posttrade.clearing.state import Member  # noqa: PLC0415
+    from replicated_exchange.posttrade.clearing.state import ClearingMember  # noqa: PLC0415
     from replicated_exchange.posttrade.ledger.writer import LedgerWriter  # noqa: PLC0415
 
-    members = [Member(each.account, each.firm, int(each.type)) for each in config.accounts]
+    members = [ClearingMember(each.account, each.firm, int(each.type)) for each in config.accounts]
     return LedgerWriter(store_location(config, fence), store_zone(config), members, takeover)
 
 

@@ -48,7 +48,7 @@ _ALL_OR_NONE: Final[dict[str, Any]] = {"instructions": Instruction.ALL_OR_NONE}
 _names: Final = (f"M{number}" for number in count())
 
 
-class Member(NamedTuple):
+class CostlyMember(NamedTuple):
     """The orders that stay, given the others' instruments, and the endless requests."""
 
     staying: Callable[[Sequence[str]], Iterable[Command]] = lambda symbols: ()
@@ -80,12 +80,12 @@ def _buys(quantity: int, **terms: Any) -> Iterator[Command]:
     return (_order(_OWN_SYMBOL, _BUY, quantity, 450, **terms) for _ in count())
 
 
-def _in_each(orders_of: Callable[[str], Iterable[Command]]) -> Member:
+def _in_each(orders_of: Callable[[str], Iterable[Command]]) -> CostlyMember:
     """A member with the same orders in each instrument of the others."""
-    return Member(lambda symbols: chain.from_iterable(map(orders_of, symbols)))
+    return CostlyMember(lambda symbols: chain.from_iterable(map(orders_of, symbols)))
 
 
-def _everywhere(orders: int, *order: Any, **terms: Any) -> Member:
+def _everywhere(orders: int, *order: Any, **terms: Any) -> CostlyMember:
     return _in_each(lambda symbol: (_order(symbol, _BUY, *order, **terms) for _ in range(orders)))
 
 
@@ -108,7 +108,7 @@ def _crossing_pegs(symbol: str) -> Iterator[Command]:
         yield _order(symbol, side, quantity, None, OrderType.PEGGED, **peg)
 
 
-def _pegs(orders: int, **terms: Any) -> Member:
+def _pegs(orders: int, **terms: Any) -> CostlyMember:
     far = {"peg": PegType.PRIMARY, "peg_offset": -30 * TICK}
     return _everywhere(orders, 100, None, OrderType.PEGGED, **far, **terms)
 
@@ -124,37 +124,39 @@ def _rounds(orders: int, last: Callable[[], Command], **terms: Any) -> Iterator[
         yield last()
 
 
-def _sweeps(orders: int, **terms: Any) -> Member:
+def _sweeps(orders: int, **terms: Any) -> CostlyMember:
     def sweep() -> Command:
         return _order("S1", _BUY, orders, 0, time_in_force=TimeInForce.IOC)
 
-    return Member(requests=lambda: _rounds(orders, sweep, **terms))
+    return CostlyMember(requests=lambda: _rounds(orders, sweep, **terms))
 
 
 _FOK: Final = {"time_in_force": TimeInForce.FOK}
 _CANCEL_ALL: Final = _asks(CommandKind.CANCEL_ORDERS, "S1", _SELL)
 MEMBERS: Final = {
-    "none": Member(),
+    "none": CostlyMember(),
     "sweeps": _sweeps(100),
     "large-sweeps": _sweeps(600),
     "sweeps-of-gtd-orders": _sweeps(100, **_GTD),
     "sweeps-of-icebergs": _sweeps(100, display_qty=1),
-    "fill-or-kill": Member(lambda _: _offers(_MANY), lambda: _buys(_MANY + 1, **_FOK)),
-    "fill-or-kill-in-a-group": Member(
+    "fill-or-kill": CostlyMember(lambda _: _offers(_MANY), lambda: _buys(_MANY + 1, **_FOK)),
+    "fill-or-kill-in-a-group": CostlyMember(
         lambda _: _offers(_MANY), lambda: _buys(_MANY + 1, **_FOK, **_GROUP)
     ),
-    "post-only-in-a-group": Member(
+    "post-only-in-a-group": CostlyMember(
         lambda _: _offers(600, **_GROUP),
         lambda: _buys(1, instructions=Instruction.POST_ONLY, **_GROUP),
     ),
-    "mass-cancels": Member(requests=lambda: _rounds(300, lambda: next(_CANCEL_ALL()))),
-    "empty-mass-cancels": Member(lambda _: _offers(10 * _MANY), _CANCEL_ALL),
-    "order-queries": Member(lambda _: _offers(_MANY), _asks(CommandKind.QUERY_ORDERS, "", 0, 0)),
-    "book-queries": Member(
+    "mass-cancels": CostlyMember(requests=lambda: _rounds(300, lambda: next(_CANCEL_ALL()))),
+    "empty-mass-cancels": CostlyMember(lambda _: _offers(10 * _MANY), _CANCEL_ALL),
+    "order-queries": CostlyMember(
+        lambda _: _offers(_MANY), _asks(CommandKind.QUERY_ORDERS, "", 0, 0)
+    ),
+    "book-queries": CostlyMember(
         lambda _: _offers(_MANY, 2, display_qty=1), _asks(CommandKind.QUERY_BOOK, _OWN_SYMBOL, 1)
     ),
-    "instrument-queries": Member(requests=_asks(CommandKind.QUERY_INSTRUMENTS, "")),
-    "rejections": Member(requests=lambda: _buys(0)),
+    "instrument-queries": CostlyMember(requests=_asks(CommandKind.QUERY_INSTRUMENTS, "")),
+    "rejections": CostlyMember(requests=lambda: _buys(0)),
     "pegs": _pegs(PEGS_PER_ACCOUNT - 1),
     "gtd-pegs": _pegs(PEGS_PER_ACCOUNT - 1, **_GTD),
     "minimum-quantity-pegs": _pegs(MINIMUM_QUANTITY_ORDERS_PER_ACCOUNT, min_qty=100),
@@ -176,7 +178,7 @@ class _Market(Market):
         return f'{super().members()}\n[[instruments]]\nsymbol = "{_OWN_SYMBOL}"\n'
 
 
-def _measure(member: Member, requests: int, rules: int) -> Facts:
+def _measure(member: CostlyMember, requests: int, rules: int) -> Facts:
     market = _Market(entry="fix", clients=CLIENTS, symbols=SYMBOLS, flow="mixed")
     node = Node(market, rules)
     node.play(CLIENTS * CYCLE)

@@ -8,7 +8,7 @@ from random import Random
 
 from replicated_exchange.cluster.codec import MARK_STATE, ClientFrame, pack_commands
 from replicated_exchange.cluster.replica import StateMark
-from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.world import Violation, World
 
 _EVERY_S = 0.06
@@ -19,7 +19,7 @@ class Auditor:
     """Acts at random moments until `end`. Any two hashes of one mark must be equal. A replay check
     that finds a difference stops its node, which is a violation, too."""
 
-    def __init__(self, world: World, members: list[Member], rng: Random) -> None:
+    def __init__(self, world: World, members: list[SimulatedNode], rng: Random) -> None:
         self._world = world
         self._members = members
         self._rng = rng

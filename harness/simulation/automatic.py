@@ -17,7 +17,7 @@ from replicated_exchange.cluster.membership import Safety
 from replicated_exchange.cluster.settings import WaitForDisk
 from replicated_exchange.cluster.sites.automatic import RETRY_S
 from replicated_exchange.cluster.sites.pledges import is_armed
-from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.site_world import (
     LEASE_S,
     SiteChecks,
@@ -49,7 +49,7 @@ class AutomaticChecks(SiteChecks):
         self._of_voters: set[int] = set()
         self._excused: list[Gap | None] = [None]
 
-    def applied(self, member: Member, batch: AppliedBatch) -> None:
+    def applied(self, member: SimulatedNode, batch: AppliedBatch) -> None:
         super().applied(member, batch)
         if member.core is not None and member.node_id in member.core.members.current.voter_ids:
             first = batch.first_event_seq

@@ -14,7 +14,7 @@ from replicated_exchange.cluster.storage.journal import FlushJob
 from replicated_exchange.harness.simulation.clocks import WrongClock
 from replicated_exchange.harness.simulation.disk_log import DiskLog
 from replicated_exchange.harness.simulation.gateway import Gateway
-from replicated_exchange.harness.simulation.member import Member, Watch
+from replicated_exchange.harness.simulation.member import SimulatedNode, Watch
 from replicated_exchange.harness.simulation.reference_book import check_trades
 from replicated_exchange.harness.simulation.world import Violation, World
 from replicated_exchange.oms.events import EventKind
@@ -44,7 +44,7 @@ class Checks(Watch):
         self._unfinished: dict[int, FlushJob] = {}
         self._lost: dict[int, tuple[DiskLog, dict[int, int]]] = {}
         self._committed: list[tuple[int, int]] = [(0, 0)]
-        self._newest_leader: Member | None = None
+        self._newest_leader: SimulatedNode | None = None
         self._commit_positions: dict[int, int] = {}
         self._apply_positions: dict[int, int] = {}
         self._applied_now: dict[int, tuple[int, int]] = {}
@@ -70,17 +70,17 @@ class Checks(Watch):
         """The highest term in which an election was won."""
         return max(self._leaders)
 
-    def stamped(self, member: Member, time_ns: int) -> None:
+    def stamped(self, member: SimulatedNode, time_ns: int) -> None:
         if self.clocks is not None:
             self.clocks.stamped(member, time_ns)
 
-    def stands(self, member: Member) -> None:
+    def stands(self, member: SimulatedNode) -> None:
         if self.clocks is not None:
             self.clocks.stands(member)
 
     # --- disks ---
 
-    def started(self, member: Member, storage: NodeStorage, *, interrupted: bool) -> None:
+    def started(self, member: SimulatedNode, storage: NodeStorage, *, interrupted: bool) -> None:
         """Check that the disk has everything that was promised, and nothing that was never written.
         `interrupted`: an earlier start was cut short, and may have restarted the journal at a
         snapshot."""
@@ -106,7 +106,7 @@ class Checks(Watch):
                 return
         raise Violation(f"node {node} had {before} on its disk and finds {found}")
 
-    def flushed(self, member: Member, job: FlushJob) -> None:
+    def flushed(self, member: SimulatedNode, job: FlushJob) -> None:
         before = self._disks[member.node_id]
         *_, self._disks[member.node_id] = before.on_the_way(job.data)
         if member.observes:
@@ -119,23 +119,23 @@ class Checks(Watch):
         if before.holds(index, term) and index >= now.first_index and not now.holds(index, term):
             raise Violation(f"node {node} observes, and has removed the committed entry {index}")
 
-    def publishes_snapshot(self, member: Member, index: int) -> None:
+    def publishes_snapshot(self, member: SimulatedNode, index: int) -> None:
         """A node's own snapshot is never ahead of the log on its disk."""
         disk = self._disks[member.node_id]
         term = self._committed[index][0] if index > 1 else 0  # every log starts with entry 1
         if not disk.holds(index, term):
             raise Violation(f"node {member.node_id} has a snapshot after {index} and {disk}")
 
-    def crashed(self, member: Member, unfinished: FlushJob | None) -> None:
+    def crashed(self, member: SimulatedNode, unfinished: FlushJob | None) -> None:
         if unfinished is not None:
             self._unfinished[member.node_id] = unfinished
 
-    def put_back(self, member: Member, log: DiskLog) -> None:
+    def put_back(self, member: SimulatedNode, log: DiskLog) -> None:
         """The folder was replaced by an earlier copy with this log."""
         self.wiped(member)
         self._disks[member.node_id] = log
 
-    def wiped(self, member: Member) -> None:
+    def wiped(self, member: SimulatedNode) -> None:
         """The disk is empty. An acknowledgement in transit was true when it left, so it may count
         while its connection stands."""
         node = member.node_id
@@ -157,7 +157,7 @@ class Checks(Watch):
 
     # --- the log ---
 
-    def committed(self, member: Member, index: int) -> None:
+    def committed(self, member: SimulatedNode, index: int) -> None:
         """The commit index of a node; called with every append_entries too."""
         node = member.node_id
         if index < self._commit_positions[node]:
@@ -171,14 +171,14 @@ class Checks(Watch):
         while self.newest_committed < index:
             self._commit_next(member)
 
-    def _observed(self, member: Member, index: int) -> None:
+    def _observed(self, member: SimulatedNode, index: int) -> None:
         """O1, O2: an observer commits only what a leader has committed."""
         node, journal = member.node_id, member.journal
         assert journal is not None
         if index > self.newest_committed or journal.term_at(index) != self._committed[index][0]:
             raise Violation(f"node {node} observes an entry {index} that is not committed")
 
-    def _commit_next(self, member: Member) -> None:
+    def _commit_next(self, member: SimulatedNode) -> None:
         """Check a newly committed entry: a majority has it on disk, and so has every leader of a
         later term."""
         assert member.journal is not None
@@ -211,14 +211,14 @@ class Checks(Watch):
                 f"{leader.node_id} leads in term {leader.core.term} with another one"
             )
 
-    def _held_before_loss(self, member: Member, node: int, index: int, term: int) -> bool:
+    def _held_before_loss(self, member: SimulatedNode, node: int, index: int, term: int) -> bool:
         if node not in self._lost or member.runtime is None or member.runtime.end_of_wire is None:
             return False
         lost, epochs = self._lost[node]
         stands = member.runtime.end_of_wire.epochs.get(node) == epochs.get(member.node_id, 0)
         return stands and lost.holds(index, term)
 
-    def applied(self, member: Member, batch: AppliedBatch) -> None:
+    def applied(self, member: SimulatedNode, batch: AppliedBatch) -> None:
         """The same entry at an index, on every node, once; in order; not too many at a time."""
         node, index = member.node_id, batch.log_index
         if index <= self._apply_positions[node]:
@@ -233,7 +233,7 @@ class Checks(Watch):
         elif known != batch:
             raise Violation(f"entry {index} differs on node {node}")
 
-    def _bound_apply(self, node: int, member: Member) -> None:
+    def _bound_apply(self, node: int, member: SimulatedNode) -> None:
         """C7: one turn of the loop applies a limited number of entries, except in the replay at
         start."""
         if member.is_starting:
@@ -246,7 +246,7 @@ class Checks(Watch):
 
     # --- messages ---
 
-    def sent(self, member: Member, peer_id: int, message: dict[str, Any]) -> None:
+    def sent(self, member: SimulatedNode, peer_id: int, message: dict[str, Any]) -> None:
         """One vote per node and term, whatever crashed in between; one leader per term."""
         node, kind = member.node_id, message["type"]
         if kind in _OF_VOTERS and (member.observes or peer_id in self._observers):
@@ -279,7 +279,7 @@ class Checks(Watch):
         if index > 1 and not self._disks[node].holds(index, self._committed[index][0]):
             raise Violation(f"node {node} reports entry {index} and has {self._disks[node]}")
 
-    def _elected(self, member: Member, term: int) -> None:
+    def _elected(self, member: SimulatedNode, term: int) -> None:
         """A leader has everything that leaders of earlier terms have committed."""
         self._leaders[term] = member.node_id
         if term == self.leader_term:
@@ -299,14 +299,14 @@ class Checks(Watch):
                 )
 
     @staticmethod
-    def _bound_backlog(member: Member, peer_id: int, message: dict[str, Any]) -> None:
+    def _bound_backlog(member: SimulatedNode, peer_id: int, message: dict[str, Any]) -> None:
         """C6: a peer that does not read gets no more entries."""
         waiting = member.fabric.held_bytes(member.node_id, peer_id)
         if message["entries"] and waiting > raft._BACKLOG_BYTES_MAX:
             raise Violation(f"{waiting} bytes wait for node {peer_id}, and more are sent")
 
     @staticmethod
-    def _bound_waiting(member: Member) -> None:
+    def _bound_waiting(member: SimulatedNode) -> None:
         """A follower whose disk hangs exceeds its limit by at most one message."""
         journal = member.journal
         assert journal is not None
@@ -319,7 +319,7 @@ class Checks(Watch):
                     f"{journal.waiting_bytes} bytes wait for the disk of node {member.node_id}"
                 )
 
-    def _bound_resets(self, member: Member, message: dict[str, Any]) -> None:
+    def _bound_resets(self, member: SimulatedNode, message: dict[str, Any]) -> None:
         """C5: a leader finds where a follower's log diverges in one round trip for each uncommitted
         term of the follower, plus one for the entries that it lacks."""
         journal, core = member.journal, member.core
@@ -345,7 +345,7 @@ class Checks(Watch):
 
     # --- the end ---
 
-    def at_the_end(self, members: list[Member], gateways: list[Gateway]) -> None:
+    def at_the_end(self, members: list[SimulatedNode], gateways: list[Gateway]) -> None:
         """All nodes in the same state, the state sound, each answered command in the log once."""
         states = set()
         for member in members:

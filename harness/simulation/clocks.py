@@ -12,7 +12,7 @@ from random import Random
 from typing import Final
 
 from replicated_exchange.cluster.consensus.election import OTHERS_GO_FIRST_S
-from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.options import Options
 from replicated_exchange.harness.simulation.world import EPOCH_NS, Violation, World
 
@@ -38,7 +38,7 @@ def with_limit(options: Options) -> Options:
 class WrongClock:
     """Sets one member's clock until end(), after which it may stay wrong, and checks log time."""
 
-    def __init__(self, world: World, members: list[Member]) -> None:
+    def __init__(self, world: World, members: list[SimulatedNode]) -> None:
         self._world = world
         self._rng = Random(f"clocks {world.seed}")
         self.member = self._rng.choice(members)
@@ -63,13 +63,13 @@ class WrongClock:
             self.set_ahead(rng.choice(_JUMPS_S) * rng.choice((-1, 1)))
             self._world.after(rng.choice((0.03, 0.2, 0.8)) * (0.5 + rng.random()), self._set)
 
-    def is_right(self, member: Member | None) -> bool:
+    def is_right(self, member: SimulatedNode | None) -> bool:
         """Whether there is a member, and its clock is right."""
         return member is not None and abs(member.clock_offset_ns) <= MAX_DIFFERENCE_MS * 1_000_000
 
     # --- checks ---
 
-    def stamped(self, member: Member, time_ns: int) -> None:
+    def stamped(self, member: SimulatedNode, time_ns: int) -> None:
         """A leader gave a batch this time."""
         log_s, true_s = self.last_stamp = (time_ns - EPOCH_NS) / 1e9, self._world.time()
         ahead_s = log_s - true_s
@@ -78,7 +78,7 @@ class WrongClock:
                 f"node {member.node_id} writes a time into the log that is {ahead_s:.1f} s ahead"
             )
 
-    def stands(self, member: Member) -> None:
+    def stands(self, member: SimulatedNode) -> None:
         """A member asks for votes."""
         core = member.core
         if core is None or core.clock.agrees:

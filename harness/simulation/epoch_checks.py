@@ -12,7 +12,7 @@ from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
 from replicated_exchange.cluster.storage.journal import FlushJob
 from replicated_exchange.cluster.storage.segment import RecordKind, _records
 from replicated_exchange.harness.simulation.checks import Checks
-from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.world import Violation, World
 
 _EPOCH = 1_000_000
@@ -31,7 +31,7 @@ class EpochChecks(Checks):
 
     def __init__(self, world: World, members: tuple[int, ...], spares: tuple[int, ...]) -> None:
         super().__init__(world, members + spares)
-        self.on_stop: Callable[[Member], None] = lambda leader: None
+        self.on_stop: Callable[[SimulatedNode], None] = lambda leader: None
         self._majority = len(members) // 2 + 1
         self._voters = [members]
         """By epoch."""
@@ -49,7 +49,7 @@ class EpochChecks(Checks):
 
     # --- the log ---
 
-    def _commit_next(self, member: Member) -> None:
+    def _commit_next(self, member: SimulatedNode) -> None:
         assert member.core is not None
         assert member.journal is not None
         index, epoch = len(self._committed), len(self._stops)
@@ -71,11 +71,11 @@ class EpochChecks(Checks):
 
     # --- disks ---
 
-    def started(self, member: Member, storage: NodeStorage, *, interrupted: bool) -> None:
+    def started(self, member: SimulatedNode, storage: NodeStorage, *, interrupted: bool) -> None:
         self._commits_on_disk[member.node_id] = storage.journal.recovered_commit_index
         super().started(member, storage, interrupted=interrupted)
 
-    def flushed(self, member: Member, job: FlushJob) -> None:
+    def flushed(self, member: SimulatedNode, job: FlushJob) -> None:
         """E3: a disk keeps the entry that has committed a stop entry until it knows the result."""
         node, before = member.node_id, self._disks[member.node_id]
         for kind, index, _, _, _ in _records(job.data, 0, len(job.data)):
@@ -88,14 +88,14 @@ class EpochChecks(Checks):
                     raise Violation(f"node {node} removes the proof that {stop.at} is committed")
         super().flushed(member, job)
 
-    def wiped(self, member: Member) -> None:
+    def wiped(self, member: SimulatedNode) -> None:
         if (epoch := self._voted_in.pop(member.node_id, None)) is not None:
             self._must_ask[member.node_id] = epoch
         super().wiped(member)
 
     # --- messages ---
 
-    def sent(self, member: Member, peer_id: int, message: dict[str, Any]) -> None:
+    def sent(self, member: SimulatedNode, peer_id: int, message: dict[str, Any]) -> None:
         node, kind, epoch = member.node_id, message["type"], message.get("era", 0)
         if kind == "position_request" and self._must_ask.get(node) == epoch:
             del self._must_ask[node]
@@ -112,7 +112,7 @@ class EpochChecks(Checks):
             message = message | {"term": epoch * _EPOCH + message["term"]}
         super().sent(member, peer_id, message)
 
-    def _may_speak(self, member: Member, peer_id: int, epoch: int) -> None:
+    def _may_speak(self, member: SimulatedNode, peer_id: int, epoch: int) -> None:
         """Raft messages pass only between the voters of an epoch."""
         node = member.node_id
         if not {node, peer_id} <= set(self._voters[epoch]):
@@ -122,11 +122,11 @@ class EpochChecks(Checks):
             raise Violation(f"node {node} starts epoch {epoch} below term {last}")
         self._may_vote_in(member, epoch)
 
-    def takes_part(self, member: Member) -> None:
+    def takes_part(self, member: SimulatedNode) -> None:
         if member.core is not None and not member.observes:
             self._may_vote_in(member, member.core.raft.epochs.current)
 
-    def _may_vote_in(self, member: Member, epoch: int) -> None:
+    def _may_vote_in(self, member: SimulatedNode, epoch: int) -> None:
         """E4: a log that has the start of the next epoch takes no part in this one."""
         node, journal = member.node_id, member.journal
         assert journal is not None

@@ -13,7 +13,7 @@ from replicated_exchange.cluster.storage.epoch_entries import open_stop, proven_
 from replicated_exchange.harness.simulation.fault_scenarios import Step, Steps
 from replicated_exchange.harness.simulation.faults import Nemesis
 from replicated_exchange.harness.simulation.gateway import Gateway
-from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.network import Faults
 from replicated_exchange.harness.simulation.node_changes import NodeChanger
 from replicated_exchange.harness.simulation.options import Options
@@ -79,7 +79,7 @@ def _power_loss_while_catching_up(nemesis: Nemesis, changer: NodeChanger) -> Ste
 
 def _returns_after_a_change(
     nemesis: Nemesis, changer: NodeChanger
-) -> Generator[Step, None, Member]:
+) -> Generator[Step, None, SimulatedNode]:
     """Cut a follower off, add a voter, and let the follower return in the next epoch."""
     checks = nemesis.checks
     late = nemesis.world.rng.choice([each for each in nemesis.members if not each.is_leader])
@@ -111,7 +111,7 @@ def _one_term_in_two_epochs(nemesis: Nemesis, changer: NodeChanger) -> Steps:
         Gateway.unreachable[member.node_id] = None
         fabric.muted[member.node_id] = "append_entries" if member is stale else "pre_vote"
 
-    def keep_the_commit_from_them(_: Member) -> None:
+    def keep_the_commit_from_them(_: SimulatedNode) -> None:
         nemesis.world.after(0.0, lambda: nemesis.cut(new, old, both=False))
 
     changer.at_next_stop = keep_the_commit_from_them
@@ -132,7 +132,7 @@ def _one_term_in_two_epochs(nemesis: Nemesis, changer: NodeChanger) -> Steps:
     return True
 
 
-def _separate(nemesis: Nemesis, some: list[Member], others: list[Member]) -> None:
+def _separate(nemesis: Nemesis, some: list[SimulatedNode], others: list[SimulatedNode]) -> None:
     """Cut the links, so that both ends notice at once."""
     nemesis.cut(some, others)
     for one in some:
@@ -140,20 +140,20 @@ def _separate(nemesis: Nemesis, some: list[Member], others: list[Member]) -> Non
             nemesis.fabric.break_link(one.node_id, other.node_id)
 
 
-def _epoch(member: Member | None) -> int | None:
+def _epoch(member: SimulatedNode | None) -> int | None:
     return None if member is None or member.core is None else member.core.raft.epochs.current
 
 
-def _has_next_epoch(member: Member) -> bool:
+def _has_next_epoch(member: SimulatedNode) -> bool:
     """Whether a node's log has the first entry of an epoch."""
     return member.journal is not None and proven_commit_index(member.journal, 0) > 0
 
 
-def _reaches(member: Member, index: int) -> Step:
+def _reaches(member: SimulatedNode, index: int) -> Step:
     return lambda: member.journal is not None and member.journal.last_index >= index
 
 
-def _leaves_term(member: Member, term: int) -> Step:
+def _leaves_term(member: SimulatedNode, term: int) -> Step:
     return lambda: member.core is None or member.core.term > term
 
 

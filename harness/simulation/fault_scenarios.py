@@ -14,7 +14,7 @@ from collections.abc import Callable, Generator
 
 from replicated_exchange.harness.simulation.faults import Nemesis
 from replicated_exchange.harness.simulation.gateway import Gateway
-from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.options import SCENARIO_NAMES
 
 Step = float | Callable[[], bool]
@@ -430,22 +430,22 @@ SCENARIOS: dict[str, Scenario] = dict(
 }
 
 
-def _connect_anew(nemesis: Nemesis, some: list[Member], others: list[Member]) -> None:
+def _connect_anew(nemesis: Nemesis, some: list[SimulatedNode], others: list[SimulatedNode]) -> None:
     """Reset their connections; messages in transit are lost."""
     for one in some:
         for other in others:
             nemesis.fabric.break_link(one.node_id, other.node_id)
 
 
-def _shuffled(nemesis: Nemesis, members: list[Member]) -> list[Member]:
+def _shuffled(nemesis: Nemesis, members: list[SimulatedNode]) -> list[SimulatedNode]:
     return nemesis.world.rng.sample(members, len(members))
 
 
-def _first_index(member: Member) -> int:
+def _first_index(member: SimulatedNode) -> int:
     return 1 << 62 if member.core is None else member.core.raft.journal.first_index
 
 
-def _last_index(member: Member) -> int:
+def _last_index(member: SimulatedNode) -> int:
     return 0 if member.core is None else member.core.raft.journal.last_index
 
 

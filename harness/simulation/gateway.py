@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch, NodeLink
-from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.options import NOWHERE
 from replicated_exchange.harness.simulation.world import Life, Violation, World
 from replicated_exchange.oms.commands import CancelOrder, CommandKind, EnterOrder, OpenSession
@@ -76,7 +76,7 @@ class Gateway:
     """Nodes that clients cannot reach at the moment; bytes to and from them are lost."""
 
     def __init__(
-        self, world: World, members: list[Member], session: str, orders_max: int = 3
+        self, world: World, members: list[SimulatedNode], session: str, orders_max: int = 3
     ) -> None:
         """Enters up to `orders_max` at a time."""
         self.world = world
@@ -130,7 +130,7 @@ class Gateway:
                 self._connect(member)
         self.life.call_later(0.05, self._dial)
 
-    def _connect(self, member: Member) -> None:
+    def _connect(self, member: SimulatedNode) -> None:
         assert member.port is not None
         assert member.runtime is not None
         link = NodeLink(self.client, member.node_id, self.world.time)

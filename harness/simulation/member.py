@@ -43,41 +43,41 @@ from replicated_exchange.harness.simulation.world import EPOCH_NS, Life, Violati
 class Watch:
     """Receives a member's actions; the checks implement it."""
 
-    def applied(self, member: Member, batch: AppliedBatch) -> None:
+    def applied(self, member: SimulatedNode, batch: AppliedBatch) -> None:
         """A batch was applied."""
 
-    def stamped(self, member: Member, time_ns: int) -> None:
+    def stamped(self, member: SimulatedNode, time_ns: int) -> None:
         """A leader gave a batch this time."""
 
-    def stands(self, member: Member) -> None:
+    def stands(self, member: SimulatedNode) -> None:
         """The member is going to ask for votes."""
 
-    def takes_part(self, member: Member) -> None:
+    def takes_part(self, member: SimulatedNode) -> None:
         """The member has started, or has changed its epoch or its part."""
 
-    def committed(self, member: Member, index: int) -> None:
+    def committed(self, member: SimulatedNode, index: int) -> None:
         """The member's commit index; reported repeatedly."""
 
-    def sent(self, member: Member, peer_id: int, message: dict[str, Any]) -> None:
+    def sent(self, member: SimulatedNode, peer_id: int, message: dict[str, Any]) -> None:
         """A raft message left."""
 
-    def flushed(self, member: Member, job: FlushJob) -> None:
+    def flushed(self, member: SimulatedNode, job: FlushJob) -> None:
         """A flush is on the disk."""
 
-    def publishes_snapshot(self, member: Member, index: int) -> None:
+    def publishes_snapshot(self, member: SimulatedNode, index: int) -> None:
         """The member is going to give its own snapshot its name."""
 
-    def crashed(self, member: Member, unfinished: FlushJob | None) -> None:
+    def crashed(self, member: SimulatedNode, unfinished: FlushJob | None) -> None:
         """The process ended; of a flush that was under way any part may be on the disk."""
 
-    def wiped(self, member: Member) -> None:
+    def wiped(self, member: SimulatedNode) -> None:
         """The member's disk is empty."""
 
-    def started(self, member: Member, storage: NodeStorage, *, interrupted: bool) -> None:
+    def started(self, member: SimulatedNode, storage: NodeStorage, *, interrupted: bool) -> None:
         """The member has read its disk. `interrupted`: not for the first time since it ended."""
 
 
-class Member:
+class SimulatedNode:
     """A node that can be crashed and started again."""
 
     fast_path_class: ClassVar[Any] = native.core.FastPath if native.IS_COMPILED else None
@@ -244,9 +244,9 @@ class Member:
         self._watch_leading(core)
         self._watch_part(core.raft)
         self.port = ClientPort(core, storage.events, _no_answer, NOWHERE, runtime)
-        if Member.fast_path_class is not None:
+        if SimulatedNode.fast_path_class is not None:
             add_fast_path(
-                core, self.port, runtime, watch=_WayWatch(self), kind=Member.fast_path_class
+                core, self.port, runtime, watch=_WayWatch(self), kind=SimulatedNode.fast_path_class
             )
         self.core = core
         self.is_starting = True
@@ -493,9 +493,9 @@ class Member:
 
 @dataclass
 class _WayWatch:
-    """Gets the steps of the fast path that the `_watch` methods of a Member cannot see."""
+    """Gets the steps of the fast path that the `_watch` methods of a SimulatedNode cannot see."""
 
-    member: Member
+    member: SimulatedNode
 
     def committed(self, index: int) -> None:
         self.member.watch.committed(self.member, index)
@@ -515,7 +515,7 @@ class _WayWatch:
 class MemberRuntime(Life):
     """cluster.runtime.Runtime of one life of one member."""
 
-    def __init__(self, member: Member) -> None:
+    def __init__(self, member: SimulatedNode) -> None:
         super().__init__(member.world)
         self._member = member
         self.disk_thread: _DiskThread | None = None
@@ -604,7 +604,7 @@ class MemberRuntime(Life):
 class _DiskThread:
     """cluster.runtime.Flusher: a flush takes a drawn time; its effects happen at the end of it."""
 
-    member: Member
+    member: SimulatedNode
     life: Life
     journal: Journal
     done: FlushDone

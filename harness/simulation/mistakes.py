@@ -15,7 +15,7 @@ from replicated_exchange.cluster.storage.journal import Journal
 from replicated_exchange.cluster.storage.marker import write_marker
 from replicated_exchange.harness.simulation.disk import SimulatedDisk
 from replicated_exchange.harness.simulation.faults import Nemesis
-from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.options import FOLDERS, REFERENCE_DATA, with_members
 from replicated_exchange.harness.simulation.world import EPOCH_NS, Violation
 from replicated_exchange.oms.commands import ClockTick, Command, CommandKind, LoadReferenceData
@@ -60,17 +60,17 @@ class Operator:
         for member in self._nemesis.members:
             self._put_right(member)
 
-    def _note(self, kind: str, member: Member) -> None:
+    def _note(self, kind: str, member: SimulatedNode) -> None:
         self._world.count(f"mistake: {kind}")
         self._world.note("mistake: %s (node %d)", kind, member.node_id)
 
-    def _start_soon(self, member: Member) -> None:
+    def _start_soon(self, member: SimulatedNode) -> None:
         member.start_after(self._random.uniform(0.001, 0.1))
 
-    def _put_right_later(self, member: Member) -> None:
+    def _put_right_later(self, member: SimulatedNode) -> None:
         self._world.after(self._random.uniform(0.1, 0.6), self._put_right, member)
 
-    def _put_right(self, member: Member) -> None:
+    def _put_right(self, member: SimulatedNode) -> None:
         """The node's own folder and settings again."""
         if not member.is_mistaken:
             return
@@ -81,7 +81,7 @@ class Operator:
 
     # --- folders ---
 
-    def _put_foreign_folder(self, member: Member) -> None:
+    def _put_foreign_folder(self, member: SimulatedNode) -> None:
         """The volume of the test system, or of another market."""
         nemesis = self._nemesis
         others = [each.journal for each in nemesis.others(member) if each.journal is not None]
@@ -99,7 +99,7 @@ class Operator:
         self._start_soon(member)
         self._put_right_later(member)
 
-    def _foreign_disk(self, member: Member, begin: bytes, cluster_id: str) -> SimulatedDisk:
+    def _foreign_disk(self, member: SimulatedNode, begin: bytes, cluster_id: str) -> SimulatedDisk:
         """The folder of the same node of another exchange, which has its own history."""
         random, disk = self._random, SimulatedDisk(Random(self._random.random()))
         members = member.settings.identity.members
@@ -122,7 +122,7 @@ class Operator:
         write_marker(disk, FOLDERS.wal, member.node_id, Identity(cluster_id, members))
         return disk
 
-    def _put_old_folder(self, member: Member) -> None:
+    def _put_old_folder(self, member: SimulatedNode) -> None:
         """Last night's backup."""
         if member.backup is None or not self._nemesis.may_lose_disk(member):
             return
@@ -133,7 +133,7 @@ class Operator:
         self._note("old folder", member)
         self._start_soon(member)
 
-    def _copy_folders(self, member: Member) -> None:
+    def _copy_folders(self, member: SimulatedNode) -> None:
         """To a new disk, of one node or of all of them."""
         copied = self._nemesis.members if self._random.random() < 0.3 else [member]
         for each in copied:
@@ -146,7 +146,7 @@ class Operator:
 
     # --- settings ---
 
-    def _set_other_members(self, member: Member) -> None:
+    def _set_other_members(self, member: SimulatedNode) -> None:
         """A configuration that names three of five nodes, on a minority of them."""
         nemesis = self._nemesis
         wrong = [each for each in nemesis.members if each.own_settings is not None]
@@ -173,7 +173,7 @@ MISTAKES: Final = {
 }
 
 
-def _knows_its_own(member: Member) -> bool:
+def _knows_its_own(member: SimulatedNode) -> bool:
     """Whether a node has enough committed entries to recognise another exchange; the first ones are
     the same everywhere. Only those on its disk count, because it may restart. A node with a damaged
     disk will restart with an empty one."""

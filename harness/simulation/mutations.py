@@ -50,7 +50,7 @@ from replicated_exchange.cluster.storage.segment import SegmentWriter
 from replicated_exchange.cluster.upgrades import Upgrades
 from replicated_exchange.harness.simulation.automatic import is_automatic
 from replicated_exchange.harness.simulation.checks import Checks
-from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.mutants import fast_path_without
 from replicated_exchange.harness.simulation.run import fast_path_class, run_seed
 from replicated_exchange.harness.simulation.sites import has_sites
@@ -1025,7 +1025,7 @@ def _in_core(rule: str, story: str, file_name: str, old: str, new: str, **more: 
         return fast_path_without(f"{file_name}.c", old, new)
 
     return Mutation(
-        f"core: {rule}", story, Member, "fast_path_class", build, is_steady=True, **more
+        f"core: {rule}", story, SimulatedNode, "fast_path_class", build, is_steady=True, **more
     )
 
 

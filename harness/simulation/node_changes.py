@@ -15,7 +15,7 @@ from replicated_exchange.cluster.settings import Address
 from replicated_exchange.harness.simulation.epoch_checks import EpochChecks
 from replicated_exchange.harness.simulation.fault_scenarios import ScenarioRunner
 from replicated_exchange.harness.simulation.faults import Nemesis
-from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.options import Options
 from replicated_exchange.oms.commands import CommandKind
 
@@ -44,10 +44,10 @@ def spares_of(voters: tuple[int, ...]) -> tuple[int, ...]:
 class ChangingNemesis(Nemesis):
     """Takes one disk at a time, because the majorities change."""
 
-    wiped: list[tuple[Member, int]] = field(default_factory=list)
+    wiped: list[tuple[SimulatedNode, int]] = field(default_factory=list)
     """The node that has lost a disk last, and the last committed entry at that time."""
 
-    def may_lose_disk(self, member: Member) -> bool:
+    def may_lose_disk(self, member: SimulatedNode) -> bool:
         for other, index in self.wiped:
             if other.flipped or other.core is None or other.core.raft.commit_index < index:
                 return False
@@ -59,7 +59,7 @@ class ChangingNemesis(Nemesis):
         self.wiped[:] = [(member, self.checks.newest_committed + 1)]
         return True
 
-    def _is_needed_for_a_majority(self, member: Member) -> bool:
+    def _is_needed_for_a_majority(self, member: SimulatedNode) -> bool:
         """A new voter that was restarted counts as a lost disk (E6). If a real one then takes the
         majority's right to vote, the nodes must stop until a rescue (F2)."""
         known = [each.core.members.current for each in self.members if each.core is not None]
@@ -81,7 +81,7 @@ class NodeChanger:
         rng: Random,
         scenarios: ScenarioRunner,
     ) -> None:
-        self.at_next_stop: Callable[[Member], None] = lambda leader: None
+        self.at_next_stop: Callable[[SimulatedNode], None] = lambda leader: None
         """Takes the place of the random faults at a stop entry while a scenario runs."""
         self._scenarios = scenarios
         self._world, self._nemesis, self._checks = nemesis.world, nemesis, checks
@@ -108,7 +108,7 @@ class NodeChanger:
             if self.is_member(member) and not member.disk_hangs
         )
 
-    def is_member(self, member: Member) -> bool:
+    def is_member(self, member: SimulatedNode) -> bool:
         return not self._newest.has_removed(member.node_id)
 
     def _look(self) -> None:
@@ -131,7 +131,7 @@ class NodeChanger:
         self._newest = newest = max([self._newest, *known], key=lambda each: each.serial)
         for node in newest.nodes if newest.serial else ():
             if all(member.node_id != node.id for member in members):
-                member = Member(
+                member = SimulatedNode(
                     node.id, self._world, members[0].fabric, self._checks, self._options
                 )
                 member.settings = replace(member.settings, learned=newest)
@@ -148,7 +148,7 @@ class NodeChanger:
             return False
         return self._submit(leader.core, joins, removed)
 
-    def _order_any(self, leader: Member) -> None:
+    def _order_any(self, leader: SimulatedNode) -> None:
         core, rng = leader.core, self._rng
         if core is None or not core.is_ready:
             return
@@ -178,7 +178,7 @@ class NodeChanger:
         self._world.count("leaders removed" if core.node_id in removed else "changes ordered")
         return True
 
-    def _at_the_stop(self, leader: Member) -> None:
+    def _at_the_stop(self, leader: SimulatedNode) -> None:
         """A stop entry is on its way: let it reach some nodes, and its commit index fewer."""
         rng, nemesis = self._rng, self._nemesis
         if self._scenarios.is_running:
@@ -204,7 +204,7 @@ class NodeChanger:
         if rng.random() < 0.4:  # a new voter loses its disk when it has just voted
             self._world.after(rng.uniform(0.02, 0.3), self._wipe, nemesis.members[-1])
 
-    def _wipe(self, member: Member) -> None:
+    def _wipe(self, member: SimulatedNode) -> None:
         if not self._is_over and self._nemesis.wipe(member):
             member.start_after(0.01)
 

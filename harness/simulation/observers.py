@@ -6,7 +6,7 @@ from dataclasses import replace
 from random import Random
 
 from replicated_exchange.harness.simulation.faults import FAULT_KINDS, Nemesis
-from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.member import SimulatedNode
 
 _EVERY_S = 0.15
 _OF_ANY_NODE = (
@@ -39,8 +39,8 @@ def observers_of(seed: int, voters: tuple[int, ...]) -> tuple[int, ...]:
 class ObserverFaults:
     """Acts at random moments until `end`. `nemesis` is that of the voters."""
 
-    def __init__(self, nemesis: Nemesis, observers: list[Member], rng: Random) -> None:
-        self.stopped: Member | None = None
+    def __init__(self, nemesis: Nemesis, observers: list[SimulatedNode], rng: Random) -> None:
+        self.stopped: SimulatedNode | None = None
         self._world = nemesis.world
         self._of_voters = nemesis
         self._of_all = replace(nemesis, members=[*nemesis.members, *observers])
@@ -93,13 +93,13 @@ class ObserverFaults:
             self._world.after(rng.uniform(0.02, 0.1), self._let_observe, leader)
             self._world.after(rng.uniform(0.1, 0.3), self._of_voters.join, leader)
 
-    def _let_observe(self, voter: Member) -> None:
+    def _let_observe(self, voter: SimulatedNode) -> None:
         """For Raft this is like a pause of the voter, so it is safe at any moment."""
         if not self._is_over and voter.runtime is not None:
             voter.runtime.run(voter.set_observing, True)
             self._world.after(self._rng.uniform(0.05, 0.6), self._let_vote, voter)
 
     @staticmethod
-    def _let_vote(voter: Member) -> None:
+    def _let_vote(voter: SimulatedNode) -> None:
         if voter.runtime is not None:
             voter.runtime.run(voter.set_observing, False)

@@ -22,7 +22,7 @@ from replicated_exchange.harness.simulation.clocks import WrongClock, has_wrong_
 from replicated_exchange.harness.simulation.epoch_checks import EpochChecks
 from replicated_exchange.harness.simulation.faults import FAULT_KINDS, Nemesis
 from replicated_exchange.harness.simulation.gateway import Gateway
-from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.mistakes import Operator
 from replicated_exchange.harness.simulation.network import Fabric
 from replicated_exchange.harness.simulation.node_changes import (
@@ -111,10 +111,12 @@ class Run:
             self.checks = EpochChecks(world, options.members, spares)
         self.fabric = Fabric(world, options.members + options.observers + spares, options.links)
         self.members = [
-            Member(node, world, self.fabric, self.checks, options) for node in options.members
+            SimulatedNode(node, world, self.fabric, self.checks, options)
+            for node in options.members
         ]
         self.observers = [
-            Member(node, world, self.fabric, self.checks, options) for node in options.observers
+            SimulatedNode(node, world, self.fabric, self.checks, options)
+            for node in options.observers
         ]
         use_clock(self.world.time)
         RaftCore.send_bytes = log_feed.ANSWER_BYTES_MAX = options.send_bytes
@@ -292,7 +294,7 @@ class Run:
         waiting = [f"{g.session} waits for {g.client.pending}" for g in self.gateways]
         return "; ".join(nodes + waiting)
 
-    def _healthy(self) -> list[Member]:
+    def _healthy(self) -> list[SimulatedNode]:
         """Return the nodes that must reach the end of the log."""
         stopped = self._observer_faults and self._observer_faults.stopped
         nodes = self.members + self.observers
@@ -338,11 +340,11 @@ def _run_sites(seed: int) -> Outcome:
 @contextlib.contextmanager
 def fast_path_class(kind: Any) -> Iterator[None]:
     """Give the nodes of all runs this class as their fast path; with None they have none."""
-    usual, Member.fast_path_class = Member.fast_path_class, kind
+    usual, SimulatedNode.fast_path_class = SimulatedNode.fast_path_class, kind
     try:
         yield
     finally:
-        Member.fast_path_class = usual
+        SimulatedNode.fast_path_class = usual
 
 
 @contextlib.contextmanager

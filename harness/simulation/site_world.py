@@ -23,7 +23,7 @@ from replicated_exchange.cluster.sites.witness import Witness
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
 from replicated_exchange.harness.simulation.disk import PowerLoss, SimulatedDisk
 from replicated_exchange.harness.simulation.gateway import Gateway
-from replicated_exchange.harness.simulation.member import Member, Watch
+from replicated_exchange.harness.simulation.member import SimulatedNode, Watch
 from replicated_exchange.harness.simulation.network import Fabric
 from replicated_exchange.harness.simulation.options import FOLDERS
 from replicated_exchange.harness.simulation.world import EPOCH_NS, Life, Violation, World
@@ -43,7 +43,7 @@ _TIMEOUT_S: Final = 0.3
 _ANSWERS: Final = (EventKind.ORDER_ACCEPTED, EventKind.ORDER_REJECTED)
 
 
-class SiteNode(Member):
+class SiteNode(SimulatedNode):
     """A node that stays down once it is superseded, or while its site has no power."""
 
     is_off = False
@@ -245,7 +245,7 @@ class SiteChecks(Watch):
         self.is_forced = False
         """Whether an operator is giving up the wait for the second site."""
 
-    def stamped(self, member: Member, time_ns: int) -> None:
+    def stamped(self, member: SimulatedNode, time_ns: int) -> None:
         """Once a site has taken an order, no node takes one for a site that it has replaced."""
         assert member.core is not None
         epoch = member.core.members.current.site_epoch
@@ -261,7 +261,7 @@ class SiteChecks(Watch):
         safe = min(node.core.replica.next_event_seq if node.core else 0 for node in survivors)
         self._destroyed |= {seq: event for seq, event in self._events.items() if seq >= safe}
 
-    def applied(self, member: Member, batch: AppliedBatch) -> None:
+    def applied(self, member: SimulatedNode, batch: AppliedBatch) -> None:
         """No number has a second meaning."""
         core, is_promised = member.core, False
         if core is not None and core.is_ready and not self.is_forced:

@@ -13,7 +13,7 @@ from replicated_exchange.cluster.service import Command, Event, NewCommand, Part
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.harness.simulation.checks import Checks
 from replicated_exchange.harness.simulation.faults import Nemesis
-from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.world import Violation, World
 from replicated_exchange.oms.commands import CommandKind, EnterOrder
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
@@ -101,12 +101,14 @@ class Upgrader:
     others go back at the end. In the rest a node may go back at any time, also too late. It must
     stop then, and gets the new program again."""
 
-    def __init__(self, world: World, members: list[Member], checks: Checks, rng: Random) -> None:
+    def __init__(
+        self, world: World, members: list[SimulatedNode], checks: Checks, rng: Random
+    ) -> None:
         self._world, self._members, self._checks, self._rng = world, members, checks, rng
         self._kept = rng.choice(members) if rng.random() < 1 / 3 else None
         self._upgraded: set[int] = set()
         """The nodes that have had the new program at any time."""
-        self._finished: dict[int, list[tuple[Member, int]]] = {}
+        self._finished: dict[int, list[tuple[SimulatedNode, int]]] = {}
         """By node that has gone back: the processes that had applied the finish by then."""
         self._may_be_finished = self._is_over = False
         share = rng.choice((0.0, 0.0, 0.6, 1.0))
@@ -172,7 +174,7 @@ class Upgrader:
                 self._world.count("orders with a new field")
                 rng.choice(self._nemesis.gateways).enter(None, b"", 7)
 
-    def _install(self, member: Member, service: type[ExchangeService]) -> None:
+    def _install(self, member: SimulatedNode, service: type[ExchangeService]) -> None:
         if member.service is not service:
             self._world.count("programs installed")
             self._world.note("node %d gets rules up to %d", member.node_id, service.rules_version)
@@ -183,12 +185,12 @@ class Upgrader:
             if service is NextRelease:
                 self._note_upgrade(member)
 
-    def _note_upgrade(self, member: Member) -> None:
+    def _note_upgrade(self, member: SimulatedNode) -> None:
         self._upgraded.add(member.node_id)
         if len(self._upgraded) == len(self._members) and not self._checks.log:
             self._may_be_finished = True  # a new exchange needs no finish
 
-    def _go_back(self, member: Member) -> None:
+    def _go_back(self, member: SimulatedNode) -> None:
         if member.service is ExchangeService or member.is_mistaken:
             return
         self._install(member, ExchangeService)
@@ -210,7 +212,7 @@ class Upgrader:
             raise Violation(f"the upgrade is finished, and nodes {never} never had the new program")
         self._may_be_finished = True
 
-    def _is_too_old(self, member: Member, error: BaseException) -> bool:
+    def _is_too_old(self, member: SimulatedNode, error: BaseException) -> bool:
         is_of_rules = any(words in str(error) for words in (f"rules {NEXT_RULES}", _MARK))
         if not (is_of_rules and member.service is ExchangeService and self._may_be_finished):
             return False
@@ -242,9 +244,9 @@ class Upgrader:
                     )
 
 
-def _rules_of(member: Member | None) -> int:
+def _rules_of(member: SimulatedNode | None) -> int:
     return 0 if member is None or member.core is None else member.core.replica.rules
 
 
-def _is_paused(member: Member) -> bool:
+def _is_paused(member: SimulatedNode) -> bool:
     return member.runtime is None or member.runtime.is_paused

@@ -42,7 +42,7 @@ BY_OPERATORS = (
 )
 
 
-class Member(NamedTuple):
+class BrokerAccount(NamedTuple):
     """An account, as the broker knows it."""
 
     firm: str
@@ -74,7 +74,7 @@ class Side:
 
 class Broker:
     def __init__(
-        self, members: Mapping[str, Member], firm_limits: Mapping[str, int] | None = None
+        self, members: Mapping[str, BrokerAccount], firm_limits: Mapping[str, int] | None = None
     ) -> None:
         self._members, self._firm_limits = dict(members), firm_limits or {}
         self.held: dict[str, Holding] = {name: Counter() for name in self._members}
@@ -111,7 +111,7 @@ class Broker:
             str, int
         ] = {}  # in this entry: the rights that the issuer owed before
 
-    def admit(self, name: str, member: Member) -> None:
+    def admit(self, name: str, member: BrokerAccount) -> None:
         """Follow an account that the next entry defines, unless it is known."""
         if name not in self._members:
             self._members[name], self._statements[name] = member, Statement(name)

@@ -18,7 +18,7 @@ from replicated_exchange.oms.handlers.account_orders import with_names
 from replicated_exchange.oms.handlers.queries import charge
 from replicated_exchange.oms.price import format_exactly, format_price
 from replicated_exchange.oms.settlement_dates import date_text, is_date
-from replicated_exchange.oms.state.clearing import Allocation, Member
+from replicated_exchange.oms.state.clearing import Allocation, ClearingTerms
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order
 from replicated_exchange.oms.state.sessions import Session
@@ -132,7 +132,7 @@ def _check_permission(state: ExchangeState, session: Session, asked: AllocateSha
     name, clearing = session.account.account, state.clearing
     if state.ledger is None:
         raise _RefusedError(Why.NOT_PERMITTED, "this exchange does not count cash and positions")
-    if session.is_removed or not clearing.members.get(name, Member()).allocates:
+    if session.is_removed or not clearing.members.get(name, ClearingTerms()).allocates:
         verb = f"`exchange clearing member {name} --allocates yes`"
         text = f"account {name} may not allocate: ask operators for {verb}"
         raise _RefusedError(Why.NOT_PERMITTED, text)

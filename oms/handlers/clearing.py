@@ -39,7 +39,7 @@ from replicated_exchange.oms.settlement_dates import (
     Calendar,
     date_text,
 )
-from replicated_exchange.oms.state.clearing import Member, Switches
+from replicated_exchange.oms.state.clearing import ClearingTerms, Switches
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading import settlement_receivables
 from replicated_exchange.oms.trading.account_descriptions import report_positions
@@ -216,9 +216,9 @@ def expect_ledger(state: ExchangeState, command: Command) -> list[Event]:
     return [_follow_switches(state)]
 
 
-def member_of(state: ExchangeState, name: str) -> Member:
+def member_of(state: ExchangeState, name: str) -> ClearingTerms:
     find("account", name, state.accounts)
-    return state.clearing.members.get(name, Member())
+    return state.clearing.members.get(name, ClearingTerms())
 
 
 def check_member(state: ExchangeState, command: Command) -> None:
@@ -230,7 +230,7 @@ def check_member(state: ExchangeState, command: Command) -> None:
 
 def set_member(state: ExchangeState, command: Command) -> list[Event]:
     _, name, *values = command
-    before, after = member_of(state, name), Member(*values)
+    before, after = member_of(state, name), ClearingTerms(*values)
     state.clearing.members[name] = after
     kinds = EventKind.SETTLEMENT_CREDIT_SET, EventKind.MARKET_MAKER_SET, EventKind.ALLOCATOR_SET
     changes = zip(kinds, before, after, strict=True)

@@ -23,7 +23,7 @@ from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.handlers import accounts, kyc, members
 from replicated_exchange.oms.operators.turns import follow
 from replicated_exchange.oms.partitions.topics import SOME_ACCOUNTS, Messages, Number
-from replicated_exchange.oms.state.clearing import Member, Switches
+from replicated_exchange.oms.state.clearing import ClearingTerms, Switches
 from replicated_exchange.oms.state.customers_idle import add_customer
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partitions import Topic
@@ -71,7 +71,7 @@ class CommonAccount(NamedTuple):
     limits: _AllLimits
     kyc: tuple[int, int]  # the state, and the state that the member sees
     fee_tiers: tuple[str, str]
-    clearing: Member
+    clearing: ClearingTerms
     block: str | None
     quote_rules: tuple[Number, ...]
     sessions: tuple[tuple[str, bool], ...]  # with whether each is removed
@@ -230,7 +230,7 @@ def read_account(state: ExchangeState, target: int, name: str) -> CommonAccount:
         _limits_of(state, Scope.ACCOUNT, name),
         (record.state, record.shown),
         (today.tier_of(name), tomorrow.tier_of(name)),
-        state.clearing.members.get(name, Member()),
+        state.clearing.members.get(name, ClearingTerms()),
         state.bookings.blocks.get(name),
         tuple(guard.rules) if guard else (),
         tuple((each, state.sessions[each].is_removed) for each in sessions),

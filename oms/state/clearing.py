@@ -40,7 +40,7 @@ class Progress(NamedTuple):
     unconfirmed_seq: int = 0  # the event of the last run, until the ledger has stated its fails
 
 
-class Member(NamedTuple):
+class ClearingTerms(NamedTuple):
     credit: int = 0
     is_market_maker: bool = False
     allocates: bool = False
@@ -103,7 +103,7 @@ class Clearing:
         self.cycles: dict[str, dict[int, int]] = {}
         """The days until settlement by symbol ("": all others) and first trade date."""
         self.penalty_rates: dict[str, int] = {}
-        self.members: dict[str, Member] = {}
+        self.members: dict[str, ClearingTerms] = {}
         self.announced: dict[str, int] = {}  # by symbol: the payment date of the next dividend
         self.due_dates: set[int] = set()  # those with trades that no run has reached
         self.ended_day: dict[str, int] = {}
@@ -138,7 +138,7 @@ class Clearing:
             case "calendar":
                 self.calendar = Calendar(*map(frozenset, values))
             case "members":
-                self.members[values[0]] = Member(*values[1:])
+                self.members[values[0]] = ClearingTerms(*values[1:])
             case "due_dates":
                 self.due_dates = set(values)
             case "fails":

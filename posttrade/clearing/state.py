@@ -49,7 +49,7 @@ class Side(NamedTuple):
     fee: int
 
 
-class Member(NamedTuple):
+class ClearingMember(NamedTuple):
     """An account. `is_opened`: the ledger knows its opening balances."""
 
     account: str
@@ -275,7 +275,7 @@ class Comparison(NamedTuple):
 LAYOUTS: Final = {
     "progress": Layout(Progress, 1),
     "sides": Layout(Side, 1),
-    "members": Layout(Member, 1),
+    "members": Layout(ClearingMember, 1),
     "prices": Layout(Price, 1),
     "closed_days": Layout(ClosedDay, 1),
     "cycles": Layout(Cycle, 2),
@@ -350,7 +350,7 @@ class State:
         self.first_side: Side | None = next(iter(rows_of("sides")), None)
         """The side of a trade or a bust that waits for the other one."""
         self._saved_side = self.first_side
-        self.members: Table[Member] = table("members")
+        self.members: Table[ClearingMember] = table("members")
         self.prices: Table[Price] = table("prices")
         self.closed_days: Table[ClosedDay] = table("closed_days")
         self.cycles: Table[Cycle] = table("cycles")
@@ -382,8 +382,8 @@ class State:
         weekend = {date for date in dates if date <= 7}
         return Calendar(dates - weekend, weekend)
 
-    def member(self, account: str) -> Member:
-        return self.members.get(account) or Member(account)
+    def member(self, account: str) -> ClearingMember:
+        return self.members.get(account) or ClearingMember(account)
 
     def may_borrow(self, account: str) -> bool:
         """Whether the account borrows the cash and the shares that it lacks: its margin covers

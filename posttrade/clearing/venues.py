@@ -21,7 +21,7 @@ from replicated_exchange.oms.events import (
 )
 from replicated_exchange.posttrade.clearing.bookings import take_booking
 from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
-from replicated_exchange.posttrade.clearing.state import Batch, Member, Side, State
+from replicated_exchange.posttrade.clearing.state import Batch, ClearingMember, Side, State
 from replicated_exchange.posttrade.clearing.trades import mirror
 
 _PREFIX: Final = "venue="
@@ -36,7 +36,7 @@ def _sides(state: State, fill: OrderExecutedAway | ExecutionBusted, sign: int) -
     """The account's side of a fill and the venue's; with the sign -1, their opposites."""
     venue, symbol = intern(_PREFIX + fill.venue), intern(fill.symbol)
     if state.members.get(venue) is None:
-        state.members.put(Member(venue, "", int(AccountType.MARGIN), is_opened=True))
+        state.members.put(ClearingMember(venue, "", int(AccountType.MARGIN), is_opened=True))
     quantity, fee = sign * (fill.last_qty if fill.side == BUY else -fill.last_qty), sign * fill.fee
     own = Side(fill.fill_number, intern(fill.account), symbol, quantity, fill.last_price, fee)
     state.ledger.link(0)

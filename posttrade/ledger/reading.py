@@ -11,7 +11,13 @@ from typing import Any, Final
 from replicated_exchange.oms.settlement_dates import Calendar
 from replicated_exchange.posttrade.clearing.ledger import Balance, Kind, Transfer
 from replicated_exchange.posttrade.clearing.rows import Table
-from replicated_exchange.posttrade.clearing.state import LAYOUTS, RECORDS, SKIPPED, Member, State
+from replicated_exchange.posttrade.clearing.state import (
+    LAYOUTS,
+    RECORDS,
+    SKIPPED,
+    ClearingMember,
+    State,
+)
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.ledger import schema
 from replicated_exchange.posttrade.ledger.schema import LedgerCursor
@@ -85,14 +91,14 @@ def state_rows(database: Database, *, with_members: bool = True) -> dict[str, li
     return {name: list(rows_of(database, name)) for name in wanted}
 
 
-class _StoredMembers(Table[Member]):
+class _StoredMembers(Table[ClearingMember]):
     """Reads each member at its first use, because a question concerns few of a million."""
 
     def __init__(self, database: Database) -> None:
         super().__init__(1, ())
         self._database = database
 
-    def get(self, *key: int | str) -> Member | None:
+    def get(self, *key: int | str) -> ClearingMember | None:
         if super().get(*key) is None:
             for member in rows_of(
                 self._database, "members", "WHERE account = ?", storable(str(*key))

@@ -19,7 +19,7 @@ from replicated_exchange.oms.state.arrears import REFUSALS_KEPT
 from replicated_exchange.oms.state.snapshots.snapshot import without_collector
 from replicated_exchange.posttrade.clearing.fails import OpenFail, absent_shares, open_fails
 from replicated_exchange.posttrade.clearing.house import KINDS, ClearingHouse
-from replicated_exchange.posttrade.clearing.state import Given, Member
+from replicated_exchange.posttrade.clearing.state import ClearingMember, Given
 from replicated_exchange.posttrade.consumer import SkippingConsumer, Unavailable
 from replicated_exchange.posttrade.dates import DATE_STARTED, ZoneChanges, changes_in, with_changes
 from replicated_exchange.posttrade.ledger import gaps, reading, saving
@@ -81,7 +81,7 @@ class LedgerWriter(SkippingConsumer):
         self,
         location: Location,
         zone: tzinfo = UTC,
-        members: Sequence[Member] = (),
+        members: Sequence[ClearingMember] = (),
         takeover: Takeover | None = None,
     ) -> None:
         self._takeover, self._name = takeover, f"the ledger in {location}"

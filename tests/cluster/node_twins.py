@@ -21,7 +21,7 @@ from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.cluster.transport import _Link
 from replicated_exchange.harness.simulation.checks import Checks
 from replicated_exchange.harness.simulation.gateway import Pipe
-from replicated_exchange.harness.simulation.member import Member, Watch
+from replicated_exchange.harness.simulation.member import SimulatedNode, Watch
 from replicated_exchange.harness.simulation.network import SimulatedNetwork
 from replicated_exchange.harness.simulation.options import SESSIONS, Options
 from replicated_exchange.harness.simulation.run import Run, as_it_was, fast_path_class
@@ -170,7 +170,7 @@ async def play(seed: int, steps: int) -> tuple[dict, Counter]:
             "fingerprint": run.world.fingerprint,
         }
         wire.counts["steady"] = run.world.steady_entries
-        if Member.fast_path_class is not None and not ending:
+        if SimulatedNode.fast_path_class is not None and not ending:
             with suppress(Violation):  # a node may stop at a valid frame with a wrong entry
                 wire.offer_damaged_frames(20 * steps)
     return done, wire.counts
@@ -180,7 +180,7 @@ def compare(seed: int, steps: int) -> Counter:
     compiled, counts = asyncio.run(play(seed, steps))
     with fast_path_class(None):
         reference, _ = asyncio.run(play(seed, steps))
-    assert Member.fast_path_class is not None, "there is no compiled core"
+    assert SimulatedNode.fast_path_class is not None, "there is no compiled core"
     assert compiled == reference, f"seed {seed}: {compiled} != {reference}"
     return counts + Counter(stopped=bool(compiled["ending"]))
 

@@ -4,25 +4,32 @@ from __future__ import annotations
 
 from random import Random
 
-from replicated_exchange.harness.whole.broker import ANY_VALUE, CASH, HOUSE, MARGIN, UNIT, Member
+from replicated_exchange.harness.whole.broker import (
+    ANY_VALUE,
+    CASH,
+    HOUSE,
+    MARGIN,
+    UNIT,
+    BrokerAccount,
+)
 from replicated_exchange.oms.accounts.limits import Limits, Scope, Setter
 from replicated_exchange.oms.accounts.margin import ONE_RATE, US_RULES
 from replicated_exchange.oms.commands import CommandKind
 
 MEMBERS = {
-    "MAKER1": Member("BANK1", HOUSE, 10**7 * UNIT),
-    "MAKER2": Member("BANK2", HOUSE, 10**7 * UNIT),
-    "RING1": Member("RING", MARGIN, 10_000 * UNIT),
-    "RING2": Member("RING", MARGIN, 25_000 * UNIT),
-    "RING3": Member("RING", CASH, 11_000 * UNIT),
-    "PAL1": Member("EAST", MARGIN, 10_000 * UNIT),
-    "PAL2": Member("WEST", MARGIN, 40_000 * UNIT),
-    "PAL3": Member("NORTH", CASH, 20_000 * UNIT),
-    "SAVER": Member("RETAIL", CASH, 11_000 * UNIT),
-    "SMALL": Member("RETAIL", CASH, 300 * UNIT),
-    "DESK1": Member("DESKS", HOUSE, 0, max_gross_value=30_000 * UNIT),
-    "DESK2": Member("DESKS", HOUSE, 0, max_order_value=10_000 * UNIT),
-    "DESK3": Member("DESKS", MARGIN, 50_000 * UNIT, 15_000 * UNIT, 60_000 * UNIT),
+    "MAKER1": BrokerAccount("BANK1", HOUSE, 10**7 * UNIT),
+    "MAKER2": BrokerAccount("BANK2", HOUSE, 10**7 * UNIT),
+    "RING1": BrokerAccount("RING", MARGIN, 10_000 * UNIT),
+    "RING2": BrokerAccount("RING", MARGIN, 25_000 * UNIT),
+    "RING3": BrokerAccount("RING", CASH, 11_000 * UNIT),
+    "PAL1": BrokerAccount("EAST", MARGIN, 10_000 * UNIT),
+    "PAL2": BrokerAccount("WEST", MARGIN, 40_000 * UNIT),
+    "PAL3": BrokerAccount("NORTH", CASH, 20_000 * UNIT),
+    "SAVER": BrokerAccount("RETAIL", CASH, 11_000 * UNIT),
+    "SMALL": BrokerAccount("RETAIL", CASH, 300 * UNIT),
+    "DESK1": BrokerAccount("DESKS", HOUSE, 0, max_gross_value=30_000 * UNIT),
+    "DESK2": BrokerAccount("DESKS", HOUSE, 0, max_order_value=10_000 * UNIT),
+    "DESK3": BrokerAccount("DESKS", MARGIN, 50_000 * UNIT, 15_000 * UNIT, 60_000 * UNIT),
 }
 MAKERS = ("MAKER1", "MAKER2")
 GROUPS = (("RING1", "RING2", "RING3"), ("PAL1", "PAL2", "PAL3"), ("DESK1", "DESK2", "DESK3"))

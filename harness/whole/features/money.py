@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from replicated_exchange.cluster.node.node import Node
-from replicated_exchange.harness.whole.broker import Broker, Member
+from replicated_exchange.harness.whole.broker import Broker, BrokerAccount
 from replicated_exchange.harness.whole.client import Client, Rows
 from replicated_exchange.harness.whole.draw import Draw
 from replicated_exchange.harness.whole.holdings import MONEY
@@ -28,7 +28,7 @@ class Books(Client):
     def __init__(self, world: World) -> None:
         super().__init__(world, "the broker")
         members = {
-            name: Member(str(one["firm"]), AccountType[str(one["type"]).upper()], 0)
+            name: BrokerAccount(str(one["firm"]), AccountType[str(one["type"]).upper()], 0)
             for name, one in ACCOUNTS.items()
         }
         self._broker, self._taken = Broker(members), 0
@@ -48,7 +48,7 @@ class Books(Client):
             claims = at_the_close(leader, entry[-1][0]) if closes else ledger
             defined = (each[2] for *_, each in entry if each[0] == EventKind.ACCOUNTS_DEFINED)
             for name, firm, account_type, *_ in (row for rows in defined for row in rows):
-                self._broker.admit(name, Member(firm, account_type, 0))
+                self._broker.admit(name, BrokerAccount(firm, account_type, 0))
             self._broker.take(entry[0][0], time_ns, [values for *_, values in entry], claims)
         self._taken = len(events)
 

@@ -13,7 +13,7 @@ from itertools import groupby, permutations
 from types import SimpleNamespace
 from typing import Any, NamedTuple
 
-from replicated_exchange.harness.whole.broker import CASH, Broker, Member, Objection
+from replicated_exchange.harness.whole.broker import CASH, Broker, BrokerAccount, Objection
 from replicated_exchange.harness.whole.client import Client, Rows
 from replicated_exchange.harness.whole.features.money import at_the_close
 from replicated_exchange.harness.whole.holdings import MONEY
@@ -24,7 +24,7 @@ from replicated_exchange.oms.events.table import decode
 from replicated_exchange.protocols.event_positions import partition_of
 
 MEMBERS = {
-    name: Member(str(one["firm"]), AccountType[str(one["type"]).upper()], 0)
+    name: BrokerAccount(str(one["firm"]), AccountType[str(one["type"]).upper()], 0)
     for name, one in ACCOUNTS.items()
 }
 

@@ -15,7 +15,7 @@ from replicated_exchange.harness.whole.broker import Objection
 from replicated_exchange.harness.whole.client import Client
 from replicated_exchange.harness.whole.partitions.books import Books
 from replicated_exchange.harness.whole.partitions.faults import nodes_of, relays_of
-from replicated_exchange.harness.whole.partitions.members import FundedMember, Member
+from replicated_exchange.harness.whole.partitions.members import FundedMember, RecoveringMember
 from replicated_exchange.harness.whole.partitions.operations import (
     deposit,
     draw_cash,
@@ -184,7 +184,7 @@ async def restore_a_partition(
     async with world.at_rest():
         await world.catch_up()
         for each in clients:
-            if isinstance(each, Member):
+            if isinstance(each, RecoveringMember):
                 await each.rejoin(part)
         await world.until_relayed()
         world.is_in_doubt = False

@@ -39,14 +39,14 @@ _EVENT: Final = 8
 """The place of the event's number in a row of `fix_reports`."""
 
 
-class Member(Client):
+class RecoveringMember(Client):
     """A client that has steps to take after a restore."""
 
     async def rejoin(self, part: Partition) -> None:
         """The partition serves again, and nobody trades."""
 
 
-class Session(Member):
+class Session(RecoveringMember):
     """A FIX session that resets its numbers if a restored gateway demands that."""
 
     kind: ProcessKind = FIX
@@ -184,7 +184,7 @@ class FundedMember(Session):
         return self.reports(self.name, self._messages)
 
 
-class OuchMember(Member, OuchTrader):
+class OuchMember(RecoveringMember, OuchTrader):
     """The same user logs in at each partition."""
 
     world: Partition
@@ -211,7 +211,7 @@ class OuchMember(Member, OuchTrader):
             await self.start()
 
 
-class WebMember(Member, WebTrader):
+class WebMember(RecoveringMember, WebTrader):
     pause_s = 0.8
     kinds = WebTrader.kinds
 

@@ -19,7 +19,7 @@ _PAUSE_S: Final = 0.4
 _LOGON_S: Final = 2.0
 
 
-class Member:
+class ReconnectingMember:
     """Tries its places in turn, and resets its numbers only when a Logon is refused."""
 
     def __init__(self, comp_id: str, places: Sequence[Place], promises: Promises) -> None:

@@ -21,7 +21,7 @@ from replicated_exchange.harness.two_sites import write_site_folders
 from replicated_exchange.harness.whole.draw import GROUP, Draw
 from replicated_exchange.harness.whole.run import ROUNDS, Outcome, described, digest, on_own_loop
 from replicated_exchange.harness.whole.slips import of_records, of_sites
-from replicated_exchange.harness.whole.slips.members import Member
+from replicated_exchange.harness.whole.slips.members import ReconnectingMember
 from replicated_exchange.harness.whole.slips.places import HOSTS
 from replicated_exchange.harness.whole.slips.promises import Broken
 from replicated_exchange.harness.whole.slips.room import LEASE_S, Room
@@ -115,8 +115,11 @@ async def _outcome(draw: Draw, folder: Path, stories: Sequence[Story]) -> Outcom
 async def _play(room: Room, draw: Draw, stories: Sequence[Story]) -> None:
     for place in room.places.values():
         place.switch_on()
-    members = [Member(f"CLIENT{n}", [site], room.promises) for n, site in enumerate(room.sites, 3)]
-    members.append(mover := Member("CLIENT5", room.sites, room.promises))
+    members = [
+        ReconnectingMember(f"CLIENT{n}", [site], room.promises)
+        for n, site in enumerate(room.sites, 3)
+    ]
+    members.append(mover := ReconnectingMember("CLIENT5", room.sites, room.promises))
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(room.watch())]
         fails = await _make_a_fail(room)
@@ -158,7 +161,7 @@ async def _fails(room: Room) -> Any:
     return (await room.must(room.active, "clearing fails"))["fails"]
 
 
-async def _check(room: Room, fails: Any, mover: Member) -> None:
+async def _check(room: Room, fails: Any, mover: ReconnectingMember) -> None:
     """The history has lost only what was announced, and the records have exactly the rest. The
     `mover` has followed the active site, and has all reports."""
     site, promises = room.active, room.promises

@@ -7,7 +7,7 @@ import pytest
 from replicated_exchange.cluster.interface import NodeRole
 from replicated_exchange.cluster.new_history import TERM_STEP
 from replicated_exchange.cluster.node.node import observer_facts
-from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.options import Options
 from replicated_exchange.harness.simulation.run import Run, as_it_was
 from replicated_exchange.harness.simulation.world import Violation
@@ -26,11 +26,11 @@ def wait(run: Run, seconds: float) -> None:
     run.world.run_until(run.world.now_s + seconds)
 
 
-def source_of(run: Run, observer: Member) -> Member:
+def source_of(run: Run, observer: SimulatedNode) -> SimulatedNode:
     return (run.members + run.observers)[observer.core.raft.observer.source - 1]
 
 
-def behind(run: Run, node: Member) -> int:
+def behind(run: Run, node: SimulatedNode) -> int:
     return run.checks.newest_committed - node.core.raft.applied_index
 
 

@@ -9,7 +9,7 @@ from replicated_exchange.cluster.consensus import disk_gate
 from replicated_exchange.cluster.interface import AppliedBatch, NodeRole
 from replicated_exchange.harness.simulation.clocks import with_limit
 from replicated_exchange.harness.simulation.gateway import Gateway
-from replicated_exchange.harness.simulation.member import Member
+from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.options import SESSIONS, Options
 from replicated_exchange.harness.simulation.run import Run, as_it_was
 from replicated_exchange.harness.simulation.world import EPOCH_NS
@@ -69,7 +69,7 @@ def test_a_disk_that_hangs_for_long_costs_little_memory_and_its_node_goes_on_whe
 class Publisher:
     """What a member publishes, as log entries: (member, the next entry or the one published)."""
 
-    def __init__(self, member: Member, lines: dict[NodeRole, list[tuple[int, int]]]) -> None:
+    def __init__(self, member: SimulatedNode, lines: dict[NodeRole, list[tuple[int, int]]]) -> None:
         self._member = member
         self._lines = lines
         self._role = NodeRole.FOLLOWER

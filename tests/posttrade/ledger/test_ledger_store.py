@@ -20,7 +20,7 @@ from replicated_exchange.oms.settlement_dates import plus_days
 from replicated_exchange.posttrade.clearing import inputs, views
 from replicated_exchange.posttrade.clearing.house import ClearingHouse
 from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind, Transfer
-from replicated_exchange.posttrade.clearing.state import Member
+from replicated_exchange.posttrade.clearing.state import ClearingMember
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.ledger import reading, saving, schema
 from replicated_exchange.posttrade.ledger import writer as writer_module
@@ -265,7 +265,7 @@ def test_an_exchange_without_its_first_events_starts_from_stated_balances(locati
     lab.trade("A", "B", 5, "10.00")
     lab.close()
     lab.settle(TUESDAY + 1)
-    with closing(LedgerWriter(location, members=[Member("A", "", MARGIN)])) as writer:
+    with closing(LedgerWriter(location, members=[ClearingMember("A", "", MARGIN)])) as writer:
         writer.open()
         writer.lacks_start = True
         feed_writer(writer, lab, deleted)
