@@ -16,9 +16,9 @@ from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.partitions import check_against_node
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.exchange.exchange_ids import configured_exchange
 from replicated_exchange.exchange.machine_clock import hear_leader
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.oms.version import RULES_VERSION
 
 _ANSWER_S: Final = 0.5
@@ -47,7 +47,7 @@ class RulesCheck:
     be upgraded reports the rules of its own program."""
 
     def __init__(self, config: Config, process: Process) -> None:
-        self._config, self._tls = config, client_tls(config, process.name)
+        self._config, self._tls = config, Nodes(config, process).tls
         self._cluster_id = configured_exchange(config)
         self._resolver = Resolver()
         self._questions: list[asyncio.Task[int | None]] = []
@@ -57,7 +57,7 @@ class RulesCheck:
     async def ask(self, *, is_patient: bool = False) -> None:
         """Ask the nodes once. Raises OldProgram, or ConfigError if the file lacks a partition.
         Without a leader it does nothing."""
-        nodes = node_addresses(self._config).items()  # the process may have learned of new ones
+        nodes = Nodes(self._config).addresses.items()  # the process may have learned of new ones
         self._questions = [asyncio.create_task(self._rules_at(*node)) for node in nodes]
         timeout_s = None if is_patient else _ANSWER_S
         with suppress(TimeoutError):

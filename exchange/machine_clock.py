@@ -27,7 +27,7 @@ from replicated_exchange.cluster.ticks import until_tick_s
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import ConfigError
-from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.processes import running_pid
 
 _LOOK_S: Final = 1.0
@@ -119,9 +119,9 @@ class _Watch:
             logger.warning("check the machine's clock before this process restarts: %s", error)
 
     async def _ask_leader(self) -> None:
-        for node, address in [*node_addresses(self._config).items()]:
+        for node, address in [*Nodes(self._config).addresses.items()]:
             with suppress(admin.Unreachable, ValueError, ConfigError):
-                tls = client_tls(self._config, self._name)
+                tls = Nodes(self._config, self._name).tls
                 status = await admin.status(address, node_id=node, tls=tls)
                 if status["ready"] and self.clock.state.jump_ns and self._name != f"node-{node}":
                     hear_leader(status)

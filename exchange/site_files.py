@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import dataclasses
 import json
 from typing import Final, NamedTuple
 
@@ -16,7 +15,6 @@ from replicated_exchange.cluster.client_port.note_board import DIGESTS
 from replicated_exchange.cluster.notes import Notes, pack_note
 from replicated_exchange.exchange.config.file import FILE_NAME, Config
 from replicated_exchange.exchange.config.keys import ConfigError, several
-from replicated_exchange.exchange.config.settings import any_client_tls, node_addresses
 from replicated_exchange.exchange.config.shared_keys import (
     Digests,
     differing_keys,
@@ -24,6 +22,7 @@ from replicated_exchange.exchange.config.shared_keys import (
     with_present_clients,
 )
 from replicated_exchange.exchange.exchange_ids import has_own_archive
+from replicated_exchange.exchange.nodes import Nodes
 
 REMEDY: Final = "Correct the file that is wrong, and restart the processes of its site"
 _NAMED_MAX: Final = 20
@@ -111,8 +110,8 @@ def _compare(config: Config, own: str, other: str, noted: dict[str, Digests]) ->
 async def _read_notes(config: Config) -> dict[str, Digests]:
     """By site, from the nodes of this one."""
     here, exchange_id = config.sites.here, config.cluster.id
-    nodes = node_addresses(dataclasses.replace(config, only_site=here))
-    owner, tls = config.posttrade.client_id, any_client_tls(config)
+    near = Nodes.for_anybody(config).here()
+    owner, nodes, tls = config.posttrade.client_id, near.addresses, near.tls
     noted = {}
     with (
         contextlib.closing(Notes(owner, here, nodes, nodes, tls, lambda: exchange_id)) as notes,

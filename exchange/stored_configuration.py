@@ -24,8 +24,9 @@ from replicated_exchange.cluster.storage.segment import JournalError
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import ConfigError
-from replicated_exchange.exchange.config.settings import client_tls, feed_settings, node_addresses
+from replicated_exchange.exchange.config.settings import feed_settings
 from replicated_exchange.exchange.node_queries import configuration
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.processes import running_pid
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.marketdata.message_store import stored_session
@@ -81,8 +82,7 @@ def held_on_this_machine(config: Config) -> ReplicatedConfiguration | None:
     names = [f"node-{node_id}" for node_id in config.node_ids]
     if any(running_pid(config, name) is not None for name in names):
         with contextlib.suppress(admin.Unreachable):
-            nodes, accounts = node_addresses(config), config.by_name("accounts")
-            return system.run(configuration(nodes, accounts, tls=client_tls(config)))
+            return system.run(Nodes(config).call(configuration, config.by_name("accounts")))
     for name in names:
         folder = config.data_dir / name
         if (folder / "wal").is_dir() and (held := stored_configuration(folder)) is not None:

@@ -11,6 +11,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.dates import Dates
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.identifiers import DEFAULT_CURRENCY
+from replicated_exchange.oms.queries import catalog
 
 
 class Currency:
@@ -30,5 +31,5 @@ class Currency:
         others = (Calendar(zone, calendar.changes) for zone in self._zones)
         today = max(each.date_of(system.time_ns()) for each in (calendar, *others))
         with suppress(TimeoutError, ValueError):
-            self._code = await self._ask(("currency", today))
+            self._code = await catalog.CURRENCY.send(self._ask, today)
         return self._code

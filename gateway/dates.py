@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.oms.calendar import Calendar, TradeDateFacts
+from replicated_exchange.oms.queries import catalog
 
 REFRESH_S: Final = 5.0
 """A gateway learns of a change of the zone within this time."""
@@ -29,7 +30,7 @@ class Dates:
     async def refresh(self) -> None:
         """The calendar stays if no node answers, or if the node has an earlier release."""
         try:
-            changes = TradeDateFacts(*await self._ask(("calendar",))).changes
+            changes = TradeDateFacts(*await catalog.CALENDAR.send(self._ask)).changes
         except (TimeoutError, ValueError):
             return
         try:

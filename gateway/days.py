@@ -14,6 +14,7 @@ from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.reader import EventReader, Position
 from replicated_exchange.oms.events import EventKind, SystemEventCode
 from replicated_exchange.oms.events.table import Category, decode
+from replicated_exchange.oms.queries import catalog
 
 DAY_EVENTS: Final[dict[str, Any]] = {
     "categories": (Category.MARKET,),
@@ -40,7 +41,7 @@ class Today(NamedTuple):
 async def find_today(reader: EventReader, sessions: Collection[str] = ()) -> Today:
     """Ask the nodes for the day. Raises as EventReader.ask."""
     first = (await reader.extent()).first
-    end, (day, holders) = await reader.ask("trading_day", *sessions)
+    end, (day, holders) = await catalog.TRADING_DAY.read(reader.ask, *sessions)
     return Today(day, first, end.number, dict(holders))
 
 

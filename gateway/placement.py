@@ -9,6 +9,7 @@ from typing import Final
 
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState
 from replicated_exchange.oms.commands import HOME
+from replicated_exchange.oms.queries import catalog
 
 REFRESH_S: Final = 0.5
 
@@ -42,9 +43,9 @@ class Placement:
         ask, rows = self._clients[number].query, list[tuple[str, int]]()
         with suppress(TimeoutError, ValueError):
             known = self._totals.get(number, 0)
-            total = (await ask("node", ("placed", known)))["total"]
+            total = (await catalog.PLACED.query(ask, known))["total"]
             while total != known and len(rows) < total:
-                page = await ask("node", ("placed", len(rows)))
+                page = await catalog.PLACED.query(ask, len(rows))
                 if page["total"] != total:  # an addition has shifted the rows
                     total, rows = page["total"], []
                 else:

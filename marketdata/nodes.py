@@ -19,6 +19,7 @@ from replicated_exchange.marketdata.instrument_facts import FactsPage
 from replicated_exchange.marketdata.publisher import MAX_QUERY_MESSAGES, SINK_NAME
 from replicated_exchange.marketdata.snapshot_pieces import BooksFromPieces, Piece
 from replicated_exchange.oms.calendar import TradeDateFacts, ZoneChange
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.queries.indices import Composition, Levels
 from replicated_exchange.oms.queries.public_facts import ListingFacts
 from replicated_exchange.oms.state.corporate_action_adjustments import Adjustment
@@ -90,7 +91,9 @@ class Nodes:
     async def zone_changes(self) -> list[ZoneChange] | None:
         """Those of the exchange's calendar. A node of an earlier release refuses the query."""
         try:
-            answer = await self._cluster.query("node", ["calendar"], timeout_s=QUERY_TIMEOUT_S)
+            answer = await self._cluster.query(
+                "node", [catalog.CALENDAR.name], timeout_s=QUERY_TIMEOUT_S
+            )
         except ValueError:
             return []
         except (TimeoutError, OSError):
@@ -122,24 +125,24 @@ class Nodes:
 
     async def adjustments(self, symbols: list[str]) -> list[Adjustment] | None:
         """The corporate actions of at most 500 instruments, the oldest of each first."""
-        request = ["adjustments", *symbols]
+        request = [catalog.ADJUSTMENTS.name, *symbols]
         found: list[Adjustment] | None = await self._ask(request, list[Adjustment], sink="node")
         return found
 
     async def listings(self, symbols: list[str]) -> list[ListingFacts] | None:
         """The terms of at most 500 instruments."""
-        request = ["named_listings", *symbols]
+        request = [catalog.NAMED_LISTINGS.name, *symbols]
         found: list[ListingFacts] | None = await self._ask(request, list[ListingFacts], sink="node")
         return found
 
     async def indices(self) -> Levels | None:
         """The levels of all indices."""
-        found: Levels | None = await self._ask(["indices"], Levels, sink="node")
+        found: Levels | None = await self._ask([catalog.INDICES.name], Levels, sink="node")
         return found
 
     async def index(self, name: str) -> list[Composition] | None:
         """The index of this name with its members, if there is one."""
-        request = ["index", name]
+        request = [catalog.INDEX.name, name]
         found: list[Composition] | None = await self._ask(request, list[Composition], sink="node")
         return found
 

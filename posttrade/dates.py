@@ -9,6 +9,7 @@ from replicated_exchange.cluster.reader import EventReader, ReadBatch
 from replicated_exchange.native.events import of_kinds
 from replicated_exchange.oms.calendar import Calendar, TradeDateFacts
 from replicated_exchange.oms.events import EventKind, TradeDateStarted
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.posttrade.consumer import Unavailable
 
 ZoneChanges: TypeAlias = Sequence[Sequence[Any]]
@@ -20,7 +21,7 @@ _STATING: Final = frozenset({DATE_STARTED})
 async def changes_at(nodes: EventReader) -> ZoneChanges:
     """All changes of the zone up to now. The nodes of an earlier release have none."""
     try:
-        return TradeDateFacts(*(await nodes.ask("calendar"))[1]).changes
+        return TradeDateFacts(*(await catalog.CALENDAR.read(nodes.ask))[1]).changes
     except ValueError:
         return ()
 

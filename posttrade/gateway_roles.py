@@ -10,6 +10,7 @@ from typing import Any, Final
 from replicated_exchange.cluster.access import EVERYBODY, Names, names_in
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.oms.queries import catalog
 
 FRESH_S: Final = 5.0
 _PATIENCE_S: Final = 2.0
@@ -35,7 +36,9 @@ class GatewayRoles:
             if new or system.monotonic() - self._asked_s >= FRESH_S:
                 with contextlib.suppress(TimeoutError, ClientRefused, ValueError):
                     async with asyncio.timeout(_PATIENCE_S):
-                        _, found = await self._ask("web_gateways", EVERYBODY, *self._gateways)
+                        _, found = await catalog.WEB_GATEWAYS.read(
+                            self._ask, EVERYBODY, *self._gateways
+                        )
                     self._allowed = frozenset(found)
                 self._asked_s = system.monotonic()
         if self._allowed is None:

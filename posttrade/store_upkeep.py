@@ -9,11 +9,11 @@ from contextlib import closing, suppress
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from replicated_exchange.cluster.access import ORDERS_QUERY
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.oms.events import OrderListed
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import plus_days
 from replicated_exchange.posttrade import retention
 from replicated_exchange.posttrade.consumer import Unavailable
@@ -170,7 +170,9 @@ class Caretaker:
         after, has_more = ("", 0), True
         while has_more:
             of_all = "", "", "", "", 0
-            cursor, page = await self._nodes.ask(ORDERS_QUERY, *of_all, *after, _ORDERS_PER_PAGE)
+            cursor, page = await catalog.OPEN_ORDERS.read(
+                self._nodes.ask, *of_all, *after, _ORDERS_PER_PAGE
+            )
             await self._until_stored(cursor.number)
             if orders := page["orders"]:
                 await self._change(mending.note_open, gap, orders)

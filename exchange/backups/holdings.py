@@ -15,8 +15,8 @@ from replicated_exchange.cluster.tools.rescue import RescueError, Survivor, log_
 from replicated_exchange.exchange.backups.contents import Unusable, open_file
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import ConfigError
-from replicated_exchange.exchange.config.settings import any_client_tls, node_addresses
 from replicated_exchange.exchange.data_files import Format, kind_of
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import counted, time_text
 from replicated_exchange.exchange.service.replicated import ExchangeService
 
@@ -88,7 +88,7 @@ def logs_by_length(folders: Iterable[Path], beyond: tuple[int, int] = (0, 0)) ->
 def answering_nodes(config: Config, exchange_id: str = "") -> dict[int, dict[str, Any]]:
     """The status of each node that answers, of both sites; with an id, only of that exchange."""
     try:
-        asking = admin.ask_each(node_addresses(config), "status", 1.0, any_client_tls(config))
+        asking = Nodes.for_anybody(config).call(admin.ask_each, "status", 1.0)
     except ConfigError:  # this machine has no certificate
         return {}
     return {

@@ -19,8 +19,8 @@ from replicated_exchange.exchange.backups.holdings import answering_nodes, logs_
 from replicated_exchange.exchange.backups.manifest import Manifest
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import ConfigError
-from replicated_exchange.exchange.config.settings import any_client_tls
 from replicated_exchange.exchange.data_files import ASIDE
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import counted, time_text
 from replicated_exchange.posttrade.archive.history import history
 from replicated_exchange.posttrade.archive.reading import Archive
@@ -113,7 +113,7 @@ def told_by_witness(config: Config, exchange_id: str, event_seq: int) -> tuple[l
 async def _listen(config: Config, exchange_id: str) -> tuple[Activity, bool]:
     address = config.addresses.witness
     assert address is not None
-    with closing(Links(lambda _: address, any_client_tls(config))) as links:
+    with closing(Links(lambda _: address, Nodes.for_anybody(config).tls)) as links:
 
         async def look() -> Activity:
             answer = await links.ask(WITNESS, Look(exchange_id))

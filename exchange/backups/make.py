@@ -74,7 +74,6 @@ from replicated_exchange.exchange.config.file import FILE_NAME as CONFIG_NAME
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.partitions import FOLDER_PREFIX, check_against_node
 from replicated_exchange.exchange.config.process_table import POST_TRADE, WEB, Process
-from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.exchange.data_files import (
     KINDS,
     POST_TRADE_FOLDERS,
@@ -89,6 +88,7 @@ from replicated_exchange.exchange.data_files import (
 )
 from replicated_exchange.exchange.exchange_ids import FILE_NAME as ID_NAME
 from replicated_exchange.exchange.exchange_ids import configured_exchange, noted_exchange
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import counted
 from replicated_exchange.exchange.pairs import pair_of
 from replicated_exchange.exchange.service.replicated import ExchangeService
@@ -350,12 +350,12 @@ async def _choose_node(
             f"{config.data_dir}: contains no node folder. Run this command on a node's machine, "
             "or make a part of a backup with --no-node"
         )
-    addresses, tls = node_addresses(config), client_tls(config)
+    nodes = Nodes(config)
     found, problem = {}, ""
     for timeout_s in (_ANSWER_S, _LATE_ANSWER_S):
         for node in here if wanted is None else [wanted]:
             try:
-                found[node] = await admin.status(addresses[node], timeout_s, node_id=node, tls=tls)
+                found[node] = await nodes.status(node, timeout_s)
             except admin.Unreachable as error:
                 problem = str(error)
         if found:
@@ -761,17 +761,17 @@ def _utc(seconds: float) -> str:
 
 async def _last_event(config: Config, node_id: int) -> int:
     """The node's last event, once it has everything that was acknowledged so far."""
-    addresses, tls = node_addresses(config), client_tls(config)
-    if (await admin.state_hash(addresses, tls=tls))[node_id] is None:
+    nodes = Nodes(config)
+    if (await nodes.call(admin.state_hash))[node_id] is None:
         raise BackupError(f"node {node_id} has not caught up: `exchange status` shows its lag")
-    status = await admin.status(addresses[node_id], _LATE_ANSWER_S, node_id=node_id, tls=tls)
+    status = await nodes.status(node_id, _LATE_ANSWER_S)
     return int(status["event_seq"])
 
 
 async def _take_snapshot(config: Config, node_id: int) -> int:
     """Take a snapshot with everything acknowledged so far; returns its log index."""
-    addresses, tls = node_addresses(config), client_tls(config)
-    hashes = await admin.state_hash(addresses, tls=tls)
+    nodes = Nodes(config)
+    hashes = await nodes.call(admin.state_hash)
     if hashes[node_id] is None:
         raise BackupError(f"node {node_id} has not caught up: `exchange status` shows its lag")
     if len({each for each in hashes.values() if each is not None}) > 1:
@@ -779,15 +779,13 @@ async def _take_snapshot(config: Config, node_id: int) -> int:
             "the nodes have different states (`exchange cluster hash`): see 'State hashes "
             "differ' in docs/operate/runbooks.md"
         )
-    status = functools.partial(
-        admin.status, addresses[node_id], _LATE_ANSWER_S, node_id=node_id, tls=tls
-    )
+    status = functools.partial(nodes.status, node_id, _LATE_ANSWER_S)
     wanted = (await status())["applied_index"]
     deadline_s = system.monotonic() + _SNAPSHOT_TIMEOUT_S
     while True:
         try:
             if not (await status())["snapshot_running"]:
-                made = await admin.take_snapshot(addresses[node_id], node_id, tls=tls)
+                made = await admin.take_snapshot(nodes.addresses[node_id], node_id, tls=nodes.tls)
                 if made["snapshot_index"] >= wanted:
                     return int(made["snapshot_index"])
         except ValueError as error:

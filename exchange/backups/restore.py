@@ -54,10 +54,9 @@ from replicated_exchange.exchange.backups.process_folders import (
 )
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.settings import (
-    any_client_tls,
-    node_addresses,
     node_settings,
 )
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import counted, warn
 from replicated_exchange.exchange.processes import running_pid, unfinished_restore
 from replicated_exchange.exchange.service.replicated import ExchangeService
@@ -70,8 +69,7 @@ _DISK: Final = RealDisk()
 def running_processes(config: Config) -> list[str]:
     """The processes that run on this machine, and the nodes that answer on any."""
     running = [each.name for each in config.processes() if running_pid(config, each.name)]
-    tls = any_client_tls(config)
-    answers = system.run(admin.ask_each(node_addresses(config), "ping", 1.0, tls))
+    answers = system.run(Nodes.for_anybody(config).call(admin.ask_each, "ping", 1.0))
     running += [f"node-{node}" for node in answers if answers[node] == "pong"]
     return list(dict.fromkeys(running))
 

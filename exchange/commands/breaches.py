@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange.exchange.commands.nodes import ask, ask_all, change_name
 from replicated_exchange.exchange.config.file import Config
@@ -12,6 +12,10 @@ from replicated_exchange.exchange.output import first_lines, say
 from replicated_exchange.oms.events import AccountBooked, AccountCalled, ExecutionBusted
 from replicated_exchange.oms.operators.declaration import EFFECT
 from replicated_exchange.oms.price import format_due
+from replicated_exchange.oms.queries import catalog
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 _BREACHES: Final = {
     "margin": "its equity is below its margin",
@@ -21,16 +25,16 @@ _BREACHES: Final = {
 }
 
 
-def breaches(config: Config, events: Iterable[Any]) -> list[dict[str, Any]]:
+def breaches(config: Config, events: Iterable[Any]) -> list[answers.Call]:
     """The open calls of the accounts that these decoded events have changed. The events show only
     new calls, so the nodes are asked."""
     changes = AccountBooked, AccountCalled, ExecutionBusted
     names = {each.account for each in events if isinstance(each, changes)}
-    calls = ask_all(config, "calls")["calls"] if names else []
+    calls = ask_all(config, catalog.CALLS)["calls"] if names else []
     return list({call["account"]: call for call in calls if call["account"] in names}.values())
 
 
-def breach_lines(calls: list[dict[str, Any]]) -> list[str]:
+def breach_lines(calls: list[answers.Call]) -> list[str]:
     lines = [
         f"{call['account']} is in breach, and can only reduce positions: "
         f"{_BREACHES[call['reason']]}"
@@ -59,8 +63,8 @@ def reporting_calls(config: Config) -> Iterator[list[int]]:
     say_effects(config, waiting)
 
 
-def _calls(config: Config) -> dict[str, dict[str, Any]]:
-    return {call["account"]: call for call in ask_all(config, "calls")["calls"]}
+def _calls(config: Config) -> dict[str, answers.Call]:
+    return {call["account"]: call for call in ask_all(config, catalog.CALLS)["calls"]}
 
 
 def say_effects(config: Config, numbers: Sequence[int]) -> None:
@@ -68,7 +72,8 @@ def say_effects(config: Config, numbers: Sequence[int]) -> None:
     lines = [
         f"with change {change_name(number)}, {line.removeprefix(EFFECT)}"
         for number in numbers
-        for line in (ask(config, "proposal", number) or {}).get("details", ())
+        if (change := ask(config, catalog.PROPOSAL, number))
+        for line in change["details"] or ()
         if line.startswith(EFFECT)
     ]
     for line in first_lines(lines):

@@ -11,13 +11,11 @@ from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreacha
 from replicated_exchange.cluster.gaps import distance
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader
-from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.commands.nodes import concerned
 from replicated_exchange.exchange.commands.options import ExitWith, Failed, reraised
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import ConfigError
-from replicated_exchange.exchange.config.settings import client_tls, node_addresses
-from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import counted, warn
 from replicated_exchange.exchange.records.all_stores import naming
 from replicated_exchange.exchange.records.store_reader import StoreReader
@@ -52,15 +50,7 @@ class LedgerReader:
 
     def nodes(self, patience_s: float = 0.0) -> EventReader:
         """A reader without events, which gives up when no node has served for so long."""
-        config = self._config
-        return EventReader(
-            admin.tool_name(),
-            node_addresses(config),
-            kinds=(),
-            tls=client_tls(config),
-            cluster_id=configured_exchange(config),
-            patience_s=patience_s,
-        )
+        return Nodes(self._config).reader(kinds=(), patience_s=patience_s)
 
     def ask(self, question: str, **values: Any) -> Iterator[Any]:
         """The items of an answer. The first question waits for the nodes' last event."""

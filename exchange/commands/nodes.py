@@ -11,7 +11,7 @@ import getpass
 import os
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
 
@@ -21,13 +21,14 @@ from replicated_exchange.exchange.commands.options import EXIT_OK, ExitWith, Fai
 from replicated_exchange.exchange.commands.partition_scope import current_scope
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.partitions import check_against_node
-from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import first_lines, listed, report, say
 from replicated_exchange.gateway.all_partitions import answers
 from replicated_exchange.gateway.all_partitions.nodes import AWAY, Partitions, local_number
 from replicated_exchange.oms.commands import Command
 from replicated_exchange.oms.events import ChangeProposed, CommandRefused, Event, EventKind
 from replicated_exchange.oms.operators.outcomes import TaskWatch, answer_to, result_of
+from replicated_exchange.oms.queries.query import Answer, Query, Values
 
 if TYPE_CHECKING:
     from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
@@ -36,11 +37,10 @@ T = TypeVar("T")
 _MANY_ROWS = 50_000
 
 
-def _addresses(config: Config) -> admin.Addresses:
+def _checked(nodes: Nodes) -> Nodes:
     """An old copy of exchange.toml must not pass some partitions off as the whole exchange."""
-    addresses = node_addresses(config)
-    addresses.check_status = partial(check_against_node, config)
-    return addresses
+    nodes.addresses.check_status = partial(check_against_node, nodes.config)
+    return nodes
 
 
 def on_nodes(
@@ -48,13 +48,14 @@ def on_nodes(
 ) -> T:
     """Run a function that takes the nodes' addresses and `tls`, as those of cluster.tools.admin
     do."""
-    return system.run(call(_addresses(config), *values, tls=client_tls(config), **options))
+    return system.run(_checked(Nodes(config)).call(call, *values, **options))
 
 
 def partitions_of(config: Config, only: int | None = None) -> Partitions:
     """A new way to the nodes of all partitions."""
-    nodes = {each.partition: _addresses(each) for each in config.all_partitions()}
-    return Partitions(nodes, client_tls(config), config.partition_of, only)
+    nodes = Nodes(config)
+    addresses = {number: _checked(each).addresses for number, each in nodes.partitions().items()}
+    return Partitions(addresses, nodes.tls, config.partition_of, only)
 
 
 def _only(config: Config) -> int | None:
@@ -119,11 +120,18 @@ def held_configuration(
     return on_partitions(config, whole_configuration, accounts)
 
 
-def ask(config: Config, question: str, *values: Any, only: int | None = None) -> Any:
+def ask(
+    config: Config, query: Query[Answer, *Values], *values: *Values, only: int | None = None
+) -> Answer:
     """The leader's answer to a query that does not pass through the log."""
     if config.partitions:
-        return on_partitions(config, answers.ask, question, *values, only=only)
-    return on_nodes(config, admin.ask_leader, question, *values)
+        return on_partitions(config, lambda each: answers.ask(each, query, *values), only=only)
+    return ask_one(config, query, *values)
+
+
+def ask_one(config: Config, query: Query[Answer, *Values], *values: *Values) -> Answer:
+    """The same of only the partition of `config`."""
+    return system.run(_checked(Nodes(config)).ask(query, *values))
 
 
 def of_those_there(places: Sequence[Config], read: Callable[[Config], T]) -> list[tuple[Config, T]]:
@@ -142,13 +150,18 @@ def of_those_there(places: Sequence[Config], read: Callable[[Config], T]) -> lis
 
 
 def ask_all(
-    config: Config, question: str, *values: Any, key: str = "", count: str = "total"
-) -> Any:
-    """The same for a paged answer, which has rows under `key` (by default the question) and their
+    config: Config,
+    query: Query[Answer, *Values, int],
+    *values: *Values,
+    key: str = "",
+    count: str = "total",
+) -> Answer:
+    """The same for a paged answer, which has rows under `key` (by default its name) and their
     number in `count`: the first page, with the rows of all. A search through many accounts has
     parts, each with its own pages, and with the place of the following one in `next`."""
-    key, rows = key or question, list[Any]()
-    facts = page = ask(config, question, *values, 0)
+    key, rows = key or query.name, list[Any]()
+    ask_page: Callable[..., Any] = ask  # a search takes the place as a further value
+    facts = page = ask_page(config, query, *values, 0)
     if facts[count] > _MANY_ROWS:
         say(f"reading {facts[count]:,} rows or more, which takes a while")
     total, before, place = 0, 0, tuple[int, ...]()
@@ -158,9 +171,9 @@ def ask_all(
             total += page[count]
             if not page.get("next"):
                 facts.pop("next", None)
-                return facts | {key: rows, count: total}
+                return cast("Answer", facts | {key: rows, count: total})
             before, place = len(rows), (page["next"],)
-        page = ask(config, question, *values, len(rows) - before, *place)
+        page = ask_page(config, query, *values, len(rows) - before, *place)
 
 
 def reason() -> str:

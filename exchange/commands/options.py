@@ -23,9 +23,9 @@ from replicated_exchange.exchange.commands.parameters import Command, Option, wa
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, load
 from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.partitions import check_against_folder
-from replicated_exchange.exchange.config.settings import node_addresses
 from replicated_exchange.exchange.config.text_file import first_line
 from replicated_exchange.exchange.machine_clock import guard_command
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import LONGEST_LIST, joined, say
 from replicated_exchange.oms.calendar import Calendar
 
@@ -236,7 +236,7 @@ def _name_partition(config: Config) -> None:
     for node, cluster_id in found.items():
         if meant and cluster_id not in ("", meant):
             foreign = (
-                f"node {node} at {node_addresses(config)[node]} belongs to exchange {cluster_id}, "
+                f"node {node} at {Nodes(config).addresses[node]} belongs to exchange {cluster_id}, "
                 f"but {config.source or config.data_dir} is of exchange {meant}"
             )
             if majority != meant:

@@ -17,6 +17,7 @@ from replicated_exchange.exchange.output import LONGEST_LIST, say, warn
 from replicated_exchange.oms.commands import Command, CommandKind
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.operators.outcomes import result_of
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.trading.payments import NOTHING_NEW, reference_problem
 
 _CONFIRMATION_S: Final = 3.0
@@ -69,14 +70,14 @@ def await_confirmation(config: Config) -> None:
     """Give the ledger a moment to confirm a run or a corporate action, so that a script can pay out
     right after one."""
     end_s = system.monotonic() + (_CONFIRMATION_S if config.has_store else 0)
-    while system.monotonic() < end_s and ask(config, "clearing").get("unconfirmed_event_seq"):
+    while system.monotonic() < end_s and ask(config, catalog.CLEARING).get("unconfirmed_event_seq"):
         system.sleep(_POLL_S)
 
 
 def payment_facts(config: Config, command: Command, reference: str) -> Any:
     """The nodes' `warnings` about a payment or a delivery, and its refusal `by_limit`."""
     try:
-        return ask(config, "payment", int(command[0]), *command[1:], reference)
+        return ask(config, catalog.PAYMENT, int(command[0]), *command[1:], reference)
     except Unreachable:  # the nodes of release 0.3 have no such query, and no limit
         return {"warnings": [], "by_limit": ""}
 
@@ -84,7 +85,7 @@ def payment_facts(config: Config, command: Command, reference: str) -> Any:
 def payment_limit_of(config: Config) -> int:
     """The limit, or 0. Only nodes that have one accept `force` with certainty."""
     try:
-        return int(ask(config, "payment_limit"))
+        return int(ask(config, catalog.PAYMENT_LIMIT))
     except Unreachable:  # as above
         return 0
 
@@ -93,7 +94,7 @@ def takes_force(config: Config) -> bool:
     """Whether the active rules know the `force` of an import. Earlier ones have no check that it
     would lift."""
     try:
-        return bool(ask(config, "takes_receivables"))
+        return bool(ask(config, catalog.TAKES_RECEIVABLES))
     except Unreachable:  # as above
         return False
 

@@ -9,9 +9,8 @@ from typing import Any, Final, TypeAlias
 import click
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.tools import admin
 from replicated_exchange.cluster.tools.admin import Unreachable
-from replicated_exchange.exchange.commands.nodes import act_or_fail, concerned, on_nodes
+from replicated_exchange.exchange.commands.nodes import act_or_fail, ask_one, concerned, on_nodes
 from replicated_exchange.exchange.commands.options import (
     Failed,
     Function,
@@ -40,6 +39,7 @@ from replicated_exchange.oms.faults import (
     FaultName,
     fault_problem,
 )
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY
 from replicated_exchange.protocols.fix_dictionary import FIX50SP2
 
@@ -267,9 +267,10 @@ def _partition_for(config: Config, session: str, fault: Fault) -> int:
 
     def is_open_in(each: Config) -> bool:
         if not fault.subject:
-            return bool(on_nodes(each, admin.ask_leader, "session", session)["open_orders"])
-        asked = "known_orders", "", "", session, 0, fault.subject
-        return any(decode(one).leaves_qty for one in on_nodes(each, admin.ask_leader, *asked))
+            facts = ask_one(each, catalog.SESSION, session)
+            return bool(facts and facts["open_orders"])
+        orders = ask_one(each, catalog.KNOWN_ORDERS, "", "", session, 0, fault.subject)
+        return any(decode(one).leaves_qty for one in orders)
 
     first, *others = [each.partition for each in concerned(config) if is_open_in(each)] or [HOME]
     if others:

@@ -22,7 +22,6 @@ from replicated_exchange.exchange.config.differences import zone_warning
 from replicated_exchange.exchange.config.file import Config, is_loopback
 from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.partitions import check_against_node
-from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.exchange.failed_nodes import IF_ALL_STOP, failure_lines
 from replicated_exchange.exchange.http_client import (
     aliases_in,
@@ -30,6 +29,7 @@ from replicated_exchange.exchange.http_client import (
     node_statuses,
     without_aliases,
 )
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import Table, joined, report
 from replicated_exchange.exchange.pair_status import pair_lines, pair_statuses
 from replicated_exchange.exchange.partition_remedies import with_partition
@@ -192,9 +192,7 @@ def _status(config: Config) -> dict[str, Any]:
     has_quorum, problem = leader is not None, None
     if leader is not None:
         try:
-            asked = state_hash(
-                node_addresses(config), tls=client_tls(config), timeout_s=2.0, hashing_s=0.0
-            )
+            asked = Nodes(config).call(state_hash, timeout_s=2.0, hashing_s=0.0)
             hashes = system.run(asked)
         except NoQuorum:
             has_quorum = False

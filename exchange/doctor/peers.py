@@ -16,13 +16,14 @@ from replicated_exchange.cluster.tools.topology import LAG_S_MAX, problems, topo
 from replicated_exchange.exchange.config.differences import zone_warning
 from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import NODE
-from replicated_exchange.exchange.config.settings import client_tls, has_https, node_addresses
+from replicated_exchange.exchange.config.settings import has_https
 from replicated_exchange.exchange.doctor import sites, spares
 from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, skipped
 from replicated_exchange.exchange.doctor.clock import ERROR_S_MAX, SET_THE_CLOCK
 from replicated_exchange.exchange.doctor.machine import Machine
 from replicated_exchange.exchange.exchange_ids import configured_exchange
 from replicated_exchange.exchange.http_client import build_of, leader_of, readiness
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.pair_status import PairStatus, pair_statuses
 from replicated_exchange.exchange.pairs import not_ready
 from replicated_exchange.exchange.records.posttrade_status import post_trade_status
@@ -79,7 +80,7 @@ async def _look(machine: Machine) -> Seen:
     config = machine.config
     others = [each for each in config.processes() if each.kind is not NODE]
     answers, reasons, builds = await asyncio.gather(
-        admin.ask_each(node_addresses(config), "status", TIMEOUT_S, _tls(machine)),
+        admin.ask_each(Nodes(config).addresses, "status", TIMEOUT_S, _tls(machine)),
         asyncio.gather(
             *(readiness(each.http, TIMEOUT_S, has_https=has_https(config, each)) for each in others)
         ),
@@ -122,7 +123,7 @@ def _tls(machine: Machine) -> ssl.SSLContext | None:
     """Any certificate of the exchange may ask a node for its status."""
     for name in (OPERATOR, *(each.name for each in machine.processes)):
         with contextlib.suppress(ConfigError):
-            return client_tls(machine.config, name)
+            return Nodes(machine.config, name).tls
     return None
 
 

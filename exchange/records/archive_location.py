@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.reader import EventReader
-from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.archive import (
     BUCKET_URL,
     ArchiveSection,
@@ -21,6 +20,7 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import POST_TRADE, Process
 from replicated_exchange.exchange.exchange_ids import configured_exchange, has_own_archive
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.oms.events.table import Category, kinds_of
 from replicated_exchange.posttrade.consumer import EventSource, Unavailable
 
@@ -145,12 +145,12 @@ def event_source(
 def archive_client(config: Config, process: Process | None = None) -> ArchiveClient:
     """A client with the certificate of a process, or else of the operator."""
     from replicated_exchange.cluster.retention.client import ArchiveClient
-    from replicated_exchange.cluster.tools.admin import tool_name
 
+    nodes = Nodes(config, process) if process else Nodes(config)
     return ArchiveClient(
-        process.client_id if process else tool_name(),
-        settings.node_addresses(config),
-        tls=settings.client_tls(config, process.name) if process else settings.client_tls(config),
+        nodes.client_id(),
+        nodes.addresses,
+        tls=nodes.tls,
         cluster_id=configured_exchange(config),
         patience_s=_PATIENCE_S,
     )

@@ -13,8 +13,8 @@ import click
 from replicated_exchange.cluster.access import OPERATOR
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import ConfigError
-from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.records.archive_location import open_archive
 from replicated_exchange.exchange.records.own_records import confirm_archive
 from replicated_exchange.posttrade.archive.history import counting
@@ -35,7 +35,8 @@ def witnesses(config: Config, process: str = OPERATOR) -> Witnesses:
     if not config.audit.checkpoint_s:
         problem = "is 0, so the nodes sign nothing. Change it, and restart them one at a time"
         raise ConfigError("audit.checkpoint_s", problem, "60")
-    client = NodeClient(node_addresses(config), client_tls(config, process))
+    nodes = Nodes(config, process)
+    client = NodeClient(nodes.addresses, nodes.tls)
     return Witnesses(client, configured_exchange(config))
 
 

@@ -11,11 +11,9 @@ from replicated_exchange.cluster.access import OPERATOR
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader
-from replicated_exchange.cluster.tools.admin import tool_name
-from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import ConfigError
-from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.exchange.serving_records import of_serving
 from replicated_exchange.posttrade.consumer import Unavailable
@@ -55,10 +53,4 @@ def zone_changes(config: Config) -> ZoneChanges:
 
 
 def _nodes(config: Config, process: str) -> EventReader:
-    return EventReader(
-        tool_name(),
-        settings.node_addresses(config),
-        tls=settings.client_tls(config, process),
-        cluster_id=configured_exchange(config),
-        patience_s=0,
-    )
+    return Nodes(config, process).reader(patience_s=0)

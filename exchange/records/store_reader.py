@@ -15,6 +15,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.records.own_records import confirm_store
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.exchange.serving_records import of_serving
@@ -52,7 +53,7 @@ def operators_port(config: Config, process: str) -> remote.Remote | None:
         return None
     if other is not None and of_serving(config).of_spare:
         address, other = other, address
-    if tls := settings.client_tls(config, process):
+    if tls := Nodes(config, process).tls:
         name = config.process(POST_TRADE).name_in_certificate
         return remote.Remote(address, tls, name, other=other)
     key = config.data_dir / settings.WEB_LOGINS_KEY

@@ -22,13 +22,11 @@ from replicated_exchange.exchange.config.process_table import (
     Process,
 )
 from replicated_exchange.exchange.config.settings import (
-    any_client_tls,
-    client_tls,
     has_https,
-    node_addresses,
 )
 from replicated_exchange.exchange.config.sites import waiting_text
 from replicated_exchange.exchange.http_client import leader_of, readiness, without_aliases
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.processes import find_process
 from replicated_exchange.exchange.roll.platform import (
     RollStopped,
@@ -50,7 +48,7 @@ Statuses = dict[int, dict[str, Any]]
 def statuses_of(config: Config) -> Statuses:
     """The status of each node that answers. Raises Unreachable if none does."""
     for timeout_s in (_ANSWER_S, _LATE_ANSWER_S):
-        asking = admin.ask_each(node_addresses(config), "status", timeout_s, any_client_tls(config))
+        asking = Nodes.for_anybody(config).call(admin.ask_each, "status", timeout_s)
         answers = system.run(asking)
         if found := {node: one for node, one in answers.items() if isinstance(one, dict)}:
             return without_aliases(found)
@@ -178,8 +176,7 @@ class Steps:
                     return problem
             if not leads:
                 return ""
-            addresses, tls = node_addresses(self.config), client_tls(self.config)
-            handing = admin.transfer(addresses, None, only_from=process.number, tls=tls)
+            handing = Nodes(self.config).call(admin.transfer, None, only_from=process.number)
             _, new_leader, _ = system.run(handing)
             return obstacle()
 

@@ -16,7 +16,7 @@ from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.cluster.machine.forks import CRASHES
 from replicated_exchange.cluster.server.tls import is_node_name
 from replicated_exchange.cluster.sites import losses
-from replicated_exchange.cluster.tools.admin import Unreachable, ask_follower
+from replicated_exchange.cluster.tools.admin import Unreachable
 from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.exchange import pairs
 from replicated_exchange.exchange.config.differences import DIFFERS, differences, zone_warning
@@ -30,12 +30,12 @@ from replicated_exchange.exchange.config.process_table import (
     WEB,
     Process,
 )
-from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.exchange.config.shared_keys import with_present_gateways
 from replicated_exchange.exchange.config.sites import check_here
 from replicated_exchange.exchange.failed_nodes import IF_ALL_STOP
 from replicated_exchange.exchange.http_client import leader_of, node_statuses
 from replicated_exchange.exchange.node_queries import configuration
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.partition_remedies import with_partition
 from replicated_exchange.exchange.processes import (
     command_line,
@@ -50,6 +50,7 @@ from replicated_exchange.exchange.traders_status import NAME as TRADERS
 from replicated_exchange.exchange.tuning import environment_of
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.oms.calendar import TradeDateFacts, ZoneChange
+from replicated_exchange.oms.queries import catalog
 
 _LOST_EVENTS_S = 30.0
 _PROGRESS_S = 10.0
@@ -506,12 +507,12 @@ class Supervisor:
 
     async def _compare(self) -> None:
         """Report where the file differs from the cluster, which keeps its own configuration."""
-        addresses, tls = node_addresses(self._config), client_tls(self._config)
+        nodes = Nodes(self._config)
         with contextlib.suppress(Unreachable):
-            held = await configuration(addresses, self._config.by_name("accounts"), tls=tls)
+            held = await nodes.call(configuration, self._config.by_name("accounts"))
             for sentence in [] if held is None else differences(self._config, held):
                 self._say(f"{DIFFERS}: {sentence}")
-            changes = TradeDateFacts(*await ask_follower(addresses, "calendar", tls=tls)).changes
+            changes = TradeDateFacts(*await nodes.ask(catalog.CALENDAR, of_leader=False)).changes
             zone = ZoneChange(*changes[-1]).zone if changes else ""
             if held is not None and (sentence := zone_warning(self._config, zone)):
                 self._say(f"warning: {sentence}")

@@ -23,7 +23,7 @@ from replicated_exchange.cluster.tools import admin
 from replicated_exchange.cluster.tools.topology import problems, topology
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import NODE, Process
-from replicated_exchange.exchange.config.settings import client_tls, has_https, node_addresses
+from replicated_exchange.exchange.config.settings import has_https
 from replicated_exchange.exchange.exchange_ids import configured_exchange
 from replicated_exchange.exchange.http_client import (
     CONNECT_ERRORS,
@@ -32,6 +32,7 @@ from replicated_exchange.exchange.http_client import (
     one_ready,
     readiness,
 )
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.gateway.operations.health import leader_of
 from replicated_exchange.gateway.operations.history import Measurement
 from replicated_exchange.gateway.operations.sampler import Reading, Sampler
@@ -60,9 +61,10 @@ class Monitor:
 
     def __init__(self, config: Config) -> None:
         self._config = config
-        self._nodes = node_addresses(config)
+        nodes = Nodes(config)
+        self._nodes = nodes.addresses
         self._options: Facts = {
-            "tls": client_tls(config),
+            "tls": nodes.tls,
             "cluster_id": configured_exchange(config),
         }
         self._others = [each for each in config.processes() if each.kind is not NODE]

@@ -24,8 +24,8 @@ from replicated_exchange.exchange.config.process_table import (
     Process,
     ProcessKind,
 )
-from replicated_exchange.exchange.config.settings import client_tls
 from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json, one_ready
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.tracing.spans import Trace, joined
 from replicated_exchange.marketdata.arrivals import ARRIVALS_MAX
 
@@ -59,7 +59,7 @@ class Collector:
     def __init__(self, partitions: Sequence[Config]) -> None:
         self.problems: dict[str, str] = {}
         """Why a process has given no samples at the last `read`, by its name."""
-        self._tls = client_tls(partitions[0])
+        self._tls = Nodes(partitions[0]).tls
         # The common gateways, which are home's, also have the requests of each other partition.
         with_home = {0: partitions[0].of_partition(0)} | {one.partition: one for one in partitions}
         self._gateways = [

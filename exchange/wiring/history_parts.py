@@ -8,10 +8,9 @@ from functools import partial
 
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.reader import EventReader
-from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.marketdata.feed import ItchFeed
 from replicated_exchange.marketdata.feed_orders import new_orders
 from replicated_exchange.posttrade.consumer import Consumer
@@ -38,13 +37,7 @@ def history_parts(
     """The part that records, and the one that makes and serves the files."""
     folder, writer = config.records_dir / _FOLDER, history_writer(config)
     follower = follow(writer)
-    reader = EventReader(
-        process.client_id,
-        settings.node_addresses(config),
-        tls=settings.client_tls(config, process.name),
-        cluster_id=configured_exchange(config),
-        patience_s=_PATIENCE_S,
-    )
+    reader = Nodes(config, process).reader(patience_s=_PATIENCE_S)
     is_level = partial(_is_level, reader, follower)
     return follower, HistoryService(folder, lambda: writer.calendar, is_level)
 

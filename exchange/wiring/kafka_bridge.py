@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from replicated_exchange.cluster.reader import EventReader
-from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config, same_names
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.oms.events.table import Category
 from replicated_exchange.posttrade.bus.bridge import Bridge
-from replicated_exchange.posttrade.bus.nodes import Nodes
+from replicated_exchange.posttrade.bus.nodes import Nodes as BusNodes
 from replicated_exchange.posttrade.bus.settings import BusSettings
 from replicated_exchange.posttrade.fence import Fence
 from replicated_exchange.posttrade.restore_confirmation import Takeover
@@ -21,14 +19,8 @@ def kafka_bridge(
     config: Config, process: Process, takeover: Takeover, fence: Fence | None
 ) -> Bridge:
     """The consumer for [kafka]."""
-    reader = EventReader(
-        process.client_id,
-        settings.node_addresses(config),
-        categories=[Category.BUSINESS, Category.MARKET],
-        kinds=Bridge.kinds,
-        tls=settings.client_tls(config, process.name),
-        cluster_id=configured_exchange(config),
-        patience_s=_PATIENCE_S,
+    reader = Nodes(config, process).reader(
+        categories=[Category.BUSINESS, Category.MARKET], kinds=Bridge.kinds, patience_s=_PATIENCE_S
     )
     own = BusSettings(**same_names(BusSettings._fields, config.kafka))
-    return Bridge(own, Nodes(reader), takeover=takeover, fence=fence)
+    return Bridge(own, BusNodes(reader), takeover=takeover, fence=fence)

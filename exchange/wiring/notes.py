@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import dataclasses
-
 from replicated_exchange.cluster.notes import Notes
-from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.exchange_ids import exchange_of_gateway
+from replicated_exchange.exchange.nodes import Nodes
 
 
 def notes_of(config: Config, process: Process, site: str = "", *, is_own: bool = True) -> Notes:
@@ -22,8 +20,6 @@ def notes_of(config: Config, process: Process, site: str = "", *, is_own: bool =
         known = known or exchange_of_gateway(config, process.name)
         return known
 
-    everywhere, near = (
-        settings.node_addresses(dataclasses.replace(config, only_site=only)) for only in ("", site)
-    )
-    tls = settings.client_tls(config, process.name) if is_own else settings.client_tls(config)
-    return Notes(process.client_id, site, everywhere, near, tls, cluster_id)
+    nodes = Nodes(config, process) if is_own else Nodes(config)
+    everywhere, near = nodes.at_site("").addresses, nodes.at_site(site).addresses
+    return Notes(process.client_id, site, everywhere, near, nodes.tls, cluster_id)

@@ -10,13 +10,11 @@ from functools import partial
 from importlib.util import find_spec
 
 from replicated_exchange.cluster.machine.extras import missing_extra
-from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.cluster.server.tls import TlsError, load_authority
-from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.records.archive_location import event_source
 from replicated_exchange.posttrade.follower import ConsumerRunner
 from replicated_exchange.posttrade.gateway_port import PortRoute
@@ -55,14 +53,7 @@ def notification_parts(
     wake = partial(asyncio.get_running_loop().call_soon_threadsafe, dispatcher.wake)
 
     def log_of(each: Config) -> Log:
-        nodes = partial(
-            EventReader,
-            process.client_id,
-            settings.node_addresses(each),
-            categories=Watcher.categories,
-            tls=settings.client_tls(config, process.name),
-            cluster_id=configured_exchange(each),
-        )
+        nodes = partial(Nodes(each, process, config).reader, categories=Watcher.categories)
         reader, its_takeover = nodes(kinds=Watcher.kinds), takeover
         if each.partition:
             its_takeover = takeover.of_partition(nodes(patience_s=5.0))

@@ -11,6 +11,7 @@ from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.instrument_names import names_in
 from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.records.alert_reader import AlertReader
 from replicated_exchange.exchange.records.all_stores import merged_answer, naming, seen_by
 from replicated_exchange.exchange.records.store_reader import (
@@ -58,7 +59,7 @@ def partitioned(config: Config, process: Process) -> Partitioned:
     connect = connectors(config, process)
     further = [
         FurtherPartition(
-            nodes=settings.node_addresses(each),
+            nodes=Nodes(each).addresses,
             processes=settings.watched_processes(each),
             marketdata=each.addresses.marketdata_http,
             company_names=names_in(each),

@@ -8,10 +8,9 @@ from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from replicated_exchange.cluster.access import Names, names_in
-from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader, Position
@@ -21,7 +20,7 @@ from replicated_exchange.cluster.server.tls import client_name, server_context
 from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE, WEB, Process
-from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.records import archive_location
 from replicated_exchange.exchange.records.store_location import (
     alerts_path,
@@ -87,7 +86,7 @@ def server(config: Config, process: Process, holder: Holder | None = None) -> Po
             submit_once,
         )
 
-        connect = partial(cluster_client, config, process, from_event_seq=0)
+        connect = partial(Nodes(config, process).client, from_event_seq=0)
         submit = holder.submit if holder else partial(submit_once, connect)
         ledger = ledger_writer(config, takeover, fence)
         store = store_writer(config, takeover, fence)
@@ -167,14 +166,7 @@ def hold_reports(config: Config, *runners: ConsumerRunner) -> list[Report]:
 
 
 def takeover_of(config: Config, process: Process) -> Takeover:
-    nodes = EventReader(
-        process.client_id,
-        settings.node_addresses(config),
-        categories=Consumer.categories,
-        tls=settings.client_tls(config, process.name),
-        cluster_id=configured_exchange(config),
-        patience_s=5.0,
-    )
+    nodes = Nodes(config, process).reader(categories=Consumer.categories, patience_s=5.0)
     return Takeover(nodes)
 
 
@@ -249,12 +241,7 @@ def gateway_port(config: Config, process: Process, routes: list[PortRoute]) -> G
     if tls := settings.tls_settings(config, process.name):
         home = config.all_partitions()[0]  # its web gateways serve all partitions
         gateways = frozenset(each.name_in_certificate for each in home.processes(WEB))
-        reader = EventReader(
-            process.client_id,
-            settings.node_addresses(config),
-            tls=settings.client_tls(config, process.name),
-            cluster_id=configured_exchange(config),
-        )
+        reader = Nodes(config, process).reader()
         roles = GatewayRoles(reader.ask, gateways) if config.tls.roles else None
         is_operator = partial(_is_operator, config, process)
         names = re.compile(re.escape(client_name(home.web.gateway_id)) + r"-\d{1,4}")
@@ -285,8 +272,7 @@ async def _is_operator(
     """The nodes are asked each time, so a revoked role ends at once."""
     if not config.tls.roles:
         return True  # as at the nodes
-    tls = settings.client_tls(config, process.name)
-    nodes = EventReader(process.client_id, settings.node_addresses(config), tls=tls, patience_s=1)
+    nodes = Nodes(config, process).reader(patience_s=1)
     try:
         _, operators = await nodes.ask(question)
     except (ClientRefused, NoQuorum, Unreachable, ValueError) as error:
@@ -306,25 +292,11 @@ def event_source(config: Config, process: Process, consumer: Consumer) -> EventS
 
 
 def _reader(config: Config, process: Process, consumer: Consumer) -> EventReader:
-    return EventReader(
-        process.client_id,
-        settings.node_addresses(config),
+    return Nodes(config, process).reader(
         categories=consumer.categories,
         kinds=consumer.kinds,
         gather_s=GATHER_S,
         keeps_packed=consumer.keeps_packed,
-        tls=settings.client_tls(config, process.name),
-        cluster_id=configured_exchange(config),
-    )
-
-
-def cluster_client(config: Config, process: Process, **options: Any) -> ClusterClient:
-    return ClusterClient(
-        process.client_id,
-        settings.node_addresses(config),
-        tls=settings.client_tls(config, process.name),
-        cluster_id=configured_exchange(config),
-        **options,
     )
 
 

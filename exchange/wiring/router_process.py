@@ -15,6 +15,7 @@ from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.gateway.router.settings import RouterSettings, VenueSettings
 
 
@@ -24,7 +25,7 @@ def router_settings(config: Config, process: Process) -> RouterSettings:
     folder = Path() if config.source is None else config.source.parent
     return RouterSettings(
         client_id=process.client_id,
-        nodes=settings.node_addresses(config),
+        nodes=Nodes(config).addresses,
         http_bind=config.bind("router_http"),
         data_dir=config.data_dir / process.name,
         venues=config.venues,

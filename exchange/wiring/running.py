@@ -52,6 +52,7 @@ from replicated_exchange.exchange.failed_nodes import noting_failure
 from replicated_exchange.exchange.loading import loading
 from replicated_exchange.exchange.machine_clock import guarding_process
 from replicated_exchange.exchange.node_queries import configuration
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.partition_remedies import with_partition
 from replicated_exchange.exchange.wiring.services import Factory
 from replicated_exchange.oms.state.replicated_configuration import named_accounts, outline
@@ -323,8 +324,7 @@ async def _log_differences(config: Config, process: Process, service: Any) -> No
                 held = held and held._replace(accounts=named_accounts(service.state, *accounts))
             else:
                 with contextlib.suppress(Unreachable):
-                    tls = settings.client_tls(config, process.name)
-                    held = await configuration(settings.node_addresses(config), accounts, tls=tls)
+                    held = await Nodes(config, process).call(configuration, accounts)
         # With thousands of instruments this takes longer than a node may block its loop.
         for sentence in await asyncio.to_thread(differences, config, held):
             logger.warning("%s: %s", DIFFERS, sentence)

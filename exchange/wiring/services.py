@@ -24,6 +24,7 @@ from replicated_exchange.exchange.exchange_ids import (
     local_log,
     note_exchange_once,
 )
+from replicated_exchange.exchange.nodes import Nodes
 
 _Settings = TypeVar("_Settings")
 
@@ -133,7 +134,7 @@ def market_data_gateway(config: Config, process: Process) -> Factory:
     from replicated_exchange.gateway.fix.market_data.server import MarketDataGateway
     from replicated_exchange.marketdata.fix.follower import FeedFollower
 
-    nodes = settings.node_addresses(config)  # the follower asks those that the gateway knows
+    nodes = Nodes(config).addresses  # the follower asks those that the gateway knows
     follower = partial(
         FeedFollower,
         node_ids=nodes,
@@ -220,7 +221,7 @@ def operations(config: Config, process: Process) -> Factory:
     from replicated_exchange.gateway.operations.server import OperationsSite
 
     own = settings.operations_settings(config, process.number)
-    tls = settings.client_tls(config, process.name)
+    tls = Nodes(config, process).tls
     cluster, store = _cluster_client(config, process), store_asker(config, process.name, PAGE_S)
     ledger = store_asker(config, process.name, LEDGER_S)
     reader, notifies = AlertReader(config, process.name), config.notifications.is_enabled
@@ -247,7 +248,7 @@ def market_data(config: Config, process: Process) -> Factory:
     from replicated_exchange.marketdata.server import MarketDataServer
 
     own = settings.marketdata_settings(config, process.number)
-    tls = settings.client_tls(config, process.name)
+    tls = Nodes(config, process).tls
     if config.only_reads:
         from replicated_exchange.cluster.sites.query_client import QueryClient
 
@@ -322,7 +323,7 @@ def _cluster_client(config: Config, process: Process) -> Callable[..., ClusterCl
     """The cluster client of a gateway, with its certificate and its exchange id."""
     return partial(
         ClusterClient,
-        tls=settings.client_tls(config, process.name),
+        tls=Nodes(config, process).tls,
         cluster_id=exchange_of_gateway(config, process.name),
         on_cluster_id=partial(note_exchange_once, config.data_dir / process.name),
         trace_one_in=config.trace.one_in,

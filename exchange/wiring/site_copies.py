@@ -26,12 +26,11 @@ from replicated_exchange.cluster.client_port.note_board import DIGESTS
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.notes import Found, Notes, pack_note
-from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.cluster.sites.link import Links
 from replicated_exchange.cluster.sites.messages import Facts, Look
-from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE, Process
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.site_files import FileNote
 from replicated_exchange.exchange.wiring.notes import notes_of
 from replicated_exchange.posttrade.consumer import Unavailable
@@ -274,10 +273,7 @@ class _Notifications:
         config, process = self._config, self._process
         if config.archive.is_configured:
             return 0
-        nodes, tls = settings.node_addresses(config), settings.client_tls(config, process.name)
-        reader = EventReader(
-            process.client_id, nodes, tls=tls, cluster_id=config.cluster.id, patience_s=2
-        )
+        reader = Nodes(config, process).reader(patience_s=2)
         try:
             return (await reader.extent()).first
         except (ClientRefused, NoQuorum, Unreachable) as error:
@@ -438,7 +434,8 @@ class SiteCopies:
 async def left_behind(config: Config, site: str, leader_id: int) -> list[str]:
     """After a planned hand-over to `site`: what is not known to have followed in some seconds."""
     left = [NOTIFICATIONS] * config.notifications.is_enabled + [SHORT_CODES]
-    links = Links(settings.node_addresses(config).__getitem__, settings.client_tls(config))
+    nodes = Nodes(config)
+    links = Links(nodes.addresses.__getitem__, nodes.tls)
     with contextlib.closing(links):
         facts = await links.ask(leader_id, Look(config.cluster.id))
     if not (isinstance(facts, Facts) and config.processes(POST_TRADE)):

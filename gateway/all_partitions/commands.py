@@ -7,6 +7,7 @@ import copy
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 
 from replicated_exchange.cluster.codec import GRANT
@@ -31,6 +32,7 @@ from replicated_exchange.oms.operators.reach import (
     reach_of,
     symbols_in,
 )
+from replicated_exchange.oms.queries import catalog
 
 _FIRST_PAUSE_S: Final = 0.01
 _LONGEST_PAUSE_S: Final = 0.5
@@ -117,7 +119,7 @@ async def give(
 
     async def note_start(number: int) -> None:
         if kinds and number != HOME:
-            starts[number] = (await partitions.ask(number, "status"))["event_seq"]
+            starts[number] = (await partitions.ask(number, catalog.STATUS))["event_seq"]
 
     async def submit(number: int) -> list[Event]:
         own = parts[number]
@@ -178,7 +180,7 @@ async def _route(partitions: Partitions, command: Command) -> tuple[dict[int, Co
         partition, number = local_number(command[1])
         if partition not in partitions.nodes:
             raise _Refused(f"there is no partition {partition}")
-        found = await partitions.ask(partition, "proposal", number)
+        found = await partitions.ask(partition, catalog.PROPOSAL, number)
         return {partition: (kind, number, command[2])}, bool(found and found["is_followed"])
     if kind in _BY_NUMBER:
         return {partitions.of_number(command[1]): command}, False
@@ -197,7 +199,7 @@ async def _route(partitions: Partitions, command: Command) -> tuple[dict[int, Co
         error = partitions.away[min(partitions.away)]
         raise type(error)(f"a new instrument needs all partitions, as one may have it; {error}")
     if is_listing and parts.keys() - {HOME}:  # only home knows the indices
-        _, indices = await partitions.ask(HOME, "indices")
+        _, indices = await partitions.ask(HOME, catalog.INDICES)
         if taken := {row[0] for row in indices} & {*symbols}:
             raise _Refused(f"{min(taken)} is an index: give the instrument another symbol")
     return parts or {only or HOME: command}, is_followed(command)
@@ -264,7 +266,9 @@ async def await_followers(
     """Wait until the `targets`, by default all partitions, have applied what the `sources` have
     posted so far, and for up to `work_s` until their changes of the market have ended. Return those
     that are away, make no progress or are still busy, each with the reason."""
-    posted = await partitions.of_those_there(lambda n: partitions.ask(n, "partition"), sources)
+    posted = await partitions.of_those_there(
+        lambda n: partitions.ask(n, catalog.PARTITION), sources
+    )
 
     async def follow(nodes: admin.Addresses, number: int, tls: admin.Tls) -> str:
         wanted = {
@@ -277,7 +281,7 @@ async def await_followers(
         pause_s = _FIRST_PAUSE_S
         while True:
             try:
-                facts = await admin.ask_leader(nodes, "partition", tls=tls)
+                facts = await catalog.PARTITION.ask(partial(admin.ask_leader, nodes, tls=tls))
             except NoQuorum:
                 if system.monotonic() > deadline_s:
                     raise

@@ -15,6 +15,7 @@ from replicated_exchange.oms.partitions.common_data import (
     CommonUser,
 )
 from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.partitions import Topic, wait_text
 
 _FIELDS: Final = {
@@ -79,7 +80,7 @@ async def compare(partitions: Partitions, zone: str) -> Comparison:
 
 
 async def _of_readiness(partitions: Partitions) -> list[Difference]:
-    found = await partitions.of_each(lambda number: partitions.ask(number, "partition"))
+    found = await partitions.of_each(lambda number: partitions.ask(number, catalog.PARTITION))
     differences = []
     for number, facts in found.items():
         if (count := len(facts["peers"]) + 1) != len(partitions.nodes):
@@ -108,7 +109,9 @@ async def _copies(partitions: Partitions, topic: Topic, zone: str) -> dict[int, 
     """By partition: the values of a topic by name."""
 
     async def read(number: int) -> dict[str, Any]:
-        rows = dict(as_tuples((await partitions.ask_all(number, "common", int(topic)))["common"]))
+        rows = dict(
+            as_tuples((await partitions.ask_all(number, catalog.COMMON, int(topic)))["common"])
+        )
         if topic == Topic.RULES:
             rules = CommonRules(*rows[""])
             return {"": rules._replace(time_zone=rules.time_zone or zone)}
@@ -135,8 +138,8 @@ def _problem(topic: Topic, at_home: Any, own: Any) -> str:
 async def _totals(partitions: Partitions) -> _Totals:
     async def read(number: int) -> _Totals:
         found: _Totals = {}
-        for peer in (await partitions.ask(number, "partition"))["peers"]:
-            page = await partitions.ask_all(number, "moved", peer["number"])
+        for peer in (await partitions.ask(number, catalog.PARTITION))["peers"]:
+            page = await partitions.ask_all(number, catalog.MOVED, peer["number"])
             for account, sent, received in page["moved"]:
                 found[number, peer["number"], account] = int(sent), int(received)
         return found
@@ -160,7 +163,7 @@ def _of_cash(before: _Totals, after: _Totals, late: set[int]) -> Iterator[Differ
 
 async def listed_in(partitions: Partitions) -> dict[int, list[str]]:
     """The instruments that each partition lists."""
-    found = await partitions.of_each(lambda number: partitions.ask_all(number, "placed"))
+    found = await partitions.of_each(lambda number: partitions.ask_all(number, catalog.PLACED))
     return {
         number: [symbol for symbol, place in facts["placed"] if place == number]
         for number, facts in found.items()

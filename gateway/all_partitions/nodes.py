@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any, Final, TypeVar
+from functools import partial
+from typing import Any, Final, TypeVar, cast
 
 from replicated_exchange.cluster.errors import NO_NODE_ANSWERS, NoQuorum, Unreachable
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, shard_among
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.oms.commands.partitions import HOME
+from replicated_exchange.oms.queries import catalog
+from replicated_exchange.oms.queries.query import Answer, Query, Values
 
 T = TypeVar("T")
 AWAY: Final = (Unreachable, NoQuorum)
@@ -62,18 +65,20 @@ class Partitions:
             named = type(error)(f"partition {number}: {problem}")
             raise self.away.setdefault(number, named) from error
 
-    async def ask(self, number: int, question: str, *values: int | str) -> Any:
+    async def ask(self, number: int, query: Query[Answer, *Values], *values: *Values) -> Answer:
         """The answer of one partition's leader."""
-        return await self.at(number, admin.ask_leader, question, *values)
+        return await query.ask(partial(self.at, number, admin.ask_leader), *values)
 
-    async def ask_all(self, number: int, question: str, *values: int | str) -> dict[str, Any]:
-        """The same for an answer in pages, with the rows of all under the key `question`."""
-        facts: dict[str, Any] = await self.ask(number, question, *values, 0)
-        rows, page = list(facts[question]), facts
-        while page[question] and len(rows) < page["total"]:
-            page = await self.ask(number, question, *values, len(rows))
-            rows += page[question]
-        return facts | {question: rows, "total": len(rows)}
+    async def ask_all(
+        self, number: int, query: Query[Answer, *Values, int], *values: *Values
+    ) -> Answer:
+        """The same for an answer in pages, with the rows of all under the query's name."""
+        page: Any = await self.ask(number, query, *values, 0)
+        facts, rows = page, list(page[query.name])
+        while page[query.name] and len(rows) < page["total"]:
+            page = await self.ask(number, query, *values, len(rows))
+            rows += page[query.name]
+        return cast("Answer", facts | {query.name: rows, "total": len(rows)})
 
     async def of_those_there(
         self, read: Callable[[int], Awaitable[T]], numbers: Iterable[int]
@@ -107,7 +112,7 @@ class Partitions:
         wanted = set(symbols)
         if wanted <= self.placed.keys():
             return
-        tasks = [asyncio.create_task(self.ask_all(number, "placed")) for number in self.nodes]
+        tasks = [asyncio.create_task(self.ask_all(number, catalog.PLACED)) for number in self.nodes]
         try:
             for answer in asyncio.as_completed(tasks):
                 try:

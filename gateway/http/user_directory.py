@@ -21,6 +21,7 @@ from replicated_exchange.oms.commands import (
     UseCode,
 )
 from replicated_exchange.oms.events import Event, EventKind, UsersReported
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.users import User
 
 CONFIRMATION_S: Final = 5.0
@@ -65,7 +66,7 @@ class UserDirectory:
         reader, place = self._cluster.reader(owners=()), 0
         while True:
             try:
-                _, (rows, place) = await reader.ask("credentials", self.owner, place)
+                _, (rows, place) = await catalog.CREDENTIALS.read(reader.ask, self.owner, place)
             except ValueError:  # a node of release 21407493 lists them only among the events
                 self._awaited, kind = system.token_hex(8), int(CommandKind.QUERY_USERS)
                 self._cluster.submit(QueryUsers(kind, self.owner, self._awaited))

@@ -6,6 +6,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable, Sequence
 from enum import StrEnum
+from functools import partial
 from typing import Annotated, Any, Final, Literal, Protocol
 
 from msgspec import UNSET, Meta, Struct, UnsetType
@@ -46,6 +47,7 @@ from replicated_exchange.oms.operators.limits import limits_change
 from replicated_exchange.oms.operators.market import state_change
 from replicated_exchange.oms.operators.outcomes import TaskWatch, answer_to, result_of
 from replicated_exchange.oms.price import PAYMENT_DECIMALS, money_text, parse_amount
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.trading.payments import LONGEST_NOTE, NOTHING_NEW
 
 _NOTES_SHOWN: Final = 5
@@ -300,7 +302,9 @@ class Actions:
         """The nodes of release 0.3 have no such query. If none answers, `give` reports it."""
         values = int(command[0]), *command[1:], reference
         try:
-            return await admin.ask_leader(self._nodes, "payment", *values, tls=self._tls)
+            return await catalog.PAYMENT.ask(
+                partial(admin.ask_leader, self._nodes, tls=self._tls), *values
+            )
         except admin.Unreachable:
             return {"warnings": [], "by_limit": ""}
         except admin.NoQuorum as error:

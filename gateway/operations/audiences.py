@@ -7,7 +7,7 @@ review, and when.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import TYPE_CHECKING
 
 from replicated_exchange.cluster.codec import GRANT, MEMBERS
 from replicated_exchange.cluster.replica import Action
@@ -15,6 +15,9 @@ from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.operators.records import Record
 from replicated_exchange.oms.operators.table import audience_of
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 
 def audiences_of(actions: Iterable[Action]) -> Iterator[Audience]:
@@ -36,11 +39,11 @@ def audiences_of(actions: Iterable[Action]) -> Iterator[Audience]:
         yield Audience.STAFF if record.problem and audience is Audience.ALL_ROLES else audience
 
 
-def may_read(role: int, proposal: dict[str, Any]) -> bool:
+def may_read(role: int, proposal: answers.Proposal) -> bool:
     """Whether a role may read a change that waits. The nodes of release 0.3 name no audience."""
     return Audience(proposal.get("audience", Audience.STAFF)).includes(role)
 
 
-def proposals_for(role: int, proposals: dict[str, Any]) -> dict[str, Any]:
+def proposals_for(role: int, proposals: answers.Proposals) -> answers.Proposals:
     """The nodes' list of the changes that wait, as this role may read it."""
-    return proposals | {"waiting": [each for each in proposals["waiting"] if may_read(role, each)]}
+    return {**proposals, "waiting": [each for each in proposals["waiting"] if may_read(role, each)]}

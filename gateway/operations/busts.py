@@ -16,6 +16,7 @@ from replicated_exchange.gateway.records.trade_history import KINDS, WHY_NOT, Tr
 from replicated_exchange.oms.commands import BustTrade, Command, CommandKind
 from replicated_exchange.oms.events import BustRefusal, BustRefused, Event, EventKind, TradeBusted
 from replicated_exchange.oms.price import money_text
+from replicated_exchange.oms.queries import catalog
 
 _READING_S: Final = 120.0
 
@@ -52,8 +53,8 @@ class Busts:
         number, reason = call.body.match, call.body.reason.strip()
         short = BustTrade(CommandKind.BUST_TRADE, number, reason)
         async with self._lookup.searching():
-            _, proposals = await self._readers().ask("proposals")
-            _, busts = await self._readers().ask("busts")
+            _, proposals = await catalog.PROPOSALS.read(self._readers().ask)
+            _, busts = await catalog.BUSTS.read(self._readers().ask)
         # A bust that waits carries its trade, which the nodes may forget and the approver must see.
         # A bust of a trade that they have forgotten would stand in the audit list as refused.
         if proposals["approvals"] == 1 and 0 < busts["oldest_remembered"] <= number:

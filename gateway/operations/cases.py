@@ -35,6 +35,7 @@ from replicated_exchange.oms.operators.cases import (
     selection_text,
 )
 from replicated_exchange.oms.operators.kyc import ACCOUNTS_PER_PAGE
+from replicated_exchange.oms.queries import catalog
 
 _MEDIA_TYPES: Final = {"json": "application/json", "csv": "text/csv"}
 
@@ -236,12 +237,12 @@ class Cases:
         )
 
     async def _reviews(self, call: Call) -> Any:
-        asked = "kyc", KycState.AML_REVIEW.name, call.query.first
+        asked = catalog.KYC, KycState.AML_REVIEW.name, call.query.first
         return await self._facts.search(*asked, "kyc", "total", ACCOUNTS_PER_PAGE)
 
     async def _kyc(self, call: Call) -> Any:
         name = call.path("name")
-        found = await self._facts.ask("kyc_of", name) if name.isascii() else None
+        found = await self._facts.ask(catalog.KYC_OF, name) if name.isascii() else None
         if found is None:
             raise ApiError(Code.NOT_FOUND, f"there is no account {name[:64]}")
         return found

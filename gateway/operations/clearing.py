@@ -18,6 +18,7 @@ from replicated_exchange.gateway.records.store_search import AskStore
 from replicated_exchange.oms.commands import CommandKind, Settle
 from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.price import money_text, parse_price
+from replicated_exchange.oms.queries import catalog
 
 _CATCH_UP_S: Final = 10.0
 _POLL_S: Final = 0.1
@@ -145,7 +146,9 @@ class Clearing:
         sectors: dict[str, list[str]] = {}
         async with self._lookup.searching():
             if asked.firm or asked.account:  # raises for an unknown name
-                await self._readers().ask("selected_sessions", asked.firm, asked.account, "", "")
+                await catalog.SELECTED_SESSIONS.read(
+                    self._readers().ask, asked.firm, asked.account, "", ""
+                )
             if asked.by == "sector":
                 sectors = await self._sectors()
             await self._risk_turn.acquire()
@@ -168,7 +171,7 @@ class Clearing:
         return found
 
     async def _instruments(self, first: int) -> Any:
-        return (await self._readers().ask("instruments", first))[1]
+        return (await catalog.INSTRUMENTS.read(self._readers().ask, first))[1]
 
     async def _settle(self, call: Call) -> Outcome:
         day: datetime.date = call.body.date

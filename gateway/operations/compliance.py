@@ -24,6 +24,7 @@ from replicated_exchange.gateway.operations.lookup import (
 from replicated_exchange.gateway.records.log_search import Readers
 from replicated_exchange.gateway.records.rows import NEVER_NS
 from replicated_exchange.gateway.records.store_search import AskStore
+from replicated_exchange.oms.queries import catalog
 
 AskAlerts: TypeAlias = Callable[[str, Mapping[str, Any]], Awaitable[dict[str, Any]]]
 """Asks a question of posttrade/surveillance/questions.py. Raises ValueError for a wrong value, and
@@ -129,7 +130,7 @@ class Compliance:
         async with self._lookup.searching():
             with contextlib.suppress(ClientRefused, NoQuorum, Unreachable, TimeoutError):
                 async with asyncio.timeout(_NAMES_S):
-                    await self._readers().ask("selected_sessions", *names)
+                    await catalog.SELECTED_SESSIONS.read(self._readers().ask, *names)
 
     async def _show(self, call: Call) -> dict[str, Any]:
         alert: dict[str, Any] | None = (await self.ask("show", id=call.path("id")))["alert"]

@@ -6,7 +6,7 @@ the number of rows to skip, and `total` in the answer says how many there are.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Annotated, Any, Final
 
 from msgspec import Meta, Struct
@@ -18,7 +18,9 @@ from replicated_exchange.gateway.operations.audiences import may_read, proposals
 from replicated_exchange.gateway.web.page.status import Questions
 from replicated_exchange.oms.accounts.limits import Scope
 from replicated_exchange.oms.audience import row_for
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.queries.accounts import CONFIDENTIAL_FIELDS, FOUND_PER_PAGE
+from replicated_exchange.oms.queries.query import Answer, Query, Values
 
 _TIMEOUT_S: Final = 2.0
 _FIRST_MAX: Final = 1_000_000_000
@@ -85,32 +87,32 @@ class Facts:
 
     async def _accounts(self, call: Call) -> Any:
         if call.query.find is not None:
-            asked = "found_accounts", call.query.find, call.query.first
+            asked = catalog.FOUND_ACCOUNTS, call.query.find, call.query.first
             found = await self.search(*asked, "accounts", "found", FOUND_PER_PAGE)
         else:
-            found = await self.ask("accounts", call.query.first)
+            found = await self.ask(catalog.ACCOUNTS, call.query.first)
         return found | {"accounts": [_readable(call, each) for each in found["accounts"]]}
 
     async def _account_sessions(self, call: Call) -> Any:
         await self._account(call)
-        return await self.ask("account_sessions", _name(call))
+        return await self.ask(catalog.ACCOUNT_SESSIONS, _name(call))
 
     async def _session(self, call: Call) -> Any:
         name = _name(call)
-        found, rows = await self.ask("session", name), await self._connections(name)
+        found, rows = await self.ask(catalog.SESSION, name), await self._connections(name)
         if found is None and not rows:
             raise _unknown(Scope.SESSION, call)
         return (found or {"session": name}) | {"connections": rows}
 
     async def _account(self, call: Call) -> Any:
-        found = await self.ask("account", _name(call))
+        found = await self.ask(catalog.ACCOUNT, _name(call))
         if found is None:
             raise _unknown(Scope.ACCOUNT, call)
         return _readable(call, found)
 
     async def _positions(self, call: Call) -> Any:
         await self._account(call)
-        return await self.ask("positions", _name(call), call.query.first)
+        return await self.ask(catalog.POSITIONS, _name(call), call.query.first)
 
     async def _account_limits(self, call: Call) -> Any:
         return await self._limits(Scope.ACCOUNT, call)
@@ -119,24 +121,24 @@ class Facts:
         return await self._limits(Scope.FIRM, call)
 
     async def _limits(self, scope: Scope, call: Call) -> Any:
-        found = await self.ask("limits", int(scope), _name(call))
+        found = await self.ask(catalog.LIMITS, int(scope), _name(call))
         if found["is_counted"] and not found["is_known"]:
             raise _unknown(scope, call)
         return found
 
     async def _statuses(self, _: Call) -> Any:
-        return await self.ask("statuses")
+        return await self.ask(catalog.STATUSES)
 
     async def _calls(self, call: Call) -> Any:
-        return await self.ask("calls", call.query.first)
+        return await self.ask(catalog.CALLS, call.query.first)
 
     async def _changes(self, call: Call) -> Any:
-        return proposals_for(call.identity.user.role, await self.ask("proposals"))
+        return proposals_for(call.identity.user.role, await self.ask(catalog.PROPOSALS))
 
     async def _change(self, call: Call) -> Any:
         number = change_number(call)
         unique = unique_number(partition_in(call, self._partitions), number)
-        found = await self.ask("proposal", unique)
+        found = await self.ask(catalog.PROPOSAL, unique)
         if found is None or not may_read(call.identity.user.role, found):
             raise ApiError(
                 Code.NOT_FOUND,
@@ -145,27 +147,28 @@ class Facts:
         return found
 
     async def _instruments(self, call: Call) -> Any:
-        return await self.ask("instruments", call.query.first)
+        return await self.ask(catalog.INSTRUMENTS, call.query.first)
 
     async def search(
-        self, question: str, wanted: str, first: int, key: str, count: str, size: int
+        self, query: Query[Any, str, int], wanted: str, first: int, key: str, count: str, size: int
     ) -> Any:
         """A page of `size` rows under `key`, and the number of all in `count`. A node searches many
         accounts in parts, so that other queries need not wait for the whole. Raises ApiError."""
-        found = await self.ask(question, wanted, first)
+        ask: Callable[..., Awaitable[Any]] = self.ask  # a later part takes its place, too
+        found = await ask(query, wanted, first)
         place, rows = found.pop("next", 0), [*found[key]]
         while place:
             skipped = max(first - found[count], 0) if len(rows) < size else _FIRST_MAX
-            part = await self.ask(question, wanted, skipped, place)
+            part = await ask(query, wanted, skipped, place)
             found[count] += part[count]
             rows += part[key]
             place = part.get("next", 0)
         return found | {key: rows[:size]}
 
-    async def ask(self, *request: int | str) -> Any:
+    async def ask(self, query: Query[Answer, *Values], *values: *Values) -> Answer:
         """The leader's answer to a query. Raises ApiError."""
         try:
-            return await self._cluster.query("node", request, timeout_s=_TIMEOUT_S)
+            return await query.query(self._cluster.query, *values, timeout_s=_TIMEOUT_S)
         except (OSError, ValueError) as error:
             raise ApiError(Code.EXCHANGE_AWAY, "no leader has answered: ask again") from error
 
@@ -193,7 +196,7 @@ def partition_in(call: Call, count: int) -> int:
     return number
 
 
-def _readable(call: Call, account: dict[str, Any]) -> dict[str, Any]:
+def _readable(call: Call, account: Mapping[str, Any]) -> dict[str, Any]:
     return row_for(call.identity.user.role, account, CONFIDENTIAL_FIELDS)
 
 

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -45,7 +45,11 @@ from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.events.users import UserRole
 from replicated_exchange.oms.local_time import time_text
 from replicated_exchange.oms.price import money_text
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.queries.instrument_names import InstrumentNames
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 _TIMEOUT_S: Final = 1.0
 _NODE_TIMEOUT_S: Final = 0.5
@@ -123,12 +127,12 @@ class Overview:
         self._follower: int | None = None
         self._leader_until_s = 0.0
         self._nodes = _Part(1.0, self._ask_nodes)
-        self._market = _Part(1.0, lambda: self._ask("market"), is_long=True)
+        self._market = _Part(1.0, lambda: catalog.MARKET.ask(self._ask), is_long=True)
         names = InstrumentNames(lambda question: self._ask(*question), company_names or {})
         self._names = _Part(2.0, names.read)
-        self._statuses = _Part(2.0, lambda: self._ask("statuses"))
-        self._proposals = _Part(2.0, lambda: self._ask("proposals"))
-        self._calls = _Part(2.0, lambda: self._ask("calls", 0))
+        self._statuses = _Part(2.0, lambda: catalog.STATUSES.ask(self._ask))
+        self._proposals = _Part(2.0, lambda: catalog.PROPOSALS.ask(self._ask))
+        self._calls = _Part(2.0, lambda: catalog.CALLS.ask(self._ask, 0))
         self._audit = _Part(2.0, self._ask_audit)
         self._limits = _Part(10.0, self._ask_limits, is_long=True)
         self._accounts = _Part(30.0, self._ask_accounts, is_long=True)
@@ -181,9 +185,10 @@ class Overview:
 
     async def has_limits(self, scope: int, name: str) -> bool:
         """Whether a firm or an account exists and is counted. Raises ApiError without an answer."""
-        request = ("limits", scope, name)
         try:
-            facts = await self._cluster.query("node", request, timeout_s=_TIMEOUT_S)
+            facts = await catalog.LIMITS.query(
+                self._cluster.query, scope, name, timeout_s=_TIMEOUT_S
+            )
         except (TimeoutError, ValueError) as error:
             raise ApiError(Code.EXCHANGE_AWAY) from error
         return bool(facts["is_known"])
@@ -348,20 +353,20 @@ class Overview:
             text = (await response.content.read(_PROBLEM_BYTES)).decode(errors="replace")
             return "" if response.status == 200 else text.strip() or f"status {response.status}"
 
-    async def _ask_accounts(self) -> list[dict[str, Any]]:
-        found: list[dict[str, Any]] = []
+    async def _ask_accounts(self) -> list[answers.AccountRow]:
+        found: list[answers.AccountRow] = []
         while True:
-            facts = await self._ask("accounts", len(found))
+            facts = await catalog.ACCOUNTS.ask(self._ask, len(found))
             found += facts["accounts"]
             if not facts["accounts"] or len(found) >= min(facts["total"], NAMES_MAX + 1):
                 return found
 
     async def _ask_limits(self) -> dict[str, Any]:
         """Accounts near a limit, from all pages; the node serves others between two pages."""
-        found: list[dict[str, Any]] = []
+        found: list[answers.NearLimit] = []
         first = 0
         while True:
-            facts = await self._ask("near_limits", first)
+            facts = await catalog.NEAR_LIMITS.ask(self._ask, first)
             found += facts["near"]
             first = facts["next"]
             if not first or len(found) >= ROWS_SHOWN:
@@ -596,7 +601,7 @@ def _changes(proposals: Any) -> dict[str, Any]:
     }
 
 
-def _near(one: dict[str, Any]) -> dict[str, Any]:
+def _near(one: answers.NearLimit) -> dict[str, Any]:
     is_money = one["limit"] in IN_MONEY
     used, most = one["used"], one["most"]
     return {

@@ -54,6 +54,7 @@ from replicated_exchange.native.events import NumberedEvents
 from replicated_exchange.oms.commands import Command, CommandKind, OpenSession
 from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.protocols.ouch50_codes import NS_PER_DAY
 from replicated_exchange.protocols.ouch50_fields import Ouch50Error
 from replicated_exchange.protocols.soupbintcp import (
@@ -197,7 +198,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         """Raises ClientRefused if any session was saved in a lost part. The leader checks only the
         session that is furthest behind."""
         reader = self._queue.reader(**DAY_EVENTS, patience_s=None)
-        _, self._restored_s = await reader.ask("restored_s")
+        _, self._restored_s = await catalog.RESTORED_S.read(reader.ask)
         gaps = await reader.gaps()
         for session in self.sessions.values():
             gaps.check_event(session.event_seq)

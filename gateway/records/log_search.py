@@ -26,6 +26,7 @@ from replicated_exchange.gateway.records.rows import (
 )
 from replicated_exchange.oms.events import EventKind, OrderExecuted, OrdStatus, SystemEventCode
 from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.queries import catalog
 
 Readers: TypeAlias = Callable[..., EventReader]
 """Makes a reader from the keywords `owners` and `kinds`."""
@@ -76,7 +77,7 @@ class LogSearch:
     async def _sessions(self, members: Members, symbol: str = "") -> frozenset[str] | None:
         """The sessions of these members; None stands for all."""
         await self._prepare()
-        _, names = await self._nodes.ask("selected_sessions", *members, symbol)
+        _, names = await catalog.SELECTED_SESSIONS.read(self._nodes.ask, *members, symbol)
         return frozenset(names) if any(members) else None
 
     def _is_late(self, window: _Window) -> bool:
@@ -127,7 +128,9 @@ class LogSearch:
         old: list[tuple[int, Row]] = []
         for first in range(0, len(trades), _NUMBERS_PER_QUERY):
             some = trades[first : first + _NUMBERS_PER_QUERY]
-            _, facts = await self._nodes.ask("busts", *(row["match_number"] for _, row in some))
+            _, facts = await catalog.BUSTS.read(
+                self._nodes.ask, *(row["match_number"] for _, row in some)
+            )
             busted = set(facts["busted"])
             for seq, row in some:
                 is_old = row["match_number"] <= facts["too_old"]
@@ -181,7 +184,7 @@ class LogSearch:
 
     async def _present(self, members: Members, order_id: int, name: str) -> dict[int, Any]:
         """By their ids, the orders that the state of a node has."""
-        _, known = await self._nodes.ask("known_orders", *members, order_id, name)
+        _, known = await catalog.KNOWN_ORDERS.read(self._nodes.ask, *members, order_id, name)
         return {each.order_id: each for each in map(decode, known)}
 
     async def _named(self, sessions: frozenset[str] | None, name: str) -> Found:

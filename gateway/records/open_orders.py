@@ -8,6 +8,7 @@ from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.gateway.records.rows import Members, Row, order_row
 from replicated_exchange.matching.types import BUY, SELL
 from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.queries import catalog
 
 SIDES = {"": 0, "buy": BUY, "sell": SELL}
 """`sell` includes short sales."""
@@ -31,7 +32,7 @@ async def open_orders(
     if not (number.isascii() and number.isdigit() and len(number) < 19):
         raise ValueError(f"{after!r} is not a valid cursor: send the `next` of the previous page")
     question = (*members, symbol, SIDES[side], session, int(number), most)
-    _, page = await nodes.ask("open_orders", *question)
+    _, page = await catalog.OPEN_ORDERS.read(nodes.ask, *question)
     rows = [order_row(decode(each)) for each in page["orders"]]
     following = "{order_id}:{session}".format(**rows[-1]) if page["has_more"] and rows else ""
     return OrderPage(rows, page["total"], following)

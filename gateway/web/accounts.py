@@ -35,6 +35,7 @@ from replicated_exchange.oms.commands import (
 )
 from replicated_exchange.oms.events import AccountDescribed, Event, EventKind, OrderListed
 from replicated_exchange.oms.events.users import ALL_WEB_SESSIONS
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
 from replicated_exchange.oms.state.users import User, web_session
 from replicated_exchange.oms.state.work import ORDERS_PER_PAGE
@@ -99,9 +100,9 @@ class Accounts:
         """Return the position from which on events report new sessions."""
         reader = self._entry.cluster.reader(owners=())
         try:
-            position, rows = await reader.ask("shown_sessions", self._owner)
+            position, rows = await catalog.SHOWN_SESSIONS.read(reader.ask, self._owner)
         except ValueError:
-            position, values = await reader.ask("configuration")
+            position, values = await catalog.CONFIGURATION.read(reader.ask)
             rows = ReplicatedConfiguration.of_values(values).sessions if values else ()
             self._web_sessions = {name: None for name, of in rows if name == web_session(of)}
             rows = [row for row in rows if web_session(row[1]) in self._web_sessions]
@@ -133,7 +134,7 @@ class Accounts:
 
     async def _follow_all_if_upgraded(self) -> None:
         with contextlib.suppress(TimeoutError, ValueError):
-            await self._entry.cluster.query("node", ("shown_sessions", self._owner))
+            await catalog.SHOWN_SESSIONS.query(self._entry.cluster.query, self._owner)
             self._web_sessions = {ALL_WEB_SESSIONS: None}
             self._follow()
 

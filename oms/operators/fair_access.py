@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import Command, CommandKind
@@ -20,6 +20,9 @@ from replicated_exchange.oms.operators.settings import (
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.fair_access import LONGEST_WAIT_MS, AccessRule
 from replicated_exchange.oms.trading.fair_access_delays import set_rule
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 # Each change shifts an advantage from some members to others, so none is safer.
 _FIELDS: Final = (Field("delay_ms"), Field("batch_ms"))
@@ -61,10 +64,15 @@ def _row_text(symbol: str, *times: Any) -> str:
     return symbol + options_text(_FIELDS, times)
 
 
-def access_facts(state: ExchangeState) -> list[dict[str, Any]]:
+def access_facts(state: ExchangeState) -> list[answers.AccessRule]:
     """The instruments with a rule, and the number of orders that wait in each."""
     return [
-        access.rule._asdict() | {"waiting_orders": len(access.tickets)}
+        {
+            "symbol": access.rule.symbol,
+            "delay_ms": access.rule.delay_ms,
+            "batch_ms": access.rule.batch_ms,
+            "waiting_orders": len(access.tickets),
+        }
         for _, access in sorted(state.fair_access.instruments.items())
     ]
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterator, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import Command, CommandKind
@@ -20,11 +20,14 @@ from replicated_exchange.oms.operators.settings import table_text
 from replicated_exchange.oms.settlement_dates import date_text, is_date
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
+
 DATES_MAX: Final = 100
 """Of one field of one instrument, firm or session."""
 
 
-def identifiers_page(state: ExchangeState, first: int) -> dict[str, Any]:
+def identifiers_page(state: ExchangeState, first: int) -> answers.Identifiers:
     return state.identifiers.page(first)
 
 

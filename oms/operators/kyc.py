@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import Command, CommandKind
@@ -25,6 +25,9 @@ from replicated_exchange.oms.operators.settings import (
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.kyc import ENDED_STATES, FINAL_STATES
 from replicated_exchange.oms.state.read_steps import Steps, Stepwise, found_in
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 ACCOUNTS_PER_PAGE: Final = 500
 
@@ -103,11 +106,11 @@ COMMANDS: Final = (
 )
 
 
-def kyc_facts(state: ExchangeState, name: str) -> dict[str, Any] | None:
+def kyc_facts(state: ExchangeState, name: str) -> answers.KycRecord | None:
     """The record of one account with its findings; None for an unknown name."""
     if name not in state.accounts:
         return None
-    findings = [
+    findings: list[answers.KycFinding] = [
         {
             "state": KycState(each.kyc_state).name,
             "delivery_id": each.delivery_id,
@@ -117,10 +120,10 @@ def kyc_facts(state: ExchangeState, name: str) -> dict[str, Any] | None:
         for each in state.kyc_findings
         if each.account == name
     ]
-    return _row(state, name, state.kyc_findings.last_by_account()) | {"findings": findings}
+    return {**_row(state, name, state.kyc_findings.last_by_account()), "findings": findings}
 
 
-def _row(state: ExchangeState, name: str, last_findings: dict[str, str]) -> dict[str, Any]:
+def _row(state: ExchangeState, name: str, last_findings: dict[str, str]) -> answers.KycRow:
     """`last_finding` is None while the nodes keep no findings."""
     record = state.kyc.of(name)
     return {
@@ -137,24 +140,24 @@ def _row(state: ExchangeState, name: str, last_findings: dict[str, str]) -> dict
 
 
 @Stepwise
-def kyc_page(
-    state: ExchangeState, wanted: str, first: int, place: int = 0
-) -> Steps[dict[str, Any]]:
+def kyc_page(state: ExchangeState, wanted: str, first: int, place: int = 0) -> Steps[answers.Kyc]:
     """The rules, and a page of the accounts in definition order. `wanted` has the names of their
     states, with blanks between them."""
     states = [each for each in KycState if each.name in wanted.split()]
     if len(states) == len(KycState):
         some = list(islice(state.accounts.values_from(first), ACCOUNTS_PER_PAGE))
-        counts = {"total": len(state.accounts)}
+        total = len(state.accounts)
+        more: answers.Continued = {}
     else:
         found, more = yield from found_in(
             state.accounts, lambda one: state.kyc.of(one[0]).state in states, place
         )
-        some, counts = found[first : first + ACCOUNTS_PER_PAGE], {"total": len(found), **more}
+        some, total = found[first : first + ACCOUNTS_PER_PAGE], len(found)
     last = state.kyc_findings.last_by_account()
     return {
         "required": state.kyc.is_required,
         "provider": state.kyc.has_provider,
-        **counts,
+        "total": total,
+        **more,
         "kyc": [_row(state, each.account, last) for each in some],
     }

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms.accounts.fee_rates import HIGHEST_PER_SHARE, HIGHEST_PER_VALUE, Rate
@@ -30,6 +30,9 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.routing import Child, Venue
 from replicated_exchange.oms.state.venue_fills import Fill
 from replicated_exchange.oms.trading.routing_protection import follow_venues
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 ANSWER_MS: Final = range(100, 600_001)
 ROWS_PER_PAGE: Final = 500
@@ -248,7 +251,7 @@ COMMANDS: Final = (
 )
 
 
-def _fill_row(state: ExchangeState, fill: Fill) -> dict[str, Any]:
+def _fill_row(state: ExchangeState, fill: Fill) -> answers.VenueFill:
     child = state.venue_fills.children[fill.child_id]
     order = state.venue_fills.orders[child.order_id]
     return {
@@ -268,7 +271,7 @@ def _fill_row(state: ExchangeState, fill: Fill) -> dict[str, Any]:
 
 def fills_page(
     state: ExchangeState, session: str, child_id: int, number: int
-) -> list[dict[str, Any]]:
+) -> list[answers.VenueFill]:
     """The fills that are not final, the newest first: those of one child, the one with this number,
     or (0 and 0) the last ROWS_PER_PAGE. `session` is as for `children_page`."""
     kept, found = state.venue_fills, list[Fill]()
@@ -285,7 +288,7 @@ def fills_page(
     return [_fill_row(state, each) for each in found[:most]]
 
 
-def children_page(state: ExchangeState, session: str, after: int) -> list[dict[str, Any]]:
+def children_page(state: ExchangeState, session: str, after: int) -> list[answers.Child]:
     """The next open children behind the child_id `after`. `session` is OF_THE_ROUTER, which only
     the certificates of routers and operators may name."""
     routing = state.routing
@@ -310,12 +313,12 @@ def children_page(state: ExchangeState, session: str, after: int) -> list[dict[s
     ]
 
 
-def routing_facts(state: ExchangeState, symbol: str) -> dict[str, Any]:
+def routing_facts(state: ExchangeState, symbol: str) -> answers.Routing:
     """The settings and the venues, with their prices in one instrument, or ("") in the first
     ROWS_PER_PAGE."""
     routing, now_ns = state.routing, state.last_time_ns
 
-    def facts_of(venue: Venue) -> dict[str, Any]:
+    def facts_of(venue: Venue) -> answers.Venue:
         symbols = [symbol] if symbol in venue.quotes else [] if symbol else venue.quotes
         return {
             "venue": venue.name,
@@ -327,16 +330,20 @@ def routing_facts(state: ExchangeState, symbol: str) -> dict[str, Any]:
             "refused_reports": venue.refused,
             "instruments": len(venue.quotes),
             "quotes": [
-                {"symbol": each, **venue.quotes[each]._asdict()}
+                cast("answers.VenueQuote", {"symbol": each, **venue.quotes[each]._asdict()})
                 for each in islice(symbols, ROWS_PER_PAGE)
             ],
         }
 
     venues = [facts_of(venue) for venue in routing.venues.values()]
-    rules = {"protects": routing.protects, "answer_ms": routing.answer_ms}
     lots = dict(routing.round_lots)
-    sizes = {"default_round_lot_qty": lots.pop("", 1), "round_lot_qty": lots}
-    return {**rules, **sizes, "venues": venues}
+    return {
+        "protects": routing.protects,
+        "answer_ms": routing.answer_ms,
+        "default_round_lot_qty": lots.pop("", 1),
+        "round_lot_qty": lots,
+        "venues": venues,
+    }
 
 
 def routing_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:

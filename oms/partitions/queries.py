@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from itertools import chain, islice
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.oms.partitions.common_data import common_names
 from replicated_exchange.oms.partitions.messages import TOPICS
@@ -11,16 +11,19 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partitions import Link, Topic, wait_text
 from replicated_exchange.oms.trading.market_changes import market_is_changing
 
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
+
 ROWS_PER_PAGE: Final = 5_000
 _COMMON_PER_PAGE: Final = 100
 """Orders wait while the leader reads a page, and an idle customer takes about 0.1 ms."""
 
 
-def partition_facts(state: ExchangeState) -> dict[str, Any]:
+def partition_facts(state: ExchangeState) -> answers.Partition:
     """This partition, and how far it and each other have read each other's messages. Partition B
     has all of A if `read` of A at B is A's `since_ns` and at least A's `posted` for B."""
     partitions = state.partitions
-    peers = [
+    peers: list[answers.Peer] = [
         {"number": number, "posted": peer.last_version, "read": (peer.since_ns, peer.taken)}
         for number, peer in partitions.peers.items()
     ]
@@ -46,7 +49,7 @@ def partition_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
     return [row] if partitions.peers else []
 
 
-def placed_page(state: ExchangeState, first: int = 0) -> dict[str, Any]:
+def placed_page(state: ExchangeState, first: int = 0) -> answers.Placed:
     """Rows of (symbol, partition) of all instruments that this partition knows of. A symbol that
     appears twice belongs to the partition of its later row."""
     partitions = state.partitions
@@ -55,7 +58,7 @@ def placed_page(state: ExchangeState, first: int = 0) -> dict[str, Any]:
     return {"placed": list(rows), "total": len(state.listings) + len(partitions.elsewhere)}
 
 
-def common_page(state: ExchangeState, topic: int, first: int = 0) -> dict[str, Any]:
+def common_page(state: ExchangeState, topic: int, first: int = 0) -> answers.Common:
     """Rows of (name, value) of this partition's own copy of a topic of the common data."""
     messages = TOPICS.get(topic)
     if messages is None or topic < Topic.RULES or topic > Topic.ROLE:
@@ -65,7 +68,7 @@ def common_page(state: ExchangeState, topic: int, first: int = 0) -> dict[str, A
     return {"common": rows, "total": first + len(names)}
 
 
-def moved_page(state: ExchangeState, other: int, first: int = 0) -> dict[str, Any]:
+def moved_page(state: ExchangeState, other: int, first: int = 0) -> answers.Moved:
     """Rows of (account, sent, received): the cash that has ever moved to and from another
     partition. The totals are texts, because they may pass 64 bits."""
     peer = state.partitions.peers.get(other)
@@ -76,7 +79,7 @@ def moved_page(state: ExchangeState, other: int, first: int = 0) -> dict[str, An
     return {"moved": rows, "total": len(peer.links)}
 
 
-def sub_account_facts(state: ExchangeState, account: str) -> dict[str, Any]:
+def sub_account_facts(state: ExchangeState, account: str) -> answers.SubAccount:
     """What this partition keeps of an account's cash, and the net cash from each other one."""
     partitions = state.partitions
     links = ((number, peer.links.get(account, Link())) for number, peer in partitions.peers.items())

@@ -4,7 +4,7 @@ one imports have the rules."""
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Annotated, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Final, TypeAlias
 
 import msgspec
 
@@ -39,6 +39,9 @@ from replicated_exchange.oms.trading.partition_limits import limited_parties, re
 from replicated_exchange.oms.trading.partition_trading_day import END_DAY, common_day
 from replicated_exchange.oms.trading.partition_turnover import turnover_of
 from replicated_exchange.oms.trading.price_protection import BREAKER_HALTS, breaker_levels
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 _FRESH_NS: Final = 5 * SECOND_NS
 _WARNS_AFTER_NS: Final = 10 * SECOND_NS
@@ -94,7 +97,7 @@ def _follow_day(state: ExchangeState, day: Day) -> None:
 # --- limits ---------------------------------------------------------------------------------------
 
 
-def share_facts(state: ExchangeState) -> dict[str, Any]:
+def share_facts(state: ExchangeState) -> answers.LimitShares:
     """A query: the proportions that the partitions are known to use, and those of the next day."""
     summaries = state.summaries
     in_force = sorted({*summaries.weights.values()}) or [(1,)]

@@ -3,9 +3,10 @@ never blocks a node for long."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import partial
 from itertools import chain, islice
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position
 from replicated_exchange.oms.accounts.limit_sums import DAY_LOSS, DaySums
@@ -31,6 +32,11 @@ from replicated_exchange.oms.state.reference_data import Account, Instrument
 from replicated_exchange.oms.trading.account_checks import available_to_buy
 from replicated_exchange.oms.trading.payouts import are_payouts_blocked
 
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
+
+Row = TypeVar("Row", bound=Mapping[str, object])
+
 ACCOUNTS_PER_PAGE: Final = 500
 FOUND_PER_PAGE: Final = 100
 INSTRUMENTS_PER_PAGE: Final = 500
@@ -47,7 +53,7 @@ CONFIDENTIAL_FIELDS: Final = {
 
 
 @Stepwise
-def accounts_page(state: ExchangeState, first: int) -> Steps[dict[str, Any]]:
+def accounts_page(state: ExchangeState, first: int) -> Steps[answers.Accounts]:
     """A page of accounts from index `first`, in definition order, and their total number. Without a
     ledger it has only names, firms and statuses."""
     accounts = islice(state.accounts.values_from(first), ACCOUNTS_PER_PAGE)
@@ -58,14 +64,15 @@ def accounts_page(state: ExchangeState, first: int) -> Steps[dict[str, Any]]:
 @Stepwise
 def found_accounts(
     state: ExchangeState, text: str, first: int, place: int = 0
-) -> Steps[dict[str, Any]]:
+) -> Steps[answers.FoundAccounts]:
     """A page of the accounts whose name or firm contains a text, in any case. The account with
     exactly this name comes first. `found` is the number of all that fit in this part."""
+    is_counted = state.ledger is not None
     if not text:
         some = islice(state.accounts.values_from(first), FOUND_PER_PAGE)
         rows = yield from mapped(partial(account_row, state), some, 20)
-        counts = dict.fromkeys(("total", "found"), len(state.accounts))
-        return {"is_counted": state.ledger is not None, **counts, "accounts": rows}
+        total = len(state.accounts)
+        return {"is_counted": is_counted, "total": total, "found": total, "accounts": rows}
     wanted = text.upper()
     exact = state.accounts.get(text) or state.accounts.get(wanted)
     name = "" if exact is None else exact.account
@@ -78,38 +85,47 @@ def found_accounts(
     if exact is not None and not place:
         found.insert(0, exact)
     rows = yield from mapped(partial(account_row, state), found[first : first + FOUND_PER_PAGE], 20)
-    counts = {"total": len(state.accounts), "found": len(found), **more}
-    return {"is_counted": state.ledger is not None, **counts, "accounts": rows}
+    return {
+        "is_counted": is_counted,
+        "total": len(state.accounts),
+        "found": len(found),
+        **more,
+        "accounts": rows,
+    }
 
 
 @Stepwise
-def account_rows(state: ExchangeState, *names: str) -> Steps[list[dict[str, Any]]]:
+def account_rows(state: ExchangeState, *names: str) -> Steps[list[answers.AccountRow]]:
     """The rows of those of these accounts that exist, for a page of another partition."""
     accounts = filter(None, map(state.accounts.get, names[:ACCOUNTS_PER_PAGE]))
     return (yield from mapped(partial(account_row, state), accounts, 20))
 
 
-def _moved(state: ExchangeState, name: str) -> dict[str, int]:
+def _moved(state: ExchangeState, name: str) -> answers.OfSubAccount:
     """The cash of an account is the sum of cash less `moved` over its parts."""
     return {"moved": clamped(state.partitions.moved(name))} if state.partitions.peers else {}
 
 
-def account_facts(state: ExchangeState, name: str) -> dict[str, Any] | None:
+def account_facts(state: ExchangeState, name: str) -> answers.Account | None:
     """One account with the results of all its positions; None for an unknown name."""
     if name not in state.accounts:
         return None
-    facts = account_row(state, state.accounts[name])
-    if state.ledger is not None:
-        results = [_results(each) for each in state.ledger.accounts[name].positions.values()]
-        facts |= payout_facts(state, state.ledger.accounts[name])
-        facts |= rate_facts(state.ledger, state.ledger.accounts[name])
-        facts["payouts"] = "blocked" if are_payouts_blocked(state, name) else "allowed"
-        facts["realized"] = clamped(sum(realized for realized, _ in results))
-        facts["unrealized"] = clamped(sum(unrealized for _, unrealized in results))
-    return facts
+    row = account_row(state, state.accounts[name])
+    if state.ledger is None:
+        return cast("answers.Account", row)
+    account = state.ledger.accounts[name]
+    results = [_results(each) for each in account.positions.values()]
+    return {
+        **row,
+        **payout_facts(state, account),
+        **rate_facts(state.ledger, account),
+        "payouts": "blocked" if are_payouts_blocked(state, name) else "allowed",
+        "realized": clamped(sum(realized for realized, _ in results)),
+        "unrealized": clamped(sum(unrealized for _, unrealized in results)),
+    }
 
 
-def balances_of(state: ExchangeState, name: str) -> dict[str, Any] | None:
+def balances_of(state: ExchangeState, name: str) -> answers.Balances | None:
     """The sessions, the cash and all shares of an account, from which a statement can count back.
     None for an unknown name. O(positions)."""
     if name not in state.accounts:
@@ -128,7 +144,7 @@ def balances_of(state: ExchangeState, name: str) -> dict[str, Any] | None:
     }
 
 
-def deliveries_page(state: ExchangeState, first: int) -> dict[str, Any]:
+def deliveries_page(state: ExchangeState, first: int) -> answers.Deliveries:
     """A page of the rows of AdjustPositions that the state remembers: those that can still be
     reversed, and those that wait for a second operator or for their turn."""
     rows = [
@@ -143,20 +159,27 @@ def deliveries_page(state: ExchangeState, first: int) -> dict[str, Any]:
     return {"total": len(rows), "deliveries": rows[first : first + DELIVERIES_PER_PAGE]}
 
 
-def account_row(state: ExchangeState, account: Account) -> dict[str, Any]:
+def account_row(state: ExchangeState, account: Account) -> answers.AccountRow:
     status, _ = state.statuses.strictest(account.firm, account.account, "", "")
-    row = {**account._asdict(), "status": Status(status).name}
+    row: answers.AccountRow = {
+        "account": account.account,
+        "firm": account.firm,
+        "max_order_quantity": account.max_order_quantity,
+        "max_order_value": account.max_order_value,
+        "status": Status(status).name,
+    }
     if (kyc_state := state.kyc.of(account.account).state) != KycState.ACTIVE:
         row["kyc"] = KycState(kyc_state).name
     if state.ledger is not None:
-        row |= _fitting(_sums(state, state.ledger.accounts[account.account]))
-        row |= _moved(state, account.account)
+        sums = _fitting(_sums(state, state.ledger.accounts[account.account]))
+        return {**row, **sums}
     return row
 
 
-def _fitting(row: dict[str, Any]) -> dict[str, Any]:
+def _fitting(row: Row) -> Row:
     """Clamp the integers of a row: an answer cannot carry more than 64 bits."""
-    return {name: clamped(value) if type(value) is int else value for name, value in row.items()}
+    fitting = {name: clamped(each) if type(each) is int else each for name, each in row.items()}
+    return cast("Row", fitting)
 
 
 def _results(position: Position) -> tuple[int, int]:
@@ -164,7 +187,7 @@ def _results(position: Position) -> tuple[int, int]:
     return position.cost - position.paid, position.quantity * position.mark - position.cost
 
 
-def instruments_page(state: ExchangeState, first: int) -> dict[str, Any]:
+def instruments_page(state: ExchangeState, first: int) -> answers.Instruments:
     """A page of instruments from index `first`, in listing order, and their total number."""
     listings = islice(state.listings.values(), first, first + INSTRUMENTS_PER_PAGE)
     rows = [_instrument_row(state, listing.instrument) for listing in listings]
@@ -172,9 +195,18 @@ def instruments_page(state: ExchangeState, first: int) -> dict[str, Any]:
     return {"is_counted": state.ledger is not None, "total": total, "instruments": rows}
 
 
-def _instrument_row(state: ExchangeState, instrument: Instrument) -> dict[str, Any]:
+def _instrument_row(state: ExchangeState, instrument: Instrument) -> answers.Instrument:
     status = state.statuses.of(Party(int(Scope.EVERYBODY), "", instrument.symbol))
-    row = {**instrument._asdict(), "status": Status(status).name}
+    row: answers.Instrument = {
+        "symbol": instrument.symbol,
+        "stock_locate": instrument.stock_locate,
+        "tick_size": instrument.tick_size,
+        "lot_size": instrument.lot_size,
+        "reference_price": instrument.reference_price,
+        "price_band_bps": instrument.price_band_bps,
+        "max_quantity": instrument.max_quantity,
+        "status": Status(status).name,
+    }
     if state.ledger is not None:
         security = state.ledger.securities[instrument.symbol]
         row["sector"] = security.sector
@@ -185,7 +217,7 @@ def _instrument_row(state: ExchangeState, instrument: Instrument) -> dict[str, A
     return row
 
 
-def _sums(state: ExchangeState, account: AccountState) -> dict[str, Any]:
+def _sums(state: ExchangeState, account: AccountState) -> answers.AccountSums:
     return {
         "type": AccountType(account.account_type).name.lower(),
         "cash": account.cash,
@@ -196,10 +228,11 @@ def _sums(state: ExchangeState, account: AccountState) -> dict[str, Any]:
         "maintenance": account.maintenance,
         "has_call": account.is_called,
         **_of_day(account),
+        **_moved(state, account.name),
     }
 
 
-def _of_day(sums: DaySums) -> dict[str, Any]:
+def _of_day(sums: DaySums) -> answers.DaySums:
     return {
         "gross_value": sums.gross_value,
         "net_value": sums.bought_value - sums.sold_value,
@@ -207,14 +240,14 @@ def _of_day(sums: DaySums) -> dict[str, Any]:
     }
 
 
-def positions_page(state: ExchangeState, name: str, first: int) -> dict[str, Any]:
+def positions_page(state: ExchangeState, name: str, first: int) -> answers.Positions:
     """A page of an account's positions from index `first`, by symbol, and their total number."""
     ledger = state.ledger
     account = None if ledger is None else ledger.accounts.get(name)
     if account is None:
         return {"total": 0, "positions": []}
     held = [each for _, each in sorted(account.positions.items()) if not each.is_empty]
-    rows = [
+    rows: list[answers.Position] = [
         {
             "symbol": position.security.symbol,
             "quantity": position.quantity,
@@ -237,13 +270,14 @@ def positions_page(state: ExchangeState, name: str, first: int) -> dict[str, Any
 
 
 @Stepwise
-def risk_facts(state: ExchangeState, scope: int, name: str) -> Steps[dict[str, Any]]:
+def risk_facts(state: ExchangeState, scope: int, name: str) -> Steps[answers.Limits]:
     """The effective limits of a firm or an account, the limits of each setter, and the usage."""
     ledger = state.ledger
     known = None if ledger is None else ledger.sums_of(scope).get(name)
     if ledger is None or known is None:
         return {"is_counted": ledger is not None, "is_known": False}
-    loss, signed = (yield from day_loss.steps(ledger, known)), {}
+    loss = yield from day_loss.steps(ledger, known)
+    signed: answers.DayResult = {}
     if state.partitions.peers:  # a gain in one partition offsets a loss in another
         accounts = ledger.accounts_in(known)
         results = yield from mapped(lambda each: each.equity - each.equity_before, accounts)
@@ -258,7 +292,7 @@ def risk_facts(state: ExchangeState, scope: int, name: str) -> Steps[dict[str, A
             for setter, limits in ledger.limits.get((scope, name), {}).items()
             if limits != NO_LIMITS
         },
-        "used": _fitting(_of_day(known) | {"day_loss": loss}),
+        "used": {**_fitting(_of_day(known)), "day_loss": clamped(loss)},
         "limits_after_splits": [
             _split_limits(symbol, *limits)
             for symbol, limits in (
@@ -266,18 +300,16 @@ def risk_facts(state: ExchangeState, scope: int, name: str) -> Steps[dict[str, A
             ).items()
         ],
         "quote_protection": [
-            {"symbol": symbol, **guard.rules._asdict()}
+            cast("answers.QuoteProtection", {"symbol": symbol, **guard.rules._asdict()})
             for symbol, guard in (known.quotes if isinstance(known, AccountState) else {}).items()
         ],
     }
 
 
-def _split_limits(symbol: str, most_long: int, most_short: int) -> dict[str, Any]:
+def _split_limits(symbol: str, most_long: int, most_short: int) -> answers.SplitLimits:
     """None is no limit, because a reverse split can leave a limit of 0 shares."""
-    limits = {"max_long": most_long, "max_short": most_short}
-    return {"symbol": symbol} | {
-        name: None if n == HIGHEST_VALUE else n for name, n in limits.items()
-    }
+    long, short = (None if n == HIGHEST_VALUE else n for n in (most_long, most_short))
+    return {"symbol": symbol, "max_long": long, "max_short": short}
 
 
 @Stepwise
@@ -291,7 +323,7 @@ def day_loss(ledger: Ledger, sums: DaySums) -> Steps[int]:
     return max(sum(losses), 0)
 
 
-def near_limits(state: ExchangeState, first: int) -> dict[str, Any]:
+def near_limits(state: ExchangeState, first: int) -> answers.NearLimits:
     """The accounts near a daily limit among ACCOUNTS_LOOKED_AT from index `first`, and each such
     firm with its first account. `next` is the index that follows, or 0 at the end."""
     ledger = state.ledger
@@ -299,7 +331,7 @@ def near_limits(state: ExchangeState, first: int) -> dict[str, Any]:
         return {"is_counted": False, "near": [], "next": 0}
     accounts = ledger.roster[first : (last := first + ACCOUNTS_LOOKED_AT)]
     firms = (each.firm for each in accounts if ledger.accounts_of[each.firm.name][0] is each)
-    near = [
+    near: list[answers.NearLimit] = [
         {"scope": Scope(sums.scope).name.lower(), "name": sums.name, **most_used}
         for sums in chain(firms, accounts)
         if (most_used := _most_used(sums)) is not None
@@ -307,7 +339,7 @@ def near_limits(state: ExchangeState, first: int) -> dict[str, Any]:
     return {"is_counted": True, "near": near, "next": last if last < len(ledger.roster) else 0}
 
 
-def _most_used(sums: DaySums) -> dict[str, Any] | None:
+def _most_used(sums: DaySums) -> answers.MostUsed | None:
     """The limit with the highest usage, if it is near."""
     usage = [(meter.control, sums.used(meter.control), meter.most) for meter in sums.meters]
     shares = [(used * BASIS_POINTS // most, control, used, most) for control, used, most in usage]
@@ -315,7 +347,12 @@ def _most_used(sums: DaySums) -> dict[str, Any] | None:
     if used_bps < NEAR_BPS:
         return None
     name = "max_" + control.replace(" ", "_")
-    return _fitting({"limit": name, "used": used, "most": most, "used_bps": used_bps})
+    return {
+        "limit": name,
+        "used": clamped(used),
+        "most": clamped(most),
+        "used_bps": clamped(used_bps),
+    }
 
 
 def _limits(limits: Limits) -> dict[str, int]:
@@ -323,16 +360,21 @@ def _limits(limits: Limits) -> dict[str, int]:
 
 
 @Stepwise
-def status_rows(state: ExchangeState) -> Steps[list[dict[str, Any]]]:
+def status_rows(state: ExchangeState) -> Steps[list[answers.Status]]:
     """The parties that an operator, a limit or a firm's risk user has restricted."""
-    rows: list[dict[str, Any]] = []
+    rows: list[answers.Status] = []
     for scope, name, by_firm in state.statuses.parties():
         by_symbol = state.statuses.by_symbol(scope, name, by_firm)
         rows += yield from mapped(partial(_status_row, scope, name, by_firm), by_symbol.items())
     return rows
 
 
-def _status_row(scope: int, name: str, by_firm: bool, entry: tuple[str, int]) -> dict[str, Any]:
+def _status_row(scope: int, name: str, by_firm: bool, entry: tuple[str, int]) -> answers.Status:
     symbol, status = entry
-    row = {"scope": Scope(scope).name.lower(), "name": name, "symbol": symbol}
-    return row | {"status": Status(status).name} | ({"set_by": "firm"} if by_firm else {})
+    row: answers.Status = {
+        "scope": Scope(scope).name.lower(),
+        "name": name,
+        "symbol": symbol,
+        "status": Status(status).name,
+    }
+    return {**row, "set_by": "firm"} if by_firm else row

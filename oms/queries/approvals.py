@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.oms.operators.changes import detail_lines
 from replicated_exchange.oms.operators.declaration import UNITS_OF_A_LOOK
@@ -13,11 +13,14 @@ from replicated_exchange.oms.operators.table import DECLARED, audience_of, comma
 from replicated_exchange.oms.state.approvals import LIFETIME_NS, Proposal
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
+
 _LINES_LISTED: Final = 500
 """Lines of details in the whole list. Matching waits while the leader formats them."""
 
 
-def proposal_facts(state: ExchangeState) -> dict[str, Any]:
+def proposal_facts(state: ExchangeState) -> answers.Proposals:
     """The number of operators that a change takes, and the proposals that wait. `details` is None
     for those whose lines exceed the size of one answer; `one_proposal` has them."""
     waiting, room = [], _LINES_LISTED
@@ -29,7 +32,7 @@ def proposal_facts(state: ExchangeState) -> dict[str, Any]:
     return {"approvals": state.proposals.approvals, "waiting": waiting}
 
 
-def one_proposal(state: ExchangeState, number: int) -> dict[str, Any] | None:
+def one_proposal(state: ExchangeState, number: int) -> answers.Proposal | None:
     """One proposal with all its details; None if it does not wait."""
     proposal = state.proposals.find(number, state.last_time_ns)
     if proposal is None:
@@ -44,7 +47,7 @@ def _lines(state: ExchangeState, proposal: Proposal) -> Iterator[str]:
     return detail_lines(DECLARED[proposal.command[0]], state, proposal.command, proposal.effects)
 
 
-def _facts(number: int, proposal: Proposal, details: list[str] | None) -> dict[str, Any]:
+def _facts(number: int, proposal: Proposal, details: list[str] | None) -> answers.Proposal:
     return {
         "number": number,
         "operator": proposal.operator,

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from heapq import nsmallest
 from itertools import islice
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange.oms.settlement_dates import DEFAULT_PENALTY_PPM
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.receivables import REACHED
 from replicated_exchange.oms.trading.dates import current_date, may_run_ahead, next_run_date
 from replicated_exchange.oms.trading.settlement_fails import is_restricted
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 ROWS_LISTED: Final = 2_000
 LEDGER_PATIENCE_S: Final = 5
@@ -51,10 +55,10 @@ def payout_warnings(state: ExchangeState, now_ns: int) -> list[str]:
     ]
 
 
-def clearing_facts(state: ExchangeState) -> dict[str, Any]:
+def clearing_facts(state: ExchangeState) -> answers.Clearing:
     """Each list has at most ROWS_LISTED rows; `is_whole` says whether all are complete."""
     clearing, today = state.clearing, current_date(state)
-    tables = {
+    tables: dict[str, Iterator[Any]] = {
         "cycles": (
             (symbol, date, days)
             for symbol, cycles in clearing.cycles.items()
@@ -75,7 +79,9 @@ def clearing_facts(state: ExchangeState) -> dict[str, Any]:
     }
     listed = {name: list(islice(rows, ROWS_LISTED)) for name, rows in tables.items()}
     return {
-        **clearing.switches._asdict(),
+        "settled_cash": clearing.switches.settled_cash,
+        "automatic": clearing.switches.automatic,
+        "restrict_fails": clearing.switches.restrict_fails,
         "has_ledger": bool(state.receivables.ledger_runs),
         "unconfirmed_event_seq": state.receivables.confirmation.awaited_seq,
         "has_schedule": state.trading_day.date > 0,
@@ -89,6 +95,10 @@ def clearing_facts(state: ExchangeState) -> dict[str, Any]:
         "last_trade_date": clearing.progress.ended_date,
         "due_dates": sorted(clearing.due_dates),
         "next_run": next_run_date(state) if clearing.progress.ended_date else 0,
-        **listed,
+        "cycles": listed["cycles"],
+        "penalty_rates": listed["penalty_rates"],
+        "members": listed["members"],
+        "announcements": listed["announcements"],
+        "close_outs": listed["close_outs"],
         "is_whole": not any(next(rows, None) for rows in tables.values()),
     }

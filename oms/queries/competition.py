@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from itertools import chain
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from replicated_exchange.oms.commands import AddTeams, CommandKind
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
@@ -13,6 +13,9 @@ from replicated_exchange.oms.state.competition import Standing
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.work import JobKind
 from replicated_exchange.oms.trading.competition import standings_now
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 _CENT: Final = 100
 
@@ -53,31 +56,41 @@ def _rounded(dividend: int, divisor: int) -> int:
     return -size if dividend < 0 else size
 
 
-def round_facts(state: ExchangeState, number: int) -> dict[str, Any]:
+def round_facts(state: ExchangeState, number: int) -> answers.Round:
     """The standings of a round, 0 being the latest. `round` is 0 if the state has no such round."""
     competition = state.competition
     number = number or competition.round
     rounds = [*competition.past, *([competition.round] * bool(competition.round))]
-    facts: dict[str, Any] = {"round": number, "rounds": sorted(set(rounds))}
+    rounds = sorted(set(rounds))
     if number not in rounds:
-        return facts | {"round": 0, "standings": []}
+        return {"round": 0, "rounds": rounds, "standings": []}
     if (past := competition.past.get(number)) is None:
-        facts |= {"started_ns": competition.started_ns, "ended_ns": None}
-        facts["ends_ns"] = competition.ends_ns or None
-        return facts | {"standings": [*map(tuple, standings_now(state))]}
-    facts |= {"started_ns": past.started_ns, "ended_ns": past.ended_ns}
-    return facts | {"standings": [*map(tuple, past.standings)]}
+        return {
+            "round": number,
+            "rounds": rounds,
+            "started_ns": competition.started_ns,
+            "ended_ns": None,
+            "ends_ns": competition.ends_ns or None,
+            "standings": [*map(tuple, standings_now(state))],
+        }
+    return {
+        "round": number,
+        "rounds": rounds,
+        "started_ns": past.started_ns,
+        "ended_ns": past.ended_ns,
+        "standings": [*map(tuple, past.standings)],
+    }
 
 
-def round_for_teams(state: ExchangeState, owner: str, number: int) -> dict[str, Any]:
+def round_for_teams(state: ExchangeState, owner: str, number: int) -> answers.Ranking:
     """The same for a web gateway, with the accounts whose users may see it. `owner` is
     TO_WEB_GATEWAYS, which only a web gateway's certificate may name."""
     if owner != TO_WEB_GATEWAYS:
         raise ValueError("only a web gateway asks for the ranking")
-    return round_facts(state, number) | {"accounts": list(state.competition.teams)}
+    return {**round_facts(state, number), "accounts": list(state.competition.teams)}
 
 
-def competition_facts(state: ExchangeState) -> dict[str, Any]:
+def competition_facts(state: ExchangeState) -> answers.Competition:
     """The terms and the teams. `proposed` has the teams that wait for a second operator or for
     their turn. Both have rows of (name, account, user, ids of keys)."""
     competition = state.competition

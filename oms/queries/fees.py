@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from itertools import islice
-from typing import Any
+from typing import TYPE_CHECKING
 
 from replicated_exchange.oms.accounts.fee_rates import NAME_OF, Schedule
 from replicated_exchange.oms.accounts.fees import Fees
@@ -13,8 +13,11 @@ from replicated_exchange.oms.queries.accounts import ACCOUNTS_PER_PAGE
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.read_steps import Steps, Stepwise, mapped
 
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
-def fee_facts(state: ExchangeState, name: str) -> dict[str, Any]:
+
+def fee_facts(state: ExchangeState, name: str) -> answers.Fees:
     """The fee account, the rates in force and those of the next trading day, which are None if they
     are the same. `account` describes the account of this name, if there is one."""
     ledger = state.ledger
@@ -32,7 +35,7 @@ def fee_facts(state: ExchangeState, name: str) -> dict[str, Any]:
 
 
 @Stepwise
-def fee_accounts_page(state: ExchangeState, first: int) -> Steps[dict[str, Any]]:
+def fee_accounts_page(state: ExchangeState, first: int) -> Steps[answers.FeeAccounts]:
     """Tiers and fees of a page of accounts from index `first`, and the number of all accounts."""
     ledger = state.ledger
     if ledger is None:
@@ -44,7 +47,7 @@ def fee_accounts_page(state: ExchangeState, first: int) -> Steps[dict[str, Any]]
     return {"total": len(state.accounts), "fee_accounts": rows}
 
 
-def _rates(schedule: Schedule) -> list[dict[str, Any]]:
+def _rates(schedule: Schedule) -> list[answers.FeeRate]:
     """Every rate of every tier. `is_set` is False for one that follows from another."""
     return [
         {
@@ -60,7 +63,7 @@ def _rates(schedule: Schedule) -> list[dict[str, Any]]:
     ]
 
 
-def _account_row(fees: Fees, account: AccountState) -> dict[str, Any]:
+def _account_row(fees: Fees, account: AccountState) -> answers.FeeAccount:
     return {
         "account": account.name,
         "tier": fees.schedule.tier_of(account.name),

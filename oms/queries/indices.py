@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from replicated_exchange.oms.state.indices import divisor_text
 
 if TYPE_CHECKING:  # only a node needs the state, which takes long to load
+    from replicated_exchange.oms import answers
     from replicated_exchange.oms.state.exchange_state import ExchangeState
     from replicated_exchange.oms.state.indices import Index
 
@@ -101,10 +102,12 @@ def _sent(facts: IndexFacts) -> tuple[Any, ...]:
     return facts if facts.silent else facts[:-1]
 
 
-def levels_answer(state: ExchangeState) -> tuple[Any, ...]:
+def levels_answer(state: ExchangeState) -> tuple[bool, answers.Rows]:
     is_open, rows = index_levels(state)
     return is_open, [*map(_sent, rows)]
 
 
-def composition_answer(state: ExchangeState, name: str) -> list[tuple[Any, ...]]:
+def composition_answer(
+    state: ExchangeState, name: str
+) -> list[tuple[tuple[Any, ...], answers.Rows]]:
     return [(_sent(facts), members) for facts, members in index_composition(state, name)]

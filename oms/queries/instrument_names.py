@@ -12,10 +12,11 @@ from contextlib import suppress
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
+from replicated_exchange.oms.queries import catalog
+
 if TYPE_CHECKING:  # only a node needs the state, which takes long to load
     from replicated_exchange.oms.state.exchange_state import ExchangeState
 
-QUERY: Final = "instrument_names"
 LISTINGS_PER_PAGE: Final = 500
 _LATEST: Final = 9999_12_31
 _LONGEST_DESCRIPTION: Final = 80
@@ -51,11 +52,11 @@ class InstrumentNames:
     async def read(self) -> Mapping[str, str]:
         """The last answer stays if no node answers, or if the node has an earlier release."""
         with suppress(OSError, ValueError):
-            stamp, total, rows = await self._ask((QUERY, self._stamp, 0))
+            stamp, total, rows = await catalog.INSTRUMENT_NAMES.send(self._ask, self._stamp, 0)
             if total:
                 found = dict(rows)
                 for first in range(LISTINGS_PER_PAGE, total, LISTINGS_PER_PAGE):
-                    found.update((await self._ask((QUERY, "", first)))[2])
+                    found.update((await catalog.INSTRUMENT_NAMES.send(self._ask, "", first))[2])
                 self._stamp = stamp  # after a change between the pages, the next call reads again
                 self.by_symbol.clear()
                 self.by_symbol.update(

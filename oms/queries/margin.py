@@ -4,7 +4,7 @@ query never blocks a node for long."""
 from __future__ import annotations
 
 from itertools import islice
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
 from replicated_exchange.oms.accounts.limits import AccountType, clamped
@@ -14,17 +14,22 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading.margin_calls import call_facts, credit_facts
 from replicated_exchange.oms.trading.marks import far_marks
 
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
+
 CALLS_PER_PAGE: Final = 200
 
 
-def payout_facts(state: ExchangeState, account: AccountState) -> dict[str, int]:
+def payout_facts(state: ExchangeState, account: AccountState) -> answers.Payout:
     _, power, _, free, _, *unsettled = credit_facts(state, account)
     is_held = state.clearing.switches.settled_cash
-    settled = {"settled_cash": clamped(account.cash - unsettled[0])} if is_held else {}
+    settled: answers.Payout = (
+        {"settled_cash": clamped(account.cash - unsettled[0])} if is_held else {}
+    )
     return {"buying_power": power, "withdrawable": free, **settled}
 
 
-def rate_facts(ledger: Ledger, account: AccountState) -> dict[str, Any]:
+def rate_facts(ledger: Ledger, account: AccountState) -> answers.Rates:
     """The rates of a margin account, and the names of those that it has of its own.
     `raised_from` has the value as it was set, of each rate that the maintenance rate overrides."""
     if account.account_type != AccountType.MARGIN:
@@ -34,7 +39,7 @@ def rate_facts(ledger: Ledger, account: AccountState) -> dict[str, Any]:
     rates = ledger.usual_rates(account).of_account._asdict()
     as_set = ledger.margin_rules._asdict() | {name: own[name] for name in names}
     lower = {name: as_set[name] for name in rates if as_set.get(name, rates[name]) < rates[name]}
-    return rates | {"own_rates": names, "raised_from": lower}
+    return {**cast("answers.Rates", rates), "own_rates": names, "raised_from": lower}
 
 
 def call_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
@@ -57,17 +62,18 @@ def call_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
     ]
 
 
-def margin_rules(state: ExchangeState) -> dict[str, Any]:
+def margin_rules(state: ExchangeState) -> answers.MarginRules:
     ledger = state.ledger
-    return {"is_counted": ledger is not None, **(ledger.margin_rules._asdict() if ledger else {})}
+    rules = ledger.margin_rules._asdict() if ledger else {}
+    return cast("answers.MarginRules", {"is_counted": ledger is not None, **rules})
 
 
-def calls_page(state: ExchangeState, first: int) -> dict[str, Any]:
+def calls_page(state: ExchangeState, first: int) -> answers.Calls:
     """A page of the open calls from index `first`, and the numbers of all."""
     ledger = state.ledger
     if ledger is None:
         return {"is_counted": False, "total": 0, "issued": 0, "liquidation_orders": 0, "calls": []}
-    rows = []
+    rows: list[answers.Call] = []
     for name in islice(ledger.calls.open, max(first, 0), max(first, 0) + CALLS_PER_PAGE):
         account = ledger.accounts[name]
         reason, equity, maintenance, amount, since_ns, deadline_ns, *_ = call_facts(state, account)

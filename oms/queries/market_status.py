@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING
 
 from replicated_exchange.oms.events import AuctionIndicated, Event, TradingState
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -15,9 +15,12 @@ from replicated_exchange.oms.trading.auction_orders import at_once
 from replicated_exchange.oms.trading.auctions import read_indication
 from replicated_exchange.oms.trading.market_change_stages import is_small
 
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
+
 
 @Stepwise
-def market_status(state: ExchangeState) -> Steps[dict[str, Any]]:
+def market_status(state: ExchangeState) -> Steps[answers.Market]:
     """Return the status as plain values. O(instruments).
 
     * `time_ns`: the time of the last command.
@@ -70,15 +73,20 @@ def _indication(state: ExchangeState, listing: Listing) -> Event | None:
     return at_once(read_indication(listing))
 
 
-def _instrument(state: ExchangeState, listing: Listing) -> dict[str, Any]:
+def _instrument(state: ExchangeState, listing: Listing) -> answers.InstrumentStatus:
     """`auction` is the indicative result, or None outside an auction. `extensions` counts the
     extensions of its call. `day` has the day's statistics. `is_held` means that an operator set the
     state and the schedule does not override it."""
-    auction = None
+    auction: answers.Auction | None = None
     if listing.trading_state in AUCTIONS and (event := _indication(state, listing)):
-        indicated = AuctionIndicated(*event)._asdict()
-        shown = ("price", "paired_qty", "imbalance_qty", "reference_price")
-        auction = {name: indicated[name] for name in shown} | {"extensions": listing.extensions}
+        indicated = AuctionIndicated(*event)
+        auction = {
+            "price": indicated.price,
+            "paired_qty": indicated.paired_qty,
+            "imbalance_qty": indicated.imbalance_qty,
+            "reference_price": indicated.reference_price,
+            "extensions": listing.extensions,
+        }
     day = listing.day
     return {
         "symbol": listing.symbol,

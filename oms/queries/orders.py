@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange.oms.accounts.limits import Status
 from replicated_exchange.oms.handlers.accounts import no_such
@@ -19,6 +19,9 @@ from replicated_exchange.oms.state.read_steps import Steps, Stepwise, mapped
 from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.state.users import web_session
 from replicated_exchange.oms.trading.reports import order_listed_to
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 ORDERS_PER_PAGE: Final = 2_000
 NAMED_ORDERS_MAX: Final = 100
@@ -38,7 +41,7 @@ def open_orders_page(
     after_session: str,
     after_order_id: int,
     most: int,
-) -> Steps[dict[str, Any]]:
+) -> Steps[answers.OpenOrders]:
     """Up to `most` open orders as OrderListed, by session and then in the order of their entry.
 
     "" and 0 select all. The page starts behind order `after_order_id` of `after_session`. Only the
@@ -152,7 +155,7 @@ def _known(what: str, name: str, state: ExchangeState) -> str:
     return name
 
 
-def busts_among(state: ExchangeState, *match_numbers: int) -> dict[str, Any]:
+def busts_among(state: ExchangeState, *match_numbers: int) -> answers.Busts:
     """Which of these trades are busted. The state knows that only for the trades behind match
     number `too_old`, which are those that can still be busted. From `oldest_remembered` on, a
     bust needs only the number."""
@@ -161,7 +164,7 @@ def busts_among(state: ExchangeState, *match_numbers: int) -> dict[str, Any]:
     return {"busted": busted, "too_old": trades.last_numbers[0], "oldest_remembered": trades.oldest}
 
 
-def session_facts(state: ExchangeState, name: str) -> dict[str, Any] | None:
+def session_facts(state: ExchangeState, name: str) -> answers.Session | None:
     """One session; None for an unknown name."""
     session = state.sessions.get(name)
     if session is None:
@@ -182,8 +185,8 @@ def session_facts(state: ExchangeState, name: str) -> dict[str, Any] | None:
     }
 
 
-def sessions_of_account(state: ExchangeState, account: str) -> dict[str, Any]:
+def sessions_of_account(state: ExchangeState, account: str) -> answers.Sessions:
     """The first sessions of an account, and their total number."""
     names = state.sessions_of.get(account, [])
     rows = [session_facts(state, name) for name in names[:SESSIONS_OF_ACCOUNT_MAX]]
-    return {"total": len(names), "sessions": rows}
+    return {"total": len(names), "sessions": [each for each in rows if each]}

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from itertools import islice
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
 from replicated_exchange.oms.handlers.signup import refusal_of_entry, refusal_of_person
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.signups import SignupMode
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 INVITATIONS_PER_PAGE: Final = 500
 
@@ -21,7 +24,7 @@ def signup_facts(
     address: str,
     mailbox: str,
     name: str,
-) -> dict[str, Any]:
+) -> answers.Signup:
     """What a SignUp with these values would meet. `owner` is TO_WEB_GATEWAYS: the nodes answer only
     a role that may read the users. Each other value may be ""."""
     if owner != TO_WEB_GATEWAYS:
@@ -47,7 +50,7 @@ def has_customers(state: ExchangeState) -> bool:
     return bool(state.customers.accounts)
 
 
-def signup_summary(state: ExchangeState) -> dict[str, Any]:
+def signup_summary(state: ExchangeState) -> answers.Signups:
     """The rules, and the counts. `key_id` is "" while any key would do."""
     signups = state.signups
     return {
@@ -59,10 +62,10 @@ def signup_summary(state: ExchangeState) -> dict[str, Any]:
     }
 
 
-def invitations_page(state: ExchangeState, first: int) -> dict[str, Any]:
+def invitations_page(state: ExchangeState, first: int) -> answers.Invitations:
     """A page of the codes, the oldest first."""
     invitations, teams = state.signups.invitations, state.competition.teams
-    rows = [
+    rows: list[answers.Invitation] = [
         {
             "id": key,
             "is_usable": each.is_usable(state.last_time_ns)

@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from hashlib import sha256
 from itertools import islice
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 ROWS_PER_PAGE: Final = 500
 
@@ -44,7 +47,7 @@ class Identifiers:
         for key, values in self._values.items():
             yield from ((*key, *dated) for dated in values.items())
 
-    def page(self, first: int) -> dict[str, Any]:
+    def page(self, first: int) -> answers.Identifiers:
         """The fields from number `first` on, each as (scope, name, field, dated values)."""
         some = islice(self._values.items(), first, first + ROWS_PER_PAGE)
         rows = [(*key, sorted(values.items())) for key, values in some]

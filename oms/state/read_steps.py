@@ -9,9 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable
 from itertools import islice
-from typing import Any, Final, Generic, ParamSpec, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, TypeAlias, TypeVar
 
 from replicated_exchange.oms.state.big_dict import BigDict
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 Arguments = ParamSpec("Arguments")
 Answer = TypeVar("Answer")
@@ -45,7 +48,7 @@ class Stepwise(Generic[Arguments, Answer]):
 
 def found_in(
     table: BigDict[Any, Item], fits: Callable[[Item], object], place: int
-) -> Steps[tuple[list[Item], dict[str, int]]]:
+) -> Steps[tuple[list[Item], answers.Continued]]:
     """The values that fit in the part from `place` on, of a table that only grows. If another part
     follows, the second result has its place as "next". Other long reads run between two parts."""
     end, found = max(place, 0) + SEARCHED_TOGETHER, list[Item]()

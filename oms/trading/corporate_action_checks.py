@@ -6,7 +6,7 @@ doubts, and needs `force`.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange.oms.accounts.corporate_action_entitlements import (
     CASH_PER_UNIT,
@@ -24,6 +24,9 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.trading_state import CLOSED_STATES, Listing
 from replicated_exchange.oms.trading.corporate_action_survey import Holders, Totals, count_holders
 from replicated_exchange.oms.trading.payments import refusal_by_bounds
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 HIGHEST_RATIO_TERM: Final = 10**13
 """The maximum on either side of a ratio: 10,000 with nine decimals."""
@@ -222,7 +225,7 @@ def _doubt_about_value(state: ExchangeState, terms: ActionTerms, holders: Holder
     return ""
 
 
-def action_effect(state: ExchangeState, *fields: Any) -> dict[str, Any]:
+def action_effect(state: ExchangeState, *fields: Any) -> answers.ActionEffect:
     """The answer to a query with the fields of ActionTerms: the `problem` of an impossible action,
     or what the action would do now. With many accounts the answer is `continue_with`, a text that
     the next query has as a further field."""

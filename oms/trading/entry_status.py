@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.accounts.statuses import Party
@@ -11,8 +11,11 @@ from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading.settlement_fails import is_restricted
 
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
-def entry_status(state: ExchangeState, session_name: str, symbol: str) -> dict[str, Any]:
+
+def entry_status(state: ExchangeState, session_name: str, symbol: str) -> answers.EntryStatus:
     """The statuses that restrict a session's orders in an instrument, the strictest first, and the
     state of that instrument; None if it is unknown. Also the account's fails in it, or in all
     instruments for "", and for a team the round, whether it is over, and the end of its timer.

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from heapq import nlargest
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms.events import Event, EventKind
@@ -19,6 +19,9 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order
 from replicated_exchange.oms.state.trading_state import TRADING, Listing
 from replicated_exchange.oms.trading.routing_protection import quoted_prices
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 INSTRUMENTS_LISTED: Final = 100
 """Most instruments in the answer of `mark_facts`."""
@@ -135,7 +138,7 @@ def _is_near_venues(state: ExchangeState, listing: Listing) -> bool:
     return all(_distance_bps(listing, each) <= FAR_BPS for each in quoted_prices(state, listing))
 
 
-def mark_facts(state: ExchangeState) -> dict[str, Any]:
+def mark_facts(state: ExchangeState) -> answers.Marks:
     """The settings, and the instruments whose mark is furthest from the last price or the
     venues, or whose credit values are furthest from the closing price. O(instruments)."""
     rules, securities = state.mark_rules, state.ledger.securities if state.ledger else {}
@@ -153,7 +156,7 @@ def mark_facts(state: ExchangeState) -> dict[str, Any]:
         or symbol in left
         or state.listings[symbol].mark_price != state.listings[symbol].auction_reference
     ]
-    rows = [
+    rows: list[answers.Mark] = [
         {
             "symbol": symbol,
             "last_price": state.listings[symbol].auction_reference,
@@ -165,7 +168,7 @@ def mark_facts(state: ExchangeState) -> dict[str, Any]:
         for symbol in nlargest(INSTRUMENTS_LISTED, apart, key=distance_bps)
     ]
     for row in rows if state.routing.venues else ():
-        row["venue_price"] = _price_at_venues(state, state.listings[str(row["symbol"])])
+        row["venue_price"] = _price_at_venues(state, state.listings[row["symbol"]])
     return {
         "is_counted": state.ledger is not None,
         "min_value": rules.min_value,

@@ -6,13 +6,16 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable, Sequence
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from replicated_exchange.oms.accounts.ledger import AccountState
 from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, outgrows
 from replicated_exchange.oms.commands import Command, CommandKind
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.exchange_state import ExchangeState
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 LONGEST_NOTE: Final = 80
 NOTHING_NEW: Final = "nothing new was booked"
@@ -286,7 +289,7 @@ def _equal_payments(state: ExchangeState, payment: Payment, command: Command) ->
     return warnings
 
 
-def payment_facts(state: ExchangeState, *fields: Any) -> dict[str, Any]:
+def payment_facts(state: ExchangeState, *fields: Any) -> answers.Payment:
     """The answer to a query with the fields of an AdjustCash or a TransferAssets up to its
     reference: its `warnings`, and its refusal `by_limit`. For an AdjustPositions, the fields are
     the account, the symbol and the quantity of each row in turn."""
@@ -303,7 +306,7 @@ def payment_facts(state: ExchangeState, *fields: Any) -> dict[str, Any]:
     }
 
 
-def _delivery_facts(state: ExchangeState, cells: Sequence[Any], reference: Any) -> dict[str, Any]:
+def _delivery_facts(state: ExchangeState, cells: Sequence[Any], reference: Any) -> answers.Payment:
     count = min(len(cells) // 3, DELIVERIES_TOGETHER)
     if [*map(type, cells), type(reference)] != [str, str, int] * count + [str]:
         raise ValueError(f"the values must be up to {DELIVERIES_TOGETHER} rows and a reference")

@@ -11,6 +11,7 @@ from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreacha
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.queries.public_facts import LOCATES_PER_ANSWER
 from replicated_exchange.posttrade.consumer import Unavailable
 
@@ -54,7 +55,7 @@ class Nodes:
         found: dict[int, str] = {}
         while True:
             try:
-                _, page = _run(self._reader.ask("stock_locates", len(found)))
+                _, page = _run(catalog.STOCK_LOCATES.read(self._reader.ask, len(found)))
             except ValueError as error:
                 raise Unavailable(
                     f"the nodes cannot list the symbols ({error}): upgrade them"
@@ -66,7 +67,7 @@ class Nodes:
     def account_of(self, session: str) -> str:
         """The account of a session; empty if the exchange has no such session."""
         try:
-            _, rows = _run(self._reader.ask("session_accounts", "*", session))
+            _, rows = _run(catalog.SESSION_ACCOUNTS.read(self._reader.ask, "*", session))
         except ValueError as error:
             raise Unavailable(
                 f"the nodes cannot list the accounts ({error}): upgrade them"

@@ -13,7 +13,6 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from replicated_exchange.cluster.access import WITHHELD_QUERY
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import system
@@ -21,6 +20,7 @@ from replicated_exchange.cluster.ticks import next_tick
 from replicated_exchange.oms.accounts.limits import clamped
 from replicated_exchange.oms.commands import Command, CommandKind, StateFails
 from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.trading.settlement_fails import FAILS_TOGETHER
 from replicated_exchange.posttrade.clearing.fails import OpenFail, absent_shares, open_fails
 from replicated_exchange.posttrade.clearing.state import State
@@ -66,7 +66,7 @@ Ask: TypeAlias = Callable[..., Awaitable[tuple[Any, Any]]]
 async def withheld(ask: Ask) -> list[Row] | None:
     """The rows that the nodes have; None if they follow no settlement. Raises as `ask` does."""
     rows: list[Row] = []
-    while page := (await ask(WITHHELD_QUERY, rows[-1][0] if rows else ""))[1]:
+    while page := (await catalog.WITHHELD.read(ask, rows[-1][0] if rows else ""))[1]:
         rows += map(tuple, page)
     return None if page is None else rows
 
@@ -261,7 +261,7 @@ class StatingFollower:
             # The program of an earlier release lacks the query, and with roles it denies it.
             with suppress(ClientRefused, NoQuorum, Unreachable, TimeoutError, ValueError):
                 async with asyncio.timeout(_PATIENCE_S):
-                    _, self._takes_receivables = await self._ask("takes_receivables")
+                    _, self._takes_receivables = await catalog.TAKES_RECEIVABLES.read(self._ask)
         if self._takes_receivables:
             seq = found.event_seq
             await self._submit([PRESENCE] if rows is None else receivable_statements(seq, rows))

@@ -17,6 +17,8 @@ from replicated_exchange.cluster.access import EVERYBODY
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.oms.queries import catalog
+from replicated_exchange.oms.queries.query import Query
 from replicated_exchange.oms.queries.standing import NAMES_PER_QUERY
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.follower import ConsumerRunner
@@ -108,7 +110,8 @@ class Standing:
             return
         if adds:  # a revocation from now on deletes this row, and the request then fails
             await self._database.run(partial(_note_user, user, account, generation))
-        _, found = await self._ask("active_users" if account else "officers", EVERYBODY, user)
+        query = catalog.ACTIVE_USERS if account else catalog.OFFICERS
+        _, found = await query.read(self._ask, EVERYBODY, user)
         if [tuple(each) for each in found] != [(user, account, generation)]:
             raise Refusal(403, f"the login of {user} has ended: log in again")
         if adds:
@@ -119,19 +122,23 @@ class Standing:
 
     async def generation_of_officer(self, user: str) -> int:
         """Raises Refusal and what `_ask` raises."""
-        _, found = await self._ask("officers", EVERYBODY, user)
+        _, found = await catalog.OFFICERS.read(self._ask, EVERYBODY, user)
         if not found:
             raise Refusal(403, f"{user[:64]} is not a user with the role compliance")
         return int(found[0][2])
 
     async def active_users(self, names: Sequence[str]) -> list[Any]:
         """(name, account, generation) of those that exist. Raises what `_ask` raises."""
-        answers = [await self._ask("active_users", EVERYBODY, *some) for some in _pieces(names)]
+        answers = [
+            await catalog.ACTIVE_USERS.read(self._ask, EVERYBODY, *some) for some in _pieces(names)
+        ]
         return [row for _, found in answers for row in found]
 
     async def is_live(self, symbol: str) -> bool:
         """The partition that lists it answers, also while another is away."""
-        asking = (self._ask("live_instruments", symbol, log=log) for log in self._logs)
+        asking = (
+            catalog.LIVE_INSTRUMENTS.read(partial(self._ask, log=log), symbol) for log in self._logs
+        )
         tasks = [asyncio.create_task(each) for each in asking]
         try:
             for task in asyncio.as_completed(tasks):
@@ -148,7 +155,7 @@ class Standing:
         """Wait until the past of a partition is processed, unless it is away."""
         with suppress(TimeoutError, ClientRefused):
             async with asyncio.timeout(_OTHER_LOG_S):
-                await self._ask("live_instruments", log=log)
+                await catalog.LIVE_INSTRUMENTS.read(partial(self._ask, log=log))
 
     # --- all rows ---
 
@@ -156,9 +163,9 @@ class Standing:
         """Erase the users that the exchange no longer has."""
         (doubts,) = await self._column("SELECT doubts FROM state")
         if doubts:
-            await self._erase_gone("active_users", _DOUBTED)
+            await self._erase_gone(catalog.ACTIVE_USERS, _DOUBTED)
         turn = self._checked_name, _USERS_IN_A_TURN
-        self._checked_name = await self._erase_gone("active_users", "account != ''", *turn)
+        self._checked_name = await self._erase_gone(catalog.ACTIVE_USERS, "account != ''", *turn)
         await self.check_officers()
         if doubts:
             query = "UPDATE state SET doubts = max(0, doubts - ?)"
@@ -167,10 +174,14 @@ class Standing:
 
     async def check_officers(self) -> None:
         """Erase the users who are no longer compliance officers. Rules 5 do not report that."""
-        await self._erase_gone("officers", "account = ''")
+        await self._erase_gone(catalog.OFFICERS, "account = ''")
 
     async def _erase_gone(
-        self, question: str, condition: str, after: str = "", most: int = -1
+        self,
+        users: Query[Sequence[tuple[str, str, int]], str, *tuple[str, ...]],
+        condition: str,
+        after: str = "",
+        most: int = -1,
     ) -> str:
         """Check the `most` users (-1: all) behind a name. Return the name behind which to go on."""
         query = (
@@ -179,7 +190,7 @@ class Standing:
         )
         rows = await self._database.run(lambda db: db.execute(query, (after, most)).fetchall())
         for some in _pieces(rows):
-            _, found = await self._ask(question, EVERYBODY, *(row[0] for row in some))
+            _, found = await users.read(self._ask, EVERYBODY, *(row[0] for row in some))
             active = {(name, account) for name, account, _ in found}
             if gone := [tuple(row) for row in some if (row[0], row[1]) not in active]:
                 await self._database.run(partial(_erase_users, gone))
@@ -190,11 +201,13 @@ class Standing:
         """End the alerts of instruments that are no longer listed."""
         symbols = await self._column("SELECT DISTINCT symbol FROM alerts WHERE status = 'ACTIVE'")
         for some in _pieces(symbols):
-            seq, live = await self._ask("live_instruments", *some)
+            seq, live = await catalog.LIVE_INSTRUMENTS.read(self._ask, *some)
             ended = sorted(set(some) - set(live))
             for log in self._logs[1:]:
                 if ended:
-                    _, live = await self._ask("live_instruments", *ended, log=log)
+                    _, live = await catalog.LIVE_INSTRUMENTS.read(
+                        partial(self._ask, log=log), *ended
+                    )
                     ended = sorted(set(ended) - set(live))
             if ended:
                 await self._database.run(partial(self._end_alerts, seq, ended))

@@ -12,6 +12,7 @@ from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader, Position, ReadBatch
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.posttrade.consumer import EventSource
 from replicated_exchange.posttrade.dates import ZoneChanges, changes_at
 
@@ -46,7 +47,7 @@ class LateOpening:
     async def request(self, nodes: EventReader) -> None:
         """It precedes the first write, so that no crash loses it."""
         try:
-            _, has_customers = await nodes.ask("has_customers")
+            _, has_customers = await catalog.HAS_CUSTOMERS.read(nodes.ask)
         except ValueError:  # a node of release 21407493
             return
         async with self._turn:

@@ -29,6 +29,7 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.output import Table, listed, report, say
 from replicated_exchange.exchange.traders_status import NAME, read_status
+from replicated_exchange.oms.queries import catalog
 
 if TYPE_CHECKING:
     from replicated_exchange.market.scenario import Scenario
@@ -223,7 +224,7 @@ def _scenario(config: Config, name: str, named: list[str], known: list[str]) -> 
     with reraised(ScenarioError, click.UsageError):
         scenario = load_scenario(name, named or known[:USUAL_SYMBOLS])
     has_halts = any(each.kind is Kind.HALT for each in scenario)
-    if has_halts and ask(config, "proposals")["approvals"] > 1:
+    if has_halts and ask(config, catalog.PROPOSALS)["approvals"] > 1:
         raise click.UsageError(
             f"{name} has a halt, and resuming needs four-eyes approval on this exchange: choose a "
             "scenario without halts"

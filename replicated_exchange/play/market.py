@@ -5,15 +5,16 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable
+from functools import partial
 from math import gcd
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.members import InstrumentSection
-from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.exchange.node_queries import configuration
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import config_words, listed
 from replicated_exchange.oms.commands import (
     AddReferenceData,
@@ -25,11 +26,16 @@ from replicated_exchange.oms.commands import (
 from replicated_exchange.oms.events import Event, TradingState
 from replicated_exchange.oms.operators.outcomes import Outcome, TaskWatch, answer_to, result_of
 from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.queries import catalog
+from replicated_exchange.oms.queries.query import Answer, Query, Values
 from replicated_exchange.oms.state.reference_data import HIGHEST_STOCK_LOCATE
 from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
 from replicated_exchange.play.entries import Obstacle
 from replicated_exchange.play.requests import Action
 from replicated_exchange.play.survey import Profile
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 PATIENCE_S: Final = 30.0
 """A play ends after this long without the exchange."""
@@ -63,8 +69,8 @@ class Market:
         """Known after `check`. The play then changes no trading state, because it could halt an
         instrument but not resume it."""
         self._mark = mark
-        self._nodes = node_addresses(config)
-        self._tls = client_tls(config)
+        self._nodes = Nodes(config).addresses
+        self._tls = Nodes(config).tls
         self._author: dict[str, Any] = {"operator": operator, "reason": reason}
 
     def command(self, words: str) -> str:
@@ -82,10 +88,10 @@ class Market:
                     raise
             await asyncio.tasks.sleep(_AGAIN_S)
 
-    async def ask(self, question: str, *values: int | str) -> Any:
+    async def ask(self, query: Query[Answer, *Values], *values: *Values) -> Answer:
         """The leader's answer to a query."""
         return await self._patiently(
-            lambda: admin.ask_leader(self._nodes, question, *values, tls=self._tls)
+            lambda: query.ask(partial(admin.ask_leader, self._nodes, tls=self._tls), *values)
         )
 
     async def _act(self, *commands: Command) -> None:
@@ -130,9 +136,9 @@ class Market:
             raise Obstacle("the exchange is still starting: try again in a moment")
         return found
 
-    async def statuses(self) -> dict[str, dict[str, Any]]:
+    async def statuses(self) -> dict[str, answers.InstrumentStatus]:
         """The trading state and last price of each instrument."""
-        return {each["symbol"]: each for each in (await self.ask("market"))["instruments"]}
+        return {each["symbol"]: each for each in (await self.ask(catalog.MARKET))["instruments"]}
 
     async def command_counts(self) -> dict[int, tuple[int, int]]:
         """(commands, those that ran in Python) of each node that answers and counts them."""
@@ -147,8 +153,8 @@ class Market:
 
     async def check(self, profiles: dict[str, Profile], may_add: bool) -> list[str]:
         """Return the symbols that are not listed. Raises Obstacle unless all can trade."""
-        self.takes_two_operators = (await self.ask("proposals"))["approvals"] > 1
-        facts = await self.ask("market")
+        self.takes_two_operators = (await self.ask(catalog.PROPOSALS))["approvals"] > 1
+        facts = await self.ask(catalog.MARKET)
         states = {each["symbol"]: each["trading_state"] for each in facts["instruments"]}
         missing = [symbol for symbol in profiles if symbol not in states]
         if missing and not may_add:
@@ -239,8 +245,8 @@ class Market:
 
     async def symbols_with_orders(self, account: str) -> set[str]:
         """Where an account has open orders; none if the exchange counts no positions."""
-        rows: list[dict[str, Any]] = []
-        while page := (await self.ask("positions", account, len(rows)))["positions"]:
+        rows: list[answers.Position] = []
+        while page := (await self.ask(catalog.POSITIONS, account, len(rows)))["positions"]:
             rows += page
         return {row["symbol"] for row in rows if row["open_buys"] or row["open_sales"]}
 

@@ -9,7 +9,7 @@ import ssl
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 from replicated_exchange.cluster.server.tls import reason
 from replicated_exchange.exchange.config.csv_file import read_csv_members
@@ -23,8 +23,12 @@ from replicated_exchange.exchange.output import listed
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
 from replicated_exchange.gateway.ouch.settings import OuchUserSettings
 from replicated_exchange.oms.accounts.limits import Scope
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.play.entries import Login, Obstacle
 from replicated_exchange.play.market import Market
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 Client = FixSessionSettings | OuchUserSettings
 
@@ -107,7 +111,9 @@ async def _examine(
     market: Market, entry: str, clients: dict[str, Client], symbols: Collection[str]
 ) -> dict[str, _Candidate]:
     accounts = dict((await market.configuration()).sessions)
-    statuses = [row for row in await market.ask("statuses") if row["symbol"] in ("", *symbols)]
+    statuses = [
+        row for row in await market.ask(catalog.STATUSES) if row["symbol"] in ("", *symbols)
+    ]
     connected = await _connected(market.config, entry)
     found = {}
     for name, client in clients.items():
@@ -115,7 +121,8 @@ async def _examine(
             problem = f"the exchange does not have {name} yet: type {market.command('apply')}"
             found[name] = _Candidate(name, problem=problem)
             continue
-        facts = await market.ask("account", accounts[name])
+        facts = await market.ask(catalog.ACCOUNT, accounts[name])
+        assert facts is not None, "the account of a session exists"
         parties = {"everybody": "", "firm": facts["firm"], "account": facts["account"]}
         problem = _stop_of(market, statuses, parties | {"session": name})
         if (tie := market.config.tie_of(name)) not in (None, market.config.partition):
@@ -129,7 +136,7 @@ async def _examine(
     return found
 
 
-def _stop_of(market: Market, statuses: Iterable[dict[str, Any]], parties: dict[str, str]) -> str:
+def _stop_of(market: Market, statuses: Iterable[answers.Status], parties: dict[str, str]) -> str:
     """A sentence about the first status that applies to a session; empty if there is none."""
     for row in statuses:
         if parties[row["scope"]] == row["name"]:
@@ -171,7 +178,7 @@ async def _login(
             f"{name} needs a password, and the configuration has only its hash: give --passwords "
             f"a file with {_PASSWORDS_EXAMPLE}"
         )
-    limits = await market.ask("limits", int(Scope.ACCOUNT), candidate.account)
+    limits = await market.ask(catalog.LIMITS, int(Scope.ACCOUNT), candidate.account)
     rates = [limits.get("limits", {}).get("max_orders_per_s", 0)]
     password = passwords.get(name, client.password)
     login = Login(name, candidate.account, candidate.firm, config.addresses.ouch, password, tls=tls)

@@ -13,10 +13,10 @@ from support.web_lab import OrderStream, WebLab, close_code
 from replicated_exchange.clients.async_trader import AsyncTrader
 from replicated_exchange.cluster.server.http_library import aiohttp
 from replicated_exchange.gateway.web.journal_queries import Page, Span
-from replicated_exchange.gateway.web.partitions.lookup import summed
 from replicated_exchange.gateway.web.partitions.pages import beside, merged, own_span
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.oms.events import AccountReported
+from replicated_exchange.oms.queries.partition_sums import account_report
 from replicated_exchange.protocols.event_positions import later, numbers_in, partition_of, reaches
 
 pytestmark = pytest.mark.embedded
@@ -109,7 +109,7 @@ def test_the_cash_is_right_whenever_each_part_is_read(home, other):
         report = AccountReported(*head, *[cash] * 4, 0, 0, 0, 0, 0, ())
         return report._replace(buying_power=cash, withdrawable=cash, moved=moved)
 
-    whole = summed([part(10_000 + home, home), part(other, other)])
+    whole = account_report([part(10_000 + home, home), part(other, other)])
     assert {*whole[8:12], whole.buying_power, whole.withdrawable} == {10_000}
 
 

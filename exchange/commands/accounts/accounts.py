@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
+from collections.abc import Container, Mapping, Sequence
 from itertools import count
 from operator import itemgetter
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import click
 
@@ -59,7 +59,11 @@ from replicated_exchange.oms.price import (
     format_due,
     format_exactly,
 )
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.trading.payments import DELIVERIES_TOGETHER, digest_of
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 Position: TypeAlias = tuple[str, str, int, int]
 """Account, symbol, quantity, cost."""
@@ -89,11 +93,12 @@ def accounts() -> None:
 @click.option("--find", default="", help="Only accounts with this text in their name or firm.")
 def list_accounts(config: Config, find: str) -> None:
     """Show each account: cash, equity, daily P&L, status."""
+    facts: dict[str, Any]
     if find:
-        facts = ask_all(config, "found_accounts", find, key="accounts", count="found")
+        facts = dict(ask_all(config, catalog.FOUND_ACCOUNTS, find, key="accounts", count="found"))
         facts["total"] = facts.pop("found")
     else:
-        facts = ask_all(config, "accounts")
+        facts = dict(ask_all(config, catalog.ACCOUNTS))
     title, keys = "accounts; cash and positions are not tracked", ["account", "firm"]
     if facts["is_counted"]:
         title = "accounts"
@@ -111,7 +116,9 @@ def list_accounts(config: Config, find: str) -> None:
 def show(config: Config, account: str) -> None:
     """Show an account with its positions and P&L."""
     found = _account(config, account)
-    positions = ask_all(config, "positions", account)["positions"]
+    positions: Sequence[Mapping[str, Any]] = ask_all(config, catalog.POSITIONS, account)[
+        "positions"
+    ]
     money = ("average_cost", "cost", "value", "realized", "unrealized")
     counts = ("open_buys", "open_sales", "located")
     rows = [
@@ -122,7 +129,7 @@ def show(config: Config, account: str) -> None:
     ]
     shown = {name: _text(name, value) for name, value in found.items() if name != "raised_from"}
     tables = Table.of_values(account, shown), Table("positions", rows)
-    report(found | {"positions": positions}, *tables)
+    report({**found, "positions": positions}, *tables)
 
 
 _quantity_option = click.option(
@@ -160,7 +167,7 @@ def add(
     units = amount_of(cash, may_be_zero=True, decimals=PAYMENT_DECIMALS)
     value = amount_of(max_order_value) if max_order_value else section.max_order_value
     # Other partitions keep an account that a restore of home has lost.
-    if ask(config, "account", account, only=commands.HOME) is not None:
+    if ask(config, catalog.ACCOUNT, account, only=commands.HOME) is not None:
         raise Failed(f"there is an account {account} already: exchange accounts show {account}")
     if units:
         check_counted(config)
@@ -274,7 +281,7 @@ def _check_guards(
 def _ask_about_repeats(config: Config, file: Path, rows: list[Position]) -> None:
     """Raise ExitWith unless the rows are new, or the operator wants them twice. The nodes remember
     the rows, so it does not matter under which name, or by whom, the file was imported."""
-    earlier = {tuple(row) for row in ask_all(config, "deliveries")["deliveries"]}
+    earlier = {tuple(row) for row in ask_all(config, catalog.DELIVERIES)["deliveries"]}
     repeated = [row for row in rows if row in earlier]
     if not repeated:
         return
@@ -322,14 +329,14 @@ def payment_limit(config: Config, amount: str | None) -> None:
     if amount is not None:
         units = amount_of(amount, may_be_zero=True)
         act_or_fail(config, commands.SetPaymentLimit(CommandKind.SET_PAYMENT_LIMIT, units))
-    limit = ask(config, "payment_limit")
+    limit = ask(config, catalog.PAYMENT_LIMIT)
     rule = f"a payment above {format_exactly(limit)} needs --force"
     report({"payment_limit": limit}, rule if limit else "payments have no limit")
 
 
 def is_counted(config: Config) -> bool:
     """Whether the exchange counts cash and positions."""
-    return bool(ask(config, "limits", int(Scope.ACCOUNT), "")["is_counted"])
+    return bool(ask(config, catalog.LIMITS, int(Scope.ACCOUNT), "")["is_counted"])
 
 
 def check_counted(config: Config) -> None:
@@ -367,7 +374,7 @@ def known_positions(config: Config, file: Path, columns: Sequence[str]) -> list[
     rows = read_positions(file, columns)
     held = held_configuration(config, {row[0] for row in rows.values()}, of_leader=True)
     names = {one.account for one in held.accounts} if held else set()
-    symbols = {one["symbol"] for one in ask_all(config, "instruments")["instruments"]}
+    symbols = {one["symbol"] for one in ask_all(config, catalog.INSTRUMENTS)["instruments"]}
     for place, (account, symbol, _, _) in rows.items():
         check_known(place, "account", account, names)
         check_known(place, "instrument", symbol, symbols)
@@ -402,8 +409,8 @@ def book_positions(
     return repeated.count("")
 
 
-def _account(config: Config, name: str) -> dict[str, Any]:
-    found: dict[str, Any] | None = ask(config, "account", name)
+def _account(config: Config, name: str) -> answers.Account:
+    found = ask(config, catalog.ACCOUNT, name)
     if found is None:
         raise Failed(no_such("account", name))
     return found

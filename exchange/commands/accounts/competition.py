@@ -10,7 +10,7 @@ import re
 import unicodedata
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import click
 
@@ -79,8 +79,12 @@ from replicated_exchange.oms.operators.competition import (
     start_text,
 )
 from replicated_exchange.oms.price import format_cents
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.queries.competition import Ranked, ranked
 from replicated_exchange.oms.state.competition import ROUNDS_KEPT
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 Shares: TypeAlias = tuple[tuple[str, int], ...]
 
@@ -143,10 +147,12 @@ _round_option = click.option(
 )
 
 
-def _start(facts: dict[str, Any], cash: str | None, shares: Shares | None) -> tuple[int, Shares]:
+def _start(
+    facts: answers.Competition, cash: str | None, shares: Shares | None
+) -> tuple[int, Shares]:
     """The cash and the shares of the start: those of the options, or else the competition's."""
     units = facts["cash"] if cash is None else amount_of(cash, may_be_zero=True)
-    return units, tuple(map(tuple, facts["shares"])) if shares is None else shares
+    return units, tuple(facts["shares"]) if shares is None else shares
 
 
 @acting_verb(competition, "teams", "exchange competition teams teams.csv --cash 100000")
@@ -191,7 +197,7 @@ def teams(
     rows = read_teams(file, columns, warn)
     check_counted(config)
     with _alone_in(keys.resolve().parent):
-        facts = ask(config, "competition")
+        facts = ask(config, catalog.COMPETITION)
         if cash is None and not facts["round"]:
             raise click.UsageError("name the cash with which each team starts: --cash 100000")
         start, before = _start(facts, cash, shares), _start(facts, None, None)
@@ -202,7 +208,7 @@ def teams(
             )
         known = {team_key(row[0]): row for row in (*facts["teams"], *facts["proposed"])}
         new = [row for row in rows if team_key(row.team) not in known]
-        held = {each["account"]: each for each in ask_all(config, "accounts")["accounts"]}
+        held = {each["account"]: each for each in ask_all(config, catalog.ACCOUNTS)["accounts"]}
         kind = kind or (held[facts["teams"][0][1]]["type"] if facts["teams"] else "cash")
         found = read_credentials(keys)
         credentials = found if _is_of_this_competition(found, known) else {}
@@ -314,7 +320,7 @@ def _add(
 def _protect_marks(config: Config, highest_mark: int) -> list[int]:
     """Keep a single share of an expensive instrument from moving its mark."""
     least = _SHARES_FOR_A_MARK * highest_mark
-    if ask(config, "marks")["min_value"] >= least:
+    if ask(config, catalog.MARKS)["min_value"] >= least:
         return []
     waiting = proposals_in(act(config, SetMarkRules(CommandKind.SET_MARK_RULES, 5 * least)))
     say(
@@ -350,7 +356,7 @@ def remove(config: Config, team: str, yes: bool) -> None:
     """
     rows = _running(config)["teams"]
     wanted = team_key(" ".join(unicodedata.normalize("NFC", team).split()))
-    found = [row for column in (0, 1) for row in rows if team_key(row[column]) == wanted]
+    found = [row for column in (0, 1) for row in rows if team_key(row[:2][column]) == wanted]
     if not found:
         raise Failed(f"there is no team {team!r}: `exchange accounts ranking` lists the teams")
     name, account, *_ = found[0]
@@ -434,7 +440,7 @@ def reset(
     act_or_fail(config, (*command, duration) if duration else command)
     facts, table = _ranking(config, number)
     own = {account for _, account, _, _ in present["teams"]}
-    statuses = ask(config, "statuses")
+    statuses = ask(config, catalog.STATUSES)
     stopped = sorted({row["name"] for row in statuses if row["scope"] != "session"} & own)
     if stopped:
         warn(
@@ -446,8 +452,8 @@ def reset(
     report(facts | {"next_round": number + 1}, table, sentence, *timer_lines)
 
 
-def _running(config: Config) -> dict[str, Any]:
-    facts: dict[str, Any] = ask(config, "competition")
+def _running(config: Config) -> answers.Competition:
+    facts = ask(config, catalog.COMPETITION)
     if not facts["round"]:
         raise Failed(_NO_COMPETITION)
     return facts
@@ -478,7 +484,7 @@ def ranking(config: Config, number: int | None, as_csv: bool) -> None:
 
 
 def _ranking(config: Config, number: int) -> tuple[dict[str, Any], Table]:
-    found = ask(config, "round", number)
+    found = ask(config, catalog.ROUND, number)
     if not found["rounds"]:
         raise Failed(_NO_COMPETITION)
     if not found["round"]:
@@ -491,8 +497,8 @@ def _ranking(config: Config, number: int) -> tuple[dict[str, Any], Table]:
     started = time_text(found["started_ns"], zone)
     ended = found["ended_ns"] and time_text(found["ended_ns"], zone)
     title = f"round {found['round']}, " + (f"final as of {ended}" if ended else f"since {started}")
-    if found.get("ends_ns"):
-        title += f", until {time_text(found['ends_ns'], zone)}"
+    if ends_ns := found.get("ends_ns"):
+        title += f", until {time_text(ends_ns, zone)}"
     shown = (
         {"rank": row.rank, "team": row.team, "account": row.account}
         | {"result": format_cents(row.result), "%": _percent(row.return_bps)}

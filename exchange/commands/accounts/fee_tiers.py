@@ -19,6 +19,7 @@ from replicated_exchange.exchange.config.file import FILE_NAME, Config
 from replicated_exchange.exchange.output import Table, config_words, program, report, warn
 from replicated_exchange.exchange.typed_numbers import ungrouped
 from replicated_exchange.oms.accounts.fee_rates import STANDARD
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.posttrade.reports import tiers
 from replicated_exchange.posttrade.reports.selection import Selection
@@ -80,12 +81,14 @@ def propose(
     if selection.to_ns > clock.time_ns():
         warnings.append(f"{date_text(first)[:7]} has not ended")
     if by_firm:
-        firms = {one["account"]: one["firm"] for one in ask_all(config, "accounts")["accounts"]}
+        firms = {
+            one["account"]: one["firm"] for one in ask_all(config, catalog.ACCOUNTS)["accounts"]
+        }
         of_firm = Counter[str]()
         for account, count in shares.items():
             of_firm[firms.get(account, "")] += count
         shares |= {account: of_firm[firm] for account, firm in firms.items()}
-    accounts = ask_all(config, "fee_accounts")["fee_accounts"]
+    accounts = ask_all(config, catalog.FEE_ACCOUNTS)["fee_accounts"]
     moves = tiers.propose(
         {one["account"]: one["next_tier"] for one in accounts}, shares, thresholds
     )
@@ -112,7 +115,7 @@ def _check(config: Config, thresholds: dict[str, int]) -> None:
         )
     if STANDARD in thresholds or len(set(thresholds.values())) < len(thresholds):
         raise click.UsageError(f"give each tier a different volume, and none to {STANDARD}")
-    facts = ask(config, "fees", "")
+    facts = ask(config, catalog.FEES, "")
     known = {row["tier"] for row in facts["next_rates"] or facts["rates"]}
     if unknown := sorted(thresholds.keys() - known):
         raise Failed(f"there is no tier {unknown[0]}: `exchange fees set --tier` gives it rates")

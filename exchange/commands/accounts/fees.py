@@ -24,6 +24,7 @@ from replicated_exchange.oms.commands import SetFees
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.handlers.accounts import no_such
 from replicated_exchange.oms.price import decimal_text
+from replicated_exchange.oms.queries import catalog
 
 Facts = Mapping[str, Any]
 
@@ -52,15 +53,15 @@ def show(config: Config, account: str) -> None:
 
     With ACCOUNT, show only its rates and fees.
     """
-    facts = dict(ask(config, "fees", account))
-    one = facts.pop("account")
+    found = ask(config, catalog.FEES, account)
+    one, facts = found["account"], {key: each for key, each in found.items() if key != "account"}
     if not facts["is_counted"]:
         report(facts | {"accounts": []}, "no fees: this exchange does not track balances")
         return
     if account and one is None:
         raise Failed(no_such("account", account))
-    accounts = [one] if account else ask_all(config, "fee_accounts")["fee_accounts"]
-    tiers = {one["tier"], one["next_tier"]} if account else set()
+    accounts = [one] if one else ask_all(config, catalog.FEE_ACCOUNTS)["fee_accounts"]
+    tiers = {one["tier"], one["next_tier"]} if one else set()
     parts: list[str | Table] = [*_rate_tables(facts, tiers)]
     shown = [
         each
@@ -71,7 +72,7 @@ def show(config: Config, account: str) -> None:
         parts.append(Table("accounts: fees less rebates", map(_account_row, shown[:LONGEST_LIST])))
     if len(shown) > LONGEST_LIST:
         parts.append(f"and {len(shown) - LONGEST_LIST:,} more; see --json")
-    today, total = (_money(facts["fee_account"][key]) for key in ("today", "total"))
+    today, total = _money(found["fee_account"]["today"]), _money(found["fee_account"]["total"])
     parts.append(f"the exchange's fee account has {total}, of which {today} today")
     if config.fees and _given(facts) != set(fees_command(config.fees).rates):
         parts.append(f"{FILE_NAME} has other rates: `exchange fees set --from-file` applies them")
@@ -144,7 +145,7 @@ def set_fees(
     kinds = [event[0] for event in events]
     is_changed = EventKind.FEE_RATES_SET in kinds or EventKind.FEE_TIERS_SET in kinds
     canceled = kinds.count(EventKind.ORDER_CANCELED)
-    facts = dict(ask(config, "fees", ""))
+    facts = dict(ask(config, catalog.FEES, ""))
     del facts["account"]
     lines = ["the fees are already as you have set them"]
     if is_changed:
@@ -162,11 +163,11 @@ def _whole_file(config: Config) -> SetFees:
         raise click.UsageError(
             f"{FILE_NAME} has no [[fees]]; `exchange config keys fees` shows them"
         )
-    command, facts = fees_command(config.fees), ask(config, "fees", "")
+    command, facts = fees_command(config.fees), ask(config, catalog.FEES, "")
     named = dict(command.tiers)
     others = tuple(
         (each["account"], STANDARD)
-        for each in ask_all(config, "fee_accounts")["fee_accounts"]
+        for each in ask_all(config, catalog.FEE_ACCOUNTS)["fee_accounts"]
         if each["account"] not in named and {each["tier"], each["next_tier"]} != {STANDARD}
     )
     tiers = dict.fromkeys(row["tier"] for row in (*facts["rates"], *(facts["next_rates"] or ())))

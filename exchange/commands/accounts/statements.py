@@ -36,6 +36,7 @@ from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import AccountBooked, BookingReason, Event, EventKind
 from replicated_exchange.oms.handlers.accounts import NOT_COUNTED, no_such
 from replicated_exchange.oms.price import PAYMENT_DECIMALS, format_exactly, money_text
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.oms.trading.payments import note_problem
 from replicated_exchange.posttrade.consumer import Unavailable
@@ -174,7 +175,7 @@ async def _read(config: Config, excerpt: Excerpt, *, uses_store: bool) -> None:
     from replicated_exchange.exchange.records.store_reader import StoreReader
 
     name, of_all = excerpt.statement.account, event_reader(config, None)
-    end, balances = await of_all.ask("balances", name)
+    end, balances = await catalog.BALANCES.read(of_all.ask, name)
     if balances is None:
         raise Failed(no_such("account", name))
     if not balances["is_counted"]:

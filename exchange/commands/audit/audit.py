@@ -29,6 +29,7 @@ from replicated_exchange.exchange.output import (
 )
 from replicated_exchange.exchange.table_style import Styled, styled
 from replicated_exchange.gateway.operations.described import described, outcome_text
+from replicated_exchange.oms.queries import catalog
 
 _LAST: Final = 50
 _ALL: Final = 1 << 63
@@ -94,7 +95,7 @@ def _actions(
     config: Config, count: int, from_ns: int, to_ns: int, options: dict[str, Any]
 ) -> list[Action]:
     """Those of one partition."""
-    of_nodes = [] if options["archive"] else list(starmap(Action, ask(config, "audit")))
+    of_nodes = [] if options["archive"] else list(starmap(Action, ask(config, catalog.AUDIT)))
     actions = [one for one in of_nodes if from_ns <= one.time_ns < to_ns][-count:]
     # Only the archive has commands that a restore has lost. The latest few need neither.
     is_whole = len(of_nodes) < ACTIONS_MAX and not config.archive.is_configured

@@ -35,6 +35,7 @@ from replicated_exchange.exchange.output import (
     warn,
 )
 from replicated_exchange.oms.price import asset_text, format_exactly
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.posttrade.missed_events import Missed
 
 if TYPE_CHECKING:
@@ -356,12 +357,12 @@ async def _balances_now(
     """The number of accounts, and of some an event with their balances after it."""
     wanted, total, found = list(names), len(names), {}
     while not names and len(wanted) < ACCOUNTS_COMPARED_NOW:
-        _, page = await nodes.ask("accounts", len(wanted))
+        _, page = await catalog.ACCOUNTS.read(nodes.ask, len(wanted))
         wanted += [row["account"] for row in page["accounts"]]
         if not page["accounts"] or len(wanted) >= (total := page["total"]):
             break
     for name in names or wanted[:ACCOUNTS_COMPARED_NOW]:
-        position, facts = await nodes.ask("balances", name)
+        position, facts = await catalog.BALANCES.read(nodes.ask, name)
         if facts is None:
             raise Failed(f"there is no account {name!r}: `exchange accounts list` shows them")
         if facts["is_counted"]:

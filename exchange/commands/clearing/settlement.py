@@ -41,6 +41,7 @@ from replicated_exchange.oms import commands
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import EventKind, SettlementOrdered
 from replicated_exchange.oms.price import HIGHEST_PRICE, format_exactly, format_price, parse_price
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.oms.trading.dividends import PLAUSIBLE_DAYS, doubts_about_dates
 from replicated_exchange.oms.trading.payments import note_problem
@@ -129,7 +130,11 @@ def settle(config: Config, date: int | None, no_wait: bool, force: bool) -> None
     same date, and a repeated run moves only what has become possible since.
     """
     today = local_calendar(config).date_of(system.time_ns())
-    if date and not force and (doubt := doubt_about_run(date, ask(config, "clearing"), today)):
+    if (
+        date
+        and not force
+        and (doubt := doubt_about_run(date, ask(config, catalog.CLEARING), today))
+    ):
         raise Failed(doubt)
     events = act_or_fail(config, commands.Settle(CommandKind.SETTLE, date or 0))
     ordered = next(each for each in events if each[0] == EventKind.SETTLEMENT_ORDERED)
@@ -156,7 +161,9 @@ def settle(config: Config, date: int | None, no_wait: bool, force: bool) -> None
     ]
     if run["failed"]:
         lines[-1] += ": see `exchange clearing fails`"
-    if later := [date_text(each) for each in ask(config, "clearing")["due_dates"] if each > date]:
+    if later := [
+        date_text(each) for each in ask(config, catalog.CLEARING)["due_dates"] if each > date
+    ]:
         lines.append(f"further trades are due on {', '.join(later)}")
     report({"date": date, "run": run}, *lines)
 
@@ -200,8 +207,8 @@ def accept_gap(config: Config, yes: bool) -> None:
     if not (gap := ledger.get("open_gap")):
         report({"gap": 0, "released": []}, "the ledger has no gap that needs to be accepted")
         return
-    is_old = ask(config, "status").get("active_rules", 0) < GAP_WAITS_SINCE
-    if is_old and ask(config, "proposals")["approvals"] > 1:
+    is_old = ask(config, catalog.STATUS).get("active_rules", 0) < GAP_WAITS_SINCE
+    if is_old and ask(config, catalog.PROPOSALS)["approvals"] > 1:
         raise Failed(
             "this takes two operators, which the active rules cannot ensure: run `exchange "
             "cluster upgrade --finish` first. Nothing was changed"
@@ -335,7 +342,7 @@ def collect(config: Config, names: Sequence[str], dry_run: bool, reference: str)
     """
     accrued = [(each, _penalties(each)) for each in concerned(config)]
     for name in names:
-        if ask(config, "account", name) is None:
+        if ask(config, catalog.ACCOUNT, name) is None:
             raise Failed(f"there is no account {name!r}: `exchange accounts list` shows them")
     chosen, waiting = list[dict[str, Any]](), list[int]()
     for partition, found in accrued:
@@ -409,14 +416,16 @@ def announce(
         return
     if withdraw or not (record_date and payment_date):
         raise click.UsageError("give --record-date and --payment-date, or else --withdraw")
-    dates, rules = (record_date, payment_date), ask(config, "clearing")
+    dates, rules = (record_date, payment_date), ask(config, catalog.CLEARING)
     if not force and (doubts := doubts_about_dates(rules["today"], *dates)):
         refusal = "nothing was announced: check the dates, and add --force if they are right"
         if not is_terminal():
             raise Failed(f"{'; '.join(doubts)}, so {refusal}")
         ask_about(doubts, "Announce these dates?", refusal, yes=False)
     # The nodes of release 0.3 list neither announcements nor dividends.
-    applied = ask_all(config, "dividends", symbol)["dividends"] if "announcements" in rules else []
+    applied = (
+        ask_all(config, catalog.DIVIDENDS, symbol)["dividends"] if "announcements" in rules else []
+    )
     if applied and applied[-1]["payment_date"] and applied[-1]["cash"]:
         warn(
             f"the last dividend of {symbol} keeps its payment date "

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -38,7 +38,12 @@ from replicated_exchange.oms.commands import (
     SetClearingRules,
 )
 from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.queries import catalog
+from replicated_exchange.oms.queries.query import Query
 from replicated_exchange.oms.settlement_dates import FIRST_DATE, WEEKDAYS, date_text
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 _rules: Final = partial(SetClearingRules, CommandKind.SET_CLEARING_RULES)
 _FILE: Final = click.Path(dir_okay=False, path_type=Path)
@@ -56,14 +61,14 @@ def _word(value: bool) -> str:
 def _change(config: Config, commands: Iterable[Command]) -> None:
     """Give the commands, and show the rules."""
     end_if_waiting(act_in_parts(config, list(commands), 1, lambda part: part[0]))
-    _show(ask(config, "clearing"))
+    _show(ask(config, catalog.CLEARING))
 
 
-def _rows(facts: dict[str, Any], name: str, keys: str) -> list[dict[str, Any]]:
+def _rows(facts: Mapping[str, Any], name: str, keys: str) -> list[dict[str, Any]]:
     return [dict(zip(keys.split(), row, strict=True)) for row in facts.get(name, ())]
 
 
-def _show(facts: dict[str, Any]) -> None:
+def _show(facts: answers.Clearing) -> None:
     cycles = _rows(facts, "cycles", "symbol first_date days")
     rates = _rows(facts, "penalty_rates", "symbol ppm")
     members = _rows(facts, "members", "account credit is_market_maker allocates")
@@ -137,7 +142,7 @@ def _show(facts: dict[str, Any]) -> None:
 @config_verb(clearing, "rules", "exchange clearing rules")
 def rules(config: Config) -> None:
     """Show cycles, calendar, penalties and restricted accounts."""
-    facts, section = ask(config, "clearing"), config.clearing
+    facts, section = ask(config, catalog.CLEARING), config.clearing
     agrees = {
         "settled_cash": section.settled_cash == facts["settled_cash"],
         "cycle": section.cycle == facts["cycle"],
@@ -173,15 +178,13 @@ def set_switches(config: Config, from_file: bool, **switches: Any) -> None:
         _change(config, commands)
         return
     section = (config.whole or config).clearing
-    for what, key, names in (
-        (
-            "instruments",
-            "symbol",
-            [symbol for symbol, _ in (*section.cycles, *section.penalties_bps)],
-        ),
-        ("accounts", "account", [*section.market_makers, *section.allocators]),
-    ):
-        known = {each[key] for each in ask_all(config, what)[what]} if names else set()
+    symbols = [symbol for symbol, _ in (*section.cycles, *section.penalties_bps)]
+    named: list[tuple[Query[Any, int], str, list[str]]] = [
+        (catalog.INSTRUMENTS, "symbol", symbols),
+        (catalog.ACCOUNTS, "account", [*section.market_makers, *section.allocators]),
+    ]
+    for query, key, names in named:
+        known = {each[key] for each in ask_all(config, query)[query.name]} if names else set()
         if unknown := [name for name in names if name not in known]:
             problem = f"the exchange does not have {listed(unknown)} yet"
             raise ConfigError("clearing", problem, "exchange config apply")
@@ -266,8 +269,8 @@ def import_rules(config: Config, file: Path) -> None:
     FILE is a CSV file with the column symbol, and any of cycle, first_date and penalty_bps. An
     empty cell changes nothing. If a line is wrong, no line is applied.
     """
-    symbols = {each["symbol"] for each in ask_all(config, "instruments")["instruments"]}
-    last_date = ask(config, "clearing")["last_trade_date"]
+    symbols = {each["symbol"] for each in ask_all(config, catalog.INSTRUMENTS)["instruments"]}
+    last_date = ask(config, catalog.CLEARING)["last_trade_date"]
     cycles: dict[tuple[str, int], int] = {}
     rates: dict[str, int] = {}
     for place, row in _lines(file, InstrumentRow, "symbol"):

@@ -21,6 +21,7 @@ from replicated_exchange.exchange.output import counted, listed, say, tell, want
 from replicated_exchange.exchange.records.price_files import Prices, read_prices
 from replicated_exchange.oms.accounts.margin import HIGHEST_RATE_BPS
 from replicated_exchange.oms.handlers.accounts import NOT_COUNTED
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import as_date, date_text
 from replicated_exchange.posttrade import tables
 from replicated_exchange.posttrade.exposure.report import STRESS_BPS, WINDOW, Backtest, Level
@@ -174,7 +175,7 @@ def _why_prices_lack(lacking: set[str], imported: Collection[str]) -> str:
 def _sectors(config: Config, wanted: str) -> dict[str, list[str]]:
     """The symbols of each sector, as the nodes have them now."""
     found = defaultdict(list)
-    for row in ask_all(config, "instruments")["instruments"]:
+    for row in ask_all(config, catalog.INSTRUMENTS)["instruments"]:
         if row.get("sector"):
             found[row["sector"]].append(row["symbol"])
     if wanted and wanted not in found:

@@ -39,8 +39,8 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import FIX
-from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.exchange.http_client import leader_of, node_statuses
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import config_words, joined, program, report, wants_json
 from replicated_exchange.exchange.processes import embedding_pid, running_pid
 from replicated_exchange.exchange.supervision.lifecycle import supervisor_pid
@@ -140,7 +140,8 @@ async def _take_snapshots(config: Config, nodes: list[int], check: bool) -> list
     """Take snapshots one node at a time. A failure is reported under "problem", and stops the
     remaining nodes only if they could fail in the same way."""
     found: list[dict[str, Any]] = []
-    addresses, tls = node_addresses(config), client_tls(config)
+    cluster = Nodes(config)
+    addresses, tls = cluster.addresses, cluster.tls
     for place, node in enumerate(nodes):
         try:
             facts: dict[str, Any] = {}

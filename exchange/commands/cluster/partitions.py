@@ -32,6 +32,7 @@ from replicated_exchange.oms.commands import (
 )
 from replicated_exchange.oms.handlers.accounts import no_such
 from replicated_exchange.oms.price import BASIS_POINTS, format_exactly
+from replicated_exchange.oms.queries import catalog
 
 _ROWS_SHOWN: Final = 100
 
@@ -114,9 +115,9 @@ def keep(config: Config, account: str, amount: str | None) -> None:
     if amount is not None:
         units = amount_of(amount, may_be_zero=True)
         act_or_fail(config, KeepCash(CommandKind.KEEP_CASH, account, units))
-    elif ask(config, "account", account) is None:
+    elif ask(config, catalog.ACCOUNT, account) is None:
         raise Failed(no_such("account", account))
-    kept = ask(config, "part", account)["keeps"]
+    kept = ask(config, catalog.PART, account)["keeps"]
     report(
         {"account": account, "partition": config.partition, "amount": kept},
         f"{account} keeps {format_exactly(kept) if kept else 'no cash'} in partition "
@@ -135,7 +136,7 @@ def shares(config: Config, weights: tuple[int, ...]) -> None:
     _check_partitioned(config)
     if weights:
         act_or_fail(config, SetLimitShares(CommandKind.SET_LIMIT_SHARES, weights))
-    facts = ask(config, "limit_shares")
+    facts = ask(config, catalog.LIMIT_SHARES)
     today, next_day = tuple(map(tuple, facts["in_force"])), (tuple(facts["next_day"]),)
     rows = [
         {
@@ -169,7 +170,7 @@ def release(config: Config, yes: bool) -> None:
     positions stay lost, and it gives out their numbers again, so prefer any backup.
     """
     _check_partitioned(config)
-    number, others = config.partition, ask(config, "partition")["comparing"]
+    number, others = config.partition, ask(config, catalog.PARTITION)["comparing"]
     if not others:
         raise Failed(f"partition {number} takes orders already")
     question = f"Take orders without a comparison with partition {joined(others)}?"

@@ -15,6 +15,7 @@ from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.commands.nodes import (
     act,
     ask,
+    ask_one,
     end_if_waiting,
     on_nodes,
     proposals_in,
@@ -34,6 +35,7 @@ from replicated_exchange.exchange.config.settings import AUTHORITY, certificate_
 from replicated_exchange.exchange.output import config_words, counted, joined, program, report, say
 from replicated_exchange.exchange.service.partitions import FIRST_RULES
 from replicated_exchange.oms.commands.partitions import HOME, PARTITIONS_MAX
+from replicated_exchange.oms.queries import catalog
 
 _GUIDE: Final = "docs/operate/partitions.md"
 
@@ -91,7 +93,7 @@ def _check(config: Config) -> None:
     if len(config.partitions) == PARTITIONS_MAX:
         raise Failed(f"the exchange has {PARTITIONS_MAX} partitions, and cannot have more")
     try:
-        leader = on_nodes(config, admin.ask_leader, "status")
+        leader = ask_one(config, catalog.STATUS)
     except admin.Unreachable as error:
         raise admin.Unreachable(f"start the exchange first: {error}") from error
     if leader.get("active_rules", 0) < FIRST_RULES:
@@ -105,7 +107,7 @@ def _check(config: Config) -> None:
             f"the exchange has {counted(known, 'partition')}, and {FILE_NAME} has "
             f"{len(config.partitions) or 1}: use the current file, and restart all processes"
         )
-    competition = ask(config, "competition")
+    competition = ask(config, catalog.COMPETITION)
     if competition["teams"] or competition["proposed"]:
         raise Failed(
             "the exchange has a competition, which needs one partition: remove its teams with "
@@ -116,7 +118,7 @@ def _check(config: Config) -> None:
 def _listed(config: Config) -> list[str]:
     """The instruments of all partitions, also those that the file lacks."""
     symbols: list[str] = []
-    while rows := on_nodes(config, admin.ask_leader, "placed", len(symbols))["placed"]:
+    while rows := ask_one(config, catalog.PLACED, len(symbols))["placed"]:
         symbols += [symbol for symbol, _ in rows]
     return symbols
 

@@ -24,7 +24,7 @@ from replicated_exchange.exchange.commands.nodes import operator_name, reason
 from replicated_exchange.exchange.commands.options import Failed, acting_verb, cli, config_verb
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import HIGHEST_PORT, ConfigError
-from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import joined, report, say, warn
 
 _POLL_S: Final = 0.2
@@ -160,7 +160,7 @@ async def _ask(
     config: Config, addresses: Mapping[int, Address], question: Question | None = None
 ) -> dict[int, Answer]:
     asked = question or Look(config.cluster.id)
-    with closing(Links(addresses.__getitem__, client_tls(config))) as links:
+    with closing(Links(addresses.__getitem__, Nodes(config).tls)) as links:
         answers = await asyncio.gather(*(links.ask(target, asked) for target in addresses))
     return dict(zip(addresses, answers, strict=True))
 
@@ -176,7 +176,7 @@ def _seen(config: Config, answers: Mapping[int, Answer]) -> _Seen:
 
 
 def _look(config: Config) -> _Seen:
-    answers = system.run(_ask(config, node_addresses(config)))
+    answers = system.run(_ask(config, Nodes(config).addresses))
     seen = _seen(config, answers)
     if not seen.nodes and not config.sites.of_nodes:
         problem = "is not set, so this exchange has one site (docs/reference/disaster-recovery.md)"
@@ -188,7 +188,7 @@ def _look(config: Config) -> _Seen:
 
 def settings_at(config: Config, site: str) -> tuple[Safety, bool]:
     """Return the settings with which a site is promoted, and whether its log has them."""
-    addresses, placed = node_addresses(config), config.node_sites
+    addresses, placed = Nodes(config).addresses, config.node_sites
     own = {node: address for node, address in addresses.items() if placed.get(node) == site}
     seen = _seen(config, system.run(_ask(config, own)))
     if not seen.best.safety:
@@ -215,7 +215,7 @@ def _check_no_rival(config: Config, seen: _Seen, witnesses: Mapping[int, Answer]
 async def _change(config: Config, question: SetSafety, seen: _Seen) -> _Seen:
     """Ask each leader in turn, until the log has the change. Only the nodes that have answered are
     asked again, since each silent one would cost a timeout."""
-    addresses = {node: at for node, at in node_addresses(config).items() if node in seen.nodes}
+    addresses = {node: at for node, at in Nodes(config).addresses.items() if node in seen.nodes}
     begun_s, is_accepted = system.monotonic(), False
     newest = max((one.promotion_epoch, one.epoch) for one in seen.nodes.values() if one.is_voter)
     while system.monotonic() - begun_s < (_CHANGE_S if is_accepted else _ELECTION_S):
@@ -263,7 +263,7 @@ def _set_for_promotion(
             "A promotion without that witness does not stop the active site, and both could take "
             f"orders. To accept that, repeat with --force. {_UNCHANGED}"
         )
-    addresses = {node: at for node, at in node_addresses(config).items() if node in seen.nodes}
+    addresses = {node: at for node, at in Nodes(config).addresses.items() if node in seen.nodes}
     answers = system.run(_ask(config, addresses, question))
     if problems := [str(one) for one in answers.values() if not isinstance(one, Facts)]:
         raise Failed(f"{'; '.join(problems)}. It is safe to repeat the command")

@@ -52,8 +52,8 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import NODE
-from replicated_exchange.exchange.config.settings import any_client_tls, client_tls, node_addresses
 from replicated_exchange.exchange.config.sites import check_here
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import counted, joined, report, say, shown_zone, time_text
 from replicated_exchange.exchange.processes import running_pid
 from replicated_exchange.exchange.site_files import compare_sites
@@ -238,7 +238,8 @@ async def _perform(
     steps: Generator[promotion.Step, promotion.Answers, promotion.Result],
     witness: Address | None,
 ) -> promotion.Result:
-    addresses, tls = dict(node_addresses(config)), client_tls(config)
+    nodes = Nodes(config)
+    addresses, tls = dict(nodes.addresses), nodes.tls
     if witness is not None:
         addresses[WITNESS] = witness
     quick, slow = (Links(addresses.__getitem__, tls, each_s) for each_s in (_ASK_S, _CHANGE_S))
@@ -425,8 +426,9 @@ def _describe(values: tuple[Any, ...]) -> str:
 
 async def _look_at_nodes(config: Config) -> dict[int, Facts]:
     """The facts of the nodes that answer."""
-    addresses = dict(node_addresses(config))
-    links = Links(addresses.__getitem__, any_client_tls(config))
+    nodes = Nodes.for_anybody(config)
+    addresses = dict(nodes.addresses)
+    links = Links(addresses.__getitem__, nodes.tls)
     try:
         answers = await _ask(links, dict.fromkeys(addresses, Look(config.cluster.id)))
     finally:

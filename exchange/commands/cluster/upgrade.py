@@ -22,8 +22,9 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.commands.partition_turns import home_last
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import NODE, Process
-from replicated_exchange.exchange.config.settings import client_tls, has_https, node_addresses
+from replicated_exchange.exchange.config.settings import has_https
 from replicated_exchange.exchange.http_client import build_of
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import Table, joined, report, warn
 from replicated_exchange.exchange.roll.steps import active_rules, statuses_of
 
@@ -129,13 +130,13 @@ def _verdict(active: int | None, newest: int, obstacles: list[str]) -> str:
 async def _finish(config: Config, rules: int) -> int:
     """Ask until the leader has applied the change: a request is lost with its leader, and gives way
     to a change of the nodes that comes first."""
-    addresses, tls = node_addresses(config), client_tls(config)
+    nodes = Nodes(config)
     values = rules, operator_name(config), reason()
     deadline_s = system.monotonic() + _FINISH_S
     while True:
         problem = "no leader has committed it"
         try:
-            if await admin.ask_leader(addresses, "upgrade", *values, tls=tls) >= rules:
+            if await nodes.call(admin.ask_leader, "upgrade", *values) >= rules:
                 return rules
         except (admin.Unreachable, admin.NoQuorum) as error:
             if isinstance(error.__cause__, ValueError) and "not the leader" not in str(error):

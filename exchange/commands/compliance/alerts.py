@@ -18,7 +18,6 @@ from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreacha
 from replicated_exchange.cluster.gaps import distance
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader
-from replicated_exchange.cluster.tools.admin import tool_name
 from replicated_exchange.exchange.commands.dates import (
     LOCAL_DATE,
     time_range,
@@ -45,16 +44,16 @@ from replicated_exchange.exchange.commands.records.archive import (
     location_argument,
     opened,
 )
-from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import ConfigError
-from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import Table, counted, report, say, time_text, warn
 from replicated_exchange.exchange.records.alert_reader import AlertReader
 from replicated_exchange.exchange.typed_numbers import ungrouped
 from replicated_exchange.oms.commands import Command
 from replicated_exchange.oms.operators.cases import NO_OUTCOME, OUTCOMES
 from replicated_exchange.oms.price import format_amount, format_price
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import as_date
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.missed_events import Missed
@@ -83,13 +82,7 @@ def as_usage() -> Iterator[None]:
 
 
 def _nodes(config: Config) -> EventReader:
-    return EventReader(
-        tool_name(),
-        settings.node_addresses(config),
-        tls=settings.client_tls(config),
-        cluster_id=configured_exchange(config),
-        patience_s=0,
-    )
+    return Nodes(config).reader(patience_s=0)
 
 
 def _log_end(config: Config) -> int:
@@ -107,7 +100,7 @@ def refuse_unknown(config: Config, selected: Mapping[str, Any]) -> None:
     try:
         with suppress(ClientRefused, NoQuorum, Unreachable, ConfigError):
             config = partition_with(config, symbol) if symbol else config
-            system.run(_nodes(config).ask("selected_sessions", "", account, "", symbol))
+            system.run(catalog.SELECTED_SESSIONS.read(_nodes(config).ask, "", account, "", symbol))
     except ValueError as error:
         if str(error).startswith("there is no "):  # else this certificate may not ask
             raise Failed(str(error)) from error
@@ -243,7 +236,7 @@ def _kyc_states(config: Config, accounts: Sequence[str]) -> dict[str, str] | Non
     """None while the nodes cannot be asked."""
 
     async def states() -> dict[str, str]:
-        found = [(await _nodes(config).ask("kyc_of", each))[1] for each in accounts]
+        found = [(await catalog.KYC_OF.read(_nodes(config).ask, each))[1] for each in accounts]
         return {each["account"]: each["state"] for each in found if each}
 
     with suppress(ClientRefused, NoQuorum, Unreachable, ConfigError, ValueError):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -26,6 +26,10 @@ from replicated_exchange.gateway.all_partitions.nodes import unique_number
 from replicated_exchange.oms.commands import ApproveChange, CommandKind, SetApprovals
 from replicated_exchange.oms.operators.declaration import WARNING
 from replicated_exchange.oms.operators.outcomes import Outcome, result_of
+from replicated_exchange.oms.queries import catalog
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 _NUMBER = click.IntRange(1, 2**63 - 1)
 
@@ -47,7 +51,7 @@ def list_waiting(config: Config, numbers: tuple[int, ...]) -> None:
     Below the table, each change has one line for every value that it replaces and for every row
     that it books. With NUMBER only these changes are shown.
     """
-    facts = ask(config, "proposals")
+    facts = ask(config, catalog.PROPOSALS)
     waiting = facts["waiting"]
     if unknown := [str(n) for n in numbers if all(one["number"] != n for one in waiting)]:
         raise Failed(
@@ -67,12 +71,16 @@ def list_waiting(config: Config, numbers: tuple[int, ...]) -> None:
     report(facts, table, *(line for one in rows for line in _detail_lines(one)))
 
 
-def _whole(config: Config, change: dict[str, Any]) -> Any:
+def _whole(config: Config, change: answers.Proposal) -> Any:
     """The change with all its details; None if it has ended meanwhile."""
-    return change if change["details"] is not None else ask(config, "proposal", _number_of(change))
+    return (
+        change
+        if change["details"] is not None
+        else ask(config, catalog.PROPOSAL, _number_of(change))
+    )
 
 
-def _number_of(change: dict[str, Any]) -> int:
+def _number_of(change: answers.Proposal) -> int:
     return unique_number(change.get("partition", 0), change["number"])
 
 
@@ -147,9 +155,8 @@ def _add_answer(name: str, is_approved: bool, help_text: str) -> None:
 
 
 def _warnings_about(config: Config, number: int) -> list[str]:
-    details = (ask(config, "proposal", unique_number(config.partition, number)) or {}).get(
-        "details", ()
-    )
+    change = ask(config, catalog.PROPOSAL, unique_number(config.partition, number))
+    details = (change["details"] if change else None) or ()
     warnings = (line.removeprefix(WARNING) for line in details if line.startswith(WARNING))
     return [f"change {number}: {each}" for each in warnings]
 

@@ -32,6 +32,7 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.output import Table, counted, joined, report
 from replicated_exchange.oms.commands import CommandKind, RevokeUser
 from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.users import STAFF_ROLES, SUBJECT_DIGEST
 from replicated_exchange.posttrade.consumer import Unavailable
 
@@ -132,7 +133,7 @@ def erase_person(
     notes += _elsewhere(config, search, in_use)
     notes += _in_backups(config, backups, erasure, search)
     staff = [each["name"] for each in search.users if each["role"] in _STAFF]
-    if not (staff and ask(config, "proposals")["approvals"] > 1):
+    if not (staff and ask(config, catalog.PROPOSALS)["approvals"] > 1):
         staff = []
     elif dry_run:
         notes.append(f"a second operator must first approve the revocation of {joined(staff)}")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -49,10 +49,12 @@ from replicated_exchange.oms.events.kyc import (
     KycState,
     KycStateSet,
 )
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.protocols.standard_webhooks import secret_of
 
 if TYPE_CHECKING:
     from replicated_exchange.exchange.personal_data import PersonalData
+    from replicated_exchange.oms import answers
 
 _STATES: Final = {name: number for number, name in STATE_NAMES.items()}
 _FIELD: Final = re.compile("[a-z][a-z0-9_]{0,63}")
@@ -84,7 +86,7 @@ def _time_text(time_ns: int | None) -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time_ns // 10**9)) if time_ns else ""
 
 
-def _table(title: str, rows: list[dict[str, Any]]) -> Table:
+def _table(title: str, rows: Sequence[answers.KycRow]) -> Table:
     shown = [
         row | {"since": _time_text(row["changed_ns"]), "delivery_id": row["delivery_id"] or ""}
         for row in rows
@@ -92,8 +94,8 @@ def _table(title: str, rows: list[dict[str, Any]]) -> Table:
     return Table(title, shown, ["account", "firm", "state", "shown_to_member", "since"])
 
 
-def _facts_of(config: Config, account: str) -> dict[str, Any]:
-    facts: dict[str, Any] | None = ask(config, "kyc_of", account) if account.isascii() else None
+def _facts_of(config: Config, account: str) -> answers.KycRecord:
+    facts = ask(config, catalog.KYC_OF, account) if account.isascii() else None
     if facts is None:
         raise Failed(f"there is no account {account!r}: `exchange compliance kyc list` shows them")
     return facts
@@ -101,8 +103,8 @@ def _facts_of(config: Config, account: str) -> dict[str, Any]:
 
 def _last_findings(config: Config, accounts: list[str]) -> tuple[str, ...]:
     """Empty if the nodes keep no findings, or lack one of the accounts."""
-    found = [ask(config, "kyc_of", each) if each.isascii() else None for each in accounts]
-    last = tuple((each or {}).get("last_finding") for each in found)
+    found = [ask(config, catalog.KYC_OF, each) if each.isascii() else None for each in accounts]
+    last = tuple(each.get("last_finding") if each else None for each in found)
     return () if None in last else tuple(map(str, last))
 
 
@@ -110,7 +112,9 @@ def _last_findings(config: Config, accounts: list[str]) -> tuple[str, ...]:
 @click.option("--state", "states", type=_STATE, multiple=True, help="Only this state. Repeatable.")
 def list_states(config: Config, states: tuple[int, ...]) -> None:
     """Show the KYC state of each account."""
-    facts = ask_all(config, "kyc", " ".join(KycState(each).name for each in states or KycState))
+    facts = ask_all(
+        config, catalog.KYC, " ".join(KycState(each).name for each in states or KycState)
+    )
     first = "SUBMITTED" if facts["required"] else "ACTIVE"
     setters = "operators and the provider set" if facts["provider"] else "only operators set"
     report(facts, _table(f"new accounts start as {first}; {setters} states", facts["kyc"]))
@@ -251,7 +255,7 @@ def erase(config: Config, account: str, yes: bool) -> None:
     """
     from replicated_exchange.exchange.commands.compliance.retention_checks import owner_must_stay
 
-    facts = ask(config, "kyc_of", account) if account.isascii() else None
+    facts = ask(config, catalog.KYC_OF, account) if account.isascii() else None
     if facts is not None and (reasons := owner_must_stay(config, facts)):
         raise Failed(f"nothing was erased: {'; '.join(reasons)}")
     confirm(yes, f"Erase the KYC record of {account} for good?", "nothing was erased")

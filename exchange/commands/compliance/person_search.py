@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import starmap
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -29,9 +29,13 @@ from replicated_exchange.exchange.erasure import Erasure, read_marks
 from replicated_exchange.exchange.personal_data import PersonalData, PersonalDataError
 from replicated_exchange.gateway.operations.described import described
 from replicated_exchange.oms.operators.outcomes import Outcome
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.posttrade.exports.records import ROLES
 from replicated_exchange.posttrade.exports.short_codes import ERASED, KINDS_OF_PERSONS, Entry
 from replicated_exchange.posttrade.notifications.erasure import ErasedUser
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 _SHORTEST_ID: Final = 6
 """A shorter field of a KYC record, such as a postal code, could equal an identity by chance."""
@@ -62,7 +66,7 @@ class Search:
         register: Path | None,
     ) -> None:
         self._config, self.accounts = config, tuple(dict.fromkeys(accounts))
-        self._kyc: dict[str, dict[str, Any]] = {}
+        self._kyc: dict[str, answers.KycRecord] = {}
         self.marks, _ = read_marks(config)
         self.notes: list[str] = []
         """Users and short codes that may be the person's, and are not erased, with the reason."""
@@ -86,7 +90,7 @@ class Search:
     def obstacles(self, *, keeps_reported: bool) -> list[str]:
         """Of another account than the person's own, only the evidence must be kept."""
         config, found = self._config, []
-        if ask(config, "status").get("active_rules", 0) < _FIRST_RULES:
+        if ask(config, catalog.STATUS).get("active_rules", 0) < _FIRST_RULES:
             found.append(
                 "the active rules have no erasure: run `exchange cluster upgrade --finish`"
             )
@@ -98,9 +102,9 @@ class Search:
             found += evidence_held(config, self._kyc_of(account), keeps_reported=keeps_reported)
         return found
 
-    def _kyc_of(self, account: str) -> dict[str, Any]:
+    def _kyc_of(self, account: str) -> answers.KycRecord:
         if account not in self._kyc:
-            facts = ask(self._config, "kyc_of", account) if account.isascii() else None
+            facts = ask(self._config, catalog.KYC_OF, account) if account.isascii() else None
             if facts is None:
                 raise Failed(
                     f"there is no account {account!r}: `exchange accounts list` shows them"
@@ -122,7 +126,7 @@ class Search:
     def _read_histories(self) -> tuple[ErasedUser, ...]:
         """When each user was added. If the nodes no longer remember that, its known accounts."""
         found = {each["name"]: [ErasedUser(each["name"], each["account"])] for each in self.users}
-        for action in starmap(Action, ask(self._config, "audit") if found else ()):
+        for action in starmap(Action, ask(self._config, catalog.AUDIT) if found else ()):
             row = described(action)
             details = row["details"] if row["outcome"] == Outcome.CARRIED_OUT else ()
             for rights in filter(None, map(_RIGHTS.fullmatch, details)):
@@ -150,7 +154,7 @@ class Search:
         known = identifiers_of_nodes(self._config)
         fields = {row[1:3] for row in known.rows() if row[0] == "session" and row[2] in ROLES}
         sessions = {
-            name: ask(self._config, "session", name) for name in {name for name, _ in fields}
+            name: ask(self._config, catalog.SESSION, name) for name in {name for name, _ in fields}
         }
         return [
             (facts["account"], role, known.value("session", name, role, self._today), name)

@@ -34,6 +34,7 @@ from replicated_exchange.oms.identifiers import (
     ROWS_MAX,
     value_problem,
 )
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.oms.state.identifiers import Identifiers
 
@@ -108,7 +109,7 @@ def set_rows(config: Config, rows: Sequence[Row], date: int) -> list[int]:
 
 
 def identifiers_of_nodes(config: Config) -> Identifiers:
-    fields = ask_all(config, "identifiers")["identifiers"]
+    fields = ask_all(config, catalog.IDENTIFIERS)["identifiers"]
     return Identifiers((*key, *dated) for *key, values in fields for dated in values)
 
 
@@ -250,7 +251,7 @@ def import_instruments(config: Config, file: Path, start: int, columns: tuple[st
     from replicated_exchange.exchange.commands.accounts.accounts import check_known
 
     date, lines = start, dict[str, list[Row]]()
-    symbols = {row["symbol"]: row for row in ask_all(config, "instruments")["instruments"]}
+    symbols = {row["symbol"]: row for row in ask_all(config, catalog.INSTRUMENTS)["instruments"]}
     for place, table in read_csv_members(file, _Line, "symbol", columns, warn):
         line = read_table(place, _Line, table)
         check_known(place, "instrument", line.symbol, symbols)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -16,12 +16,18 @@ from replicated_exchange.exchange.records.alert_reader import AlertReader
 from replicated_exchange.exchange.records.all_stores import naming
 from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.posttrade.consumer import Unavailable
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 ENDED: Final = (KycState.REJECTED.name, KycState.ACCOUNT_CLOSED.name)
 
 
-def evidence_held(config: Config, kyc: dict[str, Any], *, keeps_reported: bool = True) -> list[str]:
+def evidence_held(
+    config: Config, kyc: answers.KycRecord, *, keeps_reported: bool = True
+) -> list[str]:
     """`kyc` is the answer to `kyc_of`. The sentence names no suspicion, because an operator may
     pass it on to the customer."""
     account = kyc["account"]
@@ -59,7 +65,8 @@ def open_business(config: Config, account: str) -> list[str]:
     """A sentence for the assets, the orders and the obligations that an account still has."""
     if config.partitions and named_partition() is not None:
         raise click.UsageError("an erasure concerns all partitions: leave out --partition")
-    balances, found = ask(config, "balances", account), []
+    balances, found = ask(config, catalog.BALANCES, account), []
+    assert balances is not None, "the caller has found the account"
     cash = balances.get("cash", 0)
     dividends = _unpaid_dividends(config, account) if cash and config.has_store else 0
     for amount, form in (
@@ -71,8 +78,10 @@ def open_business(config: Config, account: str) -> list[str]:
             found.append(f"{account} {has} {format_price(abs(amount))} in {form}")
     if positions := balances.get("positions"):
         found.append(f"{account} has {counted(len(positions), 'position')}")
-    question = "open_orders", "", account, "", "", 0, "", 0, 1
-    if orders := sum(ask(each, *question)["total"] for each in config.all_partitions()):
+    values = "", account, "", "", 0, "", 0, 1
+    if orders := sum(
+        ask(each, catalog.OPEN_ORDERS, *values)["total"] or 0 for each in config.all_partitions()
+    ):
         found.append(f"{account} has {counted(orders, 'open order')}")
     if found or not (config.has_store and balances["is_counted"]):
         return found
@@ -87,7 +96,7 @@ def open_business(config: Config, account: str) -> list[str]:
 
 
 def owner_must_stay(
-    config: Config, kyc: dict[str, Any], *, keeps_reported: bool = True
+    config: Config, kyc: answers.KycRecord, *, keeps_reported: bool = True
 ) -> list[str]:
     """All reasons. `kyc` is as above."""
     account, held = kyc["account"], evidence_held(config, kyc, keeps_reported=keeps_reported)

@@ -59,6 +59,7 @@ from replicated_exchange.oms.commands import (
     SetApprovals,
     SetKycRules,
 )
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
 
 _TOGETHER: Final = 20
@@ -141,7 +142,7 @@ def apply(config: Config, changes: bool) -> None:
         _check_taken(config, wanted)
     names = {what: [row[0] for row in rows] for what, rows in done.items()}
     lines = [f"{what}: {listed(some)}" for what, some in names.items() if some]
-    if config.operators.approvals > 1 and ask(config, "proposals")["approvals"] == 1:
+    if config.operators.approvals > 1 and ask(config, catalog.PROPOSALS)["approvals"] == 1:
         act_or_fail(config, SetApprovals(CommandKind.SET_APPROVALS, config.operators.approvals))
         lines.append(rule_text(config.operators.approvals))
         warn_of_one_person(config)
@@ -204,7 +205,7 @@ def _sessions_that_stay(config: Config, held: ReplicatedConfiguration) -> list[s
 
 def _held(config: Config) -> ReplicatedConfiguration:
     """A follower may not have applied an approval yet, and `apply` would propose it again."""
-    of_leader = ask(config, "proposals")["approvals"] > 1
+    of_leader = ask(config, catalog.PROPOSALS)["approvals"] > 1
     held = held_configuration(config, config.by_name("accounts"), of_leader=of_leader)
     if held is None:
         raise Failed("the exchange has not started yet: it will take the whole file")

@@ -9,11 +9,11 @@ from typing import Any
 import click
 
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
-from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.commands.breaches import breach_lines, breaches
 from replicated_exchange.exchange.commands.nodes import (
     act,
     ask,
+    ask_one,
     end_if_waiting,
     on_nodes,
     proposals_in,
@@ -34,6 +34,7 @@ from replicated_exchange.oms.events import (
 )
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.price import format_exactly, format_price
+from replicated_exchange.oms.queries import catalog
 
 
 def _match_numbers(text: str) -> range:
@@ -117,9 +118,9 @@ def _bust_all(
 ) -> tuple[list[Any], list[int]]:
     """Return the events of the busts in a partition, and the single numbers that name no trade."""
     # A bust that waits carries its trade, which the nodes may forget and the approver must see.
-    waits = on_nodes(config, admin.ask_leader, "proposals")["approvals"] > 1
+    waits = ask_one(config, catalog.PROPOSALS)["approvals"] > 1
     # A bust of a trade that the nodes have forgotten would stand in the audit list as refused.
-    oldest = ask(config, "busts")["oldest_remembered"]
+    oldest = ask(config, catalog.BUSTS)["oldest_remembered"]
     by_number = is_one and not waits and 0 < oldest <= trades[0][0]
     if by_number:
         events = _give(config, [BustTrade(CommandKind.BUST_TRADE, trades[0][0], reason())])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from fractions import Fraction
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -46,8 +46,12 @@ from replicated_exchange.oms.events import (
 )
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.price import HIGHEST_PRICE, decimal_text, format_exactly, format_price
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.oms.trading.corporate_action_checks import HIGHEST_RATIO_TERM
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 _NUMBER: Final = re.compile(r"[0-9]{1,13}(\.[0-9]{1,30})?")
 _SHARE_DECIMALS: Final = 9
@@ -130,7 +134,7 @@ def dividend(config: Config, symbol: str, amount: int, **guards: bool) -> None:
 @selection_argument("symbol", default="")
 def dividends(config: Config, symbol: str) -> None:
     """List the dividends that can be corrected."""
-    found = ask_all(config, "dividends", symbol)["dividends"]
+    found = ask_all(config, catalog.DIVIDENDS, symbol)["dividends"]
     rows = (
         {
             "number": each["number"],
@@ -171,7 +175,7 @@ def correct_dividend(
     if amount is None and not (record_date or payment_date):
         raise click.UsageError("give AMOUNT, --record-date or --payment-date")
     if not number:
-        if not (known := ask_all(config, "dividends", symbol)["dividends"]):
+        if not (known := ask_all(config, catalog.DIVIDENDS, symbol)["dividends"]):
             raise Failed(f"{symbol} has no dividend that can be corrected: check the symbol")
         number = int(known[-1]["number"])
     terms = amount, record_date or 0, payment_date or 0, force
@@ -290,10 +294,10 @@ def exercise(config: Config, account: str, rights: str, quantity: int) -> None:
     )
 
 
-def _effect_of(config: Config, terms: ActionTerms) -> dict[str, Any]:
-    effect: dict[str, Any] = ask(config, "action_effect", *terms)
+def _effect_of(config: Config, terms: ActionTerms) -> answers.ActionEffect:
+    effect = ask(config, catalog.ACTION_EFFECT, *terms)
     while "continue_with" in effect:
-        effect = ask(config, "action_effect", *terms, effect["continue_with"])
+        effect = ask(config, catalog.ACTION_EFFECT, *terms, effect["continue_with"])
     return effect
 
 
@@ -330,7 +334,7 @@ def _apply(config: Config, terms: ActionTerms, *, dry_run: bool, force: bool) ->
     report(facts | {"effect": effect, "in_breach": calls}, sentence, *breach_lines(calls))
 
 
-def _effect_parts(terms: ActionTerms, effect: dict[str, Any]) -> list[str | Table]:
+def _effect_parts(terms: ActionTerms, effect: answers.ActionEffect) -> list[str | Table]:
     before, after = format_price(effect["price_before"]), format_price(effect["price_after"])
     prices = f"{terms.symbol} ends at {before}"
     if not terms.ends_instrument:

@@ -29,6 +29,7 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.output import Table, report
 from replicated_exchange.oms.commands import CommandKind, SetAccessRules
 from replicated_exchange.oms.events import EventKind, HaltLocked, OrderReleased
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.fair_access import LONGEST_WAIT_MS, AccessRule
 from replicated_exchange.posttrade.reports.races import Races
 
@@ -72,7 +73,7 @@ def set_rule(
 @config_verb(fair_access, "show", "exchange market fair-access show")
 def show(config: Config) -> None:
     """List the instruments with a delay or batches, and the orders that wait now."""
-    rows = ask(config, "fair_access")
+    rows = ask(config, catalog.FAIR_ACCESS)
     shown = Table("fair access", rows) if rows else "no instrument has a delay or batches"
     report({"instruments": rows}, shown)
 

@@ -38,6 +38,7 @@ from replicated_exchange.oms.events import EventKind, IndexSet
 from replicated_exchange.oms.events.indices import Weighting
 from replicated_exchange.oms.operators.indices import LONGEST_TITLE, percent_text
 from replicated_exchange.oms.price import format_price, parse_price
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.queries.indices import IndexFacts, MemberFacts
 from replicated_exchange.oms.state.indices import MEMBERS_MAX
 
@@ -86,7 +87,7 @@ def _rows(
         from replicated_exchange.exchange.commands.accounts.accounts import check_known
 
         placed = rows_of_file(file, columns, by_value=needs_shares)
-        listed = {row["symbol"]: row for row in ask_all(config, "instruments")["instruments"]}
+        listed = {row["symbol"]: row for row in ask_all(config, catalog.INSTRUMENTS)["instruments"]}
         for place, row in placed.items():
             check_known(place, "instrument", row.symbol, listed)
             if needs_shares and not row.shares and row.symbol not in known:
@@ -192,7 +193,7 @@ def remove_index(config: Config, name: str) -> None:
 
 
 def _composition(config: Config, name: str) -> tuple[IndexFacts, list[MemberFacts]]:
-    for facts, members in ask(config, "index", name):
+    for facts, members in ask(config, catalog.INDEX, name):
         return IndexFacts(*facts), [MemberFacts(*each) for each in members]
     raise Failed(f"there is no index {name[:40]!r}: `exchange market indices show` lists all")
 
@@ -222,7 +223,7 @@ def _shown(facts: IndexFacts) -> dict[str, Any]:
 def show(config: Config, name: str) -> None:
     """Show all indices, or one with its members."""
     if not name:
-        every = [IndexFacts(*each) for each in ask(config, "indices")[1]]
+        every = [IndexFacts(*each) for each in ask(config, catalog.INDICES)[1]]
         none = "there is no index: `exchange market indices add` starts one"
         table = Table("indices", map(_shown, every)) if every else none
         report({"indices": [_as_json(each) for each in every]}, table)

@@ -60,6 +60,7 @@ from replicated_exchange.oms.events import TradingState
 from replicated_exchange.oms.events.codes import DELISTING_REASON
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.reference_data import HIGHEST_STOCK_LOCATE
 
 _TOGETHER: Final = 100
@@ -100,7 +101,7 @@ def list_instruments(config: Config) -> None:
 
 
 def _by_symbol(config: Config) -> dict[str, dict[str, Any]]:
-    return {row["symbol"]: row for row in ask_all(config, "instruments")["instruments"]}
+    return {row["symbol"]: dict(row) for row in ask_all(config, catalog.INSTRUMENTS)["instruments"]}
 
 
 def _with_values(function: Function) -> Function:

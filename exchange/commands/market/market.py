@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -62,7 +62,11 @@ from replicated_exchange.oms.events import (
 )
 from replicated_exchange.oms.operators.market import state_change
 from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import date_text
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 _SECOND_NS: Final = 1_000_000_000
 _POLL_S: Final = 0.05
@@ -181,7 +185,7 @@ def _check_known(config: Config, symbols: Sequence[str]) -> None:
     known = [instrument.symbol for instrument in (config.whole or config).instruments]
     if not {*symbols} <= {*known}:
         with contextlib.suppress(admin.Unreachable, admin.NoQuorum):
-            known = list(dict.fromkeys([*known, *_by_symbol(ask(config, "market"))]))
+            known = list(dict.fromkeys([*known, *_by_symbol(ask(config, catalog.MARKET))]))
         for symbol in symbols:
             check_symbol(symbol, known)
 
@@ -190,7 +194,7 @@ def _actions(events: list[Any]) -> list[TradingAction]:
     return [TradingAction(*event) for event in events if event[0] == EventKind.TRADING_ACTION]
 
 
-def _by_symbol(facts: dict[str, Any]) -> dict[str, Any]:
+def _by_symbol(facts: answers.Market) -> dict[str, Any]:
     """The instruments of the exchange, which need not be those of the file."""
     return {one["symbol"]: one for one in facts["instruments"]}
 
@@ -199,7 +203,7 @@ def _held_and_ended(config: Config) -> tuple[list[str], list[str]]:
     """The instruments that an operator holds, and those that have ended; none if no node answers.
     The command has succeeded by then and must not look like a failure."""
     with contextlib.suppress(admin.Unreachable, admin.NoQuorum):
-        known = _by_symbol(ask(config, "market"))
+        known = _by_symbol(ask(config, catalog.MARKET))
         held = [symbol for symbol, one in known.items() if one["is_held"]]
         return held, [symbol for symbol, one in known.items() if one.get("has_ended")]
     return [], []
@@ -219,7 +223,7 @@ def postpone_close(config: Config, close: datetime) -> None:
     postponed equally and keeps its length. Day orders stay valid until then; the next day is
     unchanged.
     """
-    facts, zone = ask(config, "market"), config.trading_day.time_zone
+    facts, zone = ask(config, catalog.MARKET), config.trading_day.time_zone
     if facts["phase"] is None:
         raise Failed("no trading day is running, so there is no close to postpone")
     phases = facts["to_come"]
@@ -304,7 +308,9 @@ def time_zone(config: Config) -> None:
     zone = str(config.trading_day.time_zone)
     act_or_fail(config, commands.SetTimeZone(CommandKind.SET_TIME_ZONE, zone))
     deadline_s = system.monotonic() + _CANCEL_TIMEOUT_S
-    while (facts := ask(config, "market"))["is_changing_date"] and system.monotonic() < deadline_s:
+    while (facts := ask(config, catalog.MARKET))[
+        "is_changing_date"
+    ] and system.monotonic() < deadline_s:
         system.sleep(_POLL_S)
     if facts["time_zone"] != zone:
         advice = "the leader's log says why. Update the package tzdata if it does not know the zone"
@@ -394,7 +400,7 @@ def status(config: Config, symbols: tuple[str, ...]) -> None:
     of ITCH: T1 halted by an operator, T5 and LUDP paused for its price, MWC1 to MWC3 halted with
     the whole market.
     """
-    facts, zone = ask(config, "market"), local_calendar(config).zone
+    facts, zone = ask(config, catalog.MARKET), local_calendar(config).zone
     known = _by_symbol(facts)
     for symbol in symbols:
         check_symbol(symbol, list(known))

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -15,7 +16,11 @@ from replicated_exchange.matching.types import Side
 from replicated_exchange.oms.commands import CommandKind, CorrectFill, ResolveChild
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER
 from replicated_exchange.oms.price import format_price, parse_price
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.protocols.fix_validation import printable
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 
 @cli.group("market routes", epilog="Example: exchange market routes show", default_command="show")
@@ -30,10 +35,10 @@ def show(config: Config, symbol: str) -> None:
 
     Without SYMBOL the prices are those of the first 500 instruments of each venue.
     """
-    facts = ask(config, "routing", symbol)
-    children: list[dict[str, Any]] = []
+    facts = ask(config, catalog.ROUTING, symbol)
+    children: list[answers.Child] = []
     after = 0
-    while page := ask(config, "children", OF_THE_ROUTER, after):
+    while page := ask(config, catalog.CHILDREN, OF_THE_ROUTER, after):
         children += page
         after = page[-1]["child_id"]
     children = [each for each in children if symbol in ("", each["symbol"])]
@@ -57,7 +62,7 @@ def show(config: Config, symbol: str) -> None:
     )
 
 
-def _venue_row(venue: dict[str, Any]) -> dict[str, Any]:
+def _venue_row(venue: answers.Venue) -> dict[str, Any]:
     return {
         "venue": venue["venue"],
         "state": "up" if venue["is_usable"] else "not used" if venue["alive_ns"] else "down",
@@ -66,7 +71,7 @@ def _venue_row(venue: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _price_row(venue: dict[str, Any], quote: dict[str, Any]) -> dict[str, Any]:
+def _price_row(venue: answers.Venue, quote: Mapping[str, Any]) -> dict[str, Any]:
     sides = {
         side: f"{quote[f'{side}_qty']:,} at {format_price(quote[side])}" if quote[side] else ""
         for side in ("bid", "ask")
@@ -74,7 +79,7 @@ def _price_row(venue: dict[str, Any], quote: dict[str, Any]) -> dict[str, Any]:
     return {"venue": venue["venue"], "symbol": quote["symbol"], **sides}
 
 
-def _child_row(child: dict[str, Any]) -> dict[str, Any]:
+def _child_row(child: answers.Child) -> dict[str, Any]:
     side = Side(child["side"]).name.lower()
     states = ("overdue" * child["is_overdue"], "recalled" * child["is_recalled"], child["problem"])
     return {
@@ -123,12 +128,12 @@ def fills(config: Config, child: int | None) -> None:
     Without CHILD these are the newest 500. `exchange report routes` finds the children of an order
     or an account.
     """
-    rows = ask(config, "venue_fills", OF_THE_ROUTER, child or 0, 0)
+    rows = ask(config, catalog.VENUE_FILLS, OF_THE_ROUTER, child or 0, 0)
     tables = [Table("fills", [_fill_row(each) for each in rows])] if rows else []
     report({"fills": rows}, f"fills at other venues: {len(rows):,}", *tables)
 
 
-def _fill_row(fill: dict[str, Any]) -> dict[str, Any]:
+def _fill_row(fill: answers.VenueFill) -> dict[str, Any]:
     side = Side(fill["side"]).name.lower()
     terms = f"{side} {fill['quantity']} {fill['symbol']} at {format_price(fill['price'])}"
     return {
@@ -166,7 +171,7 @@ def correct(config: Config, fill: int, quantity: int | None, price: str | None) 
     if quantity is None and price is None:
         raise click.UsageError("give --quantity, --price or both")
     units = _units(price)
-    for known in ask(config, "venue_fills", OF_THE_ROUTER, 0, fill):
+    for known in ask(config, catalog.VENUE_FILLS, OF_THE_ROUTER, 0, fill):
         quantity, units = quantity or known["quantity"], units or known["price"]
     act_or_fail(config, CorrectFill(CommandKind.CORRECT_FILL, fill, quantity or 1, units))
     text = f"fill {fill} now has {quantity:,} shares at {format_price(units)}"

@@ -24,8 +24,7 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.commands.parameters import emptiable_option
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.settings import client_tls, node_addresses
-from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import report
 from replicated_exchange.oms.events.reference import reference_page
 from replicated_exchange.oms.events.schema import as_json, json_schema
@@ -165,13 +164,6 @@ def event_reader(
 ) -> EventReader:
     """A reader with the certificate of the client `name`, or else of the operator."""
     tls = replace(config.tls, operator=name or config.tls.operator)  # selects the certificate
-    return EventReader(
-        name or admin.tool_name(),
-        node_addresses(config),
-        owners=owners,
-        categories=categories,
-        kinds=kinds,
-        tls=client_tls(replace(config, tls=tls)),
-        cluster_id=configured_exchange(config),
-        patience_s=admin.TIMEOUT_S,
+    return Nodes(replace(config, tls=tls)).reader(
+        name=name, owners=owners, categories=categories, kinds=kinds, patience_s=admin.TIMEOUT_S
     )

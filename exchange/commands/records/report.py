@@ -42,6 +42,7 @@ from replicated_exchange.exchange.output import counted, say, tell, time_text, w
 from replicated_exchange.exchange.records.all_stores import naming
 from replicated_exchange.exchange.records.store_reader import StoreReader
 from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.posttrade import tables
 from replicated_exchange.posttrade.consumer import Unavailable
@@ -196,7 +197,7 @@ class _Part:
         names = self._selection[2:6]
         try:
             if any(names):
-                self._ask_nodes(lambda nodes: nodes.ask("selected_sessions", *names))
+                self._ask_nodes(lambda nodes: catalog.SELECTED_SESSIONS.read(nodes.ask, *names))
         except ValueError as error:
             if str(error).startswith("there is no "):  # else this certificate may not ask
                 return str(error)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -52,7 +53,11 @@ from replicated_exchange.oms.events import EventKind, LimitsSet, StatusSet
 from replicated_exchange.oms.handlers.accounts import NOT_COUNTED, no_such
 from replicated_exchange.oms.operators.limits import limits_change
 from replicated_exchange.oms.price import format_amount
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.trading.limit_change_effects import breach_in
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 _MILLISECOND_NS: Final = 1_000_000
 _SETTERS: Final = {each.name.lower().replace("_", "-"): each for each in Setter}
@@ -94,31 +99,32 @@ def _whose(function: Function) -> Function:
 @_whose
 def show(config: Config, name: str, scope: Scope) -> None:
     """Show the limits of an account, who has set them, and what is used."""
-    facts = ask(config, "limits", int(scope), name)
+    facts = ask(config, catalog.LIMITS, int(scope), name)
     if not facts["is_counted"]:
         raise Failed(NOT_COUNTED)
     if not facts["is_known"]:
         raise Failed(no_such(scope.name.lower(), name))
-    facts["restricted"] = _restricted(config, scope, name)
+    restricted = _restricted(config, scope, name)
     rows = []
     for limit, value in facts["limits"].items():
         setters = [setter for setter, limits in facts["set_by"].items() if limit in limits]
         rows.append({"limit": limit, "value": limit_text(limit, value), "set by": joined(setters)})
-    used = {what: limit_text(f"max_{what}", value) for what, value in facts["used"].items()}
+    sums: Mapping[str, Any] = facts["used"]
+    used = {what: limit_text(f"max_{what}", value) for what, value in sums.items()}
     parts: list[str | Table] = [
         Table(f"limits of {name}", rows),
         Table.of_values("used today", used),
     ]
-    if facts["restricted"]:
-        parts.append(f"restricted: {listed(facts['restricted'])}")
+    if restricted:
+        parts.append(f"restricted: {listed(restricted)}")
     if facts.get("limits_after_splits"):
         parts.append(Table("in instruments that were split", facts["limits_after_splits"]))
     if facts["quote_protection"]:
         parts.append(Table("protection of quotes", map(_quotes, facts["quote_protection"])))
-    report(facts, *parts)
+    report({**facts, "restricted": restricted}, *parts)
 
 
-def _quotes(rules: dict[str, Any]) -> dict[str, Any]:
+def _quotes(rules: answers.QuoteProtection) -> dict[str, Any]:
     return {
         "symbol": rules["symbol"] or "all",
         "window ms": rules["window_ns"] // _MILLISECOND_NS,
@@ -199,7 +205,7 @@ def start(config: Config, positions: Path | None, columns: tuple[str, ...]) -> N
         )
     rows = known_positions(config, positions, columns) if positions else []
     named = config.by_name("accounts")
-    held = (one["account"] for one in ask_all(config, "accounts")["accounts"])
+    held = (one["account"] for one in ask_all(config, catalog.ACCOUNTS)["accounts"])
     others = [
         AccountSection(account=name, type=AccountType.CASH) for name in held if name not in named
     ]
@@ -228,7 +234,7 @@ def restrict(config: Config, name: str, scope: Scope, symbols: tuple[str, ...], 
 
     New orders in them are rejected; open orders stay. `exchange risk show` has the list.
     """
-    known = [one["symbol"] for one in ask_all(config, "instruments")["instruments"]]
+    known = [one["symbol"] for one in ask_all(config, catalog.INSTRUMENTS)["instruments"]]
     for symbol in symbols:
         options.check_symbol(symbol, known)
     wanted = dict.fromkeys(symbols, not lift)
@@ -251,7 +257,7 @@ def _statuses_of(config: Config, scope: Scope, name: str) -> dict[str, Status]:
     """The statuses that the exchange has set for exactly this party, by symbol."""
     return {
         row["symbol"]: Status[row["status"]]
-        for row in ask(config, "statuses")
+        for row in ask(config, catalog.STATUSES)
         if (row["scope"], row["name"]) == (scope.name.lower(), name) and "set_by" not in row
     }
 
@@ -369,7 +375,7 @@ def kill_switch(
     Only `exchange risk reinstate` or --status active ends it, on any day and after any restart.
     """
     if lists:
-        rows = ask(config, "statuses")
+        rows = ask(config, catalog.STATUSES)
         shown = [row | {"set by": row.get("set_by", "exchange")} for row in rows]
         report(rows, Table("stopped", shown, ["scope", "name", "symbol", "status", "set by"]))
         return

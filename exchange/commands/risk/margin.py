@@ -45,6 +45,7 @@ from replicated_exchange.oms.accounts.margin import (
 from replicated_exchange.oms.commands import CommandKind, SetAccountMargin, SetMarginRules
 from replicated_exchange.oms.handlers.accounts import NOT_COUNTED, no_such
 from replicated_exchange.oms.price import format_cents, format_due
+from replicated_exchange.oms.queries import catalog
 
 _RATE: Final = BasisPoints(0, HIGHEST_RATE_BPS)
 _US_RATES: Final = MarginRules._fields[: MarginRules._fields.index("liquidates")]
@@ -92,7 +93,7 @@ def margin(config: Config, us: bool, liquidate: str | None, yes: bool, **said: A
         with reporting_calls(config) as waiting:
             waiting.extend(proposals_in(act(config, command)))
         end_if_waiting(waiting)
-    facts = ask(config, "margin_rules")
+    facts: dict[str, Any] = dict(ask(config, catalog.MARGIN_RULES))
     if not facts.pop("is_counted"):
         raise Failed(NOT_COUNTED)
     facts["liquidate"] = bool(facts.pop("liquidates"))
@@ -156,19 +157,20 @@ def account_margin(
         with reporting_calls(config) as waiting:
             waiting.extend(proposals_in(act(config, command)))
         end_if_waiting(waiting)
-    if (found := ask(config, "account", account)) is None:
+    if (found := ask(config, catalog.ACCOUNT, account)) is None:
         raise Failed(no_such("account", account))
     if "type" not in found:
         raise Failed(NOT_COUNTED)
     if "own_rates" not in found:
         report({"account": account}, f"{account} is a {found['type']} account, which has no margin")
         return
+    rates: dict[str, Any] = dict(found)
     rows = [
-        {"name": name, "value": _cell(name, found[name]), "of": _source_of(name, found)}
+        {"name": name, "value": _cell(name, rates[name]), "of": _source_of(name, rates)}
         for name in OwnMargin._fields
     ]
     facts = {
-        name: found[name] for name in ("account", *OwnMargin._fields, "own_rates", "raised_from")
+        name: rates[name] for name in ("account", *OwnMargin._fields, "own_rates", "raised_from")
     }
     report(facts, Table(f"margin of {account}", rows))
     if changes and found["equity"] < found["min_equity"]:
@@ -192,7 +194,7 @@ def calls(config: Config) -> None:
     Such an account can only reduce its positions. `due` is the deposit that ends its call. The
     reason `debt` means a debt from settlement, or that no position is left to close.
     """
-    facts = ask_all(config, "calls")
+    facts = ask_all(config, catalog.CALLS)
     if not facts["is_counted"]:
         raise Failed(NOT_COUNTED)
     # A round of liquidation reorders the calls, so one may stand on two pages.

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import click
 
 from replicated_exchange.exchange.commands.amounts import amount_of, price_of
@@ -14,6 +16,7 @@ from replicated_exchange.exchange.output import Table, report
 from replicated_exchange.oms.commands import CommandKind, SetMark, SetMarkRules, SetPriceRules
 from replicated_exchange.oms.handlers.accounts import NOT_COUNTED
 from replicated_exchange.oms.price import BASIS_POINTS, format_amount, format_price
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.trading.mark_quotes import QUOTE_S_MAX
 
 
@@ -43,7 +46,7 @@ def marks(
         act_or_fail(config, SetMarkRules(CommandKind.SET_MARK_RULES, value))
     if (quote_s, credit_step_bps) != (None, None):
         act_or_fail(config, SetPriceRules(CommandKind.SET_PRICE_RULES, quote_s, credit_step_bps))
-    facts = ask(config, "marks")
+    facts: dict[str, Any] = dict(ask(config, catalog.MARKS))
     if not facts.pop("is_counted"):
         raise Failed(NOT_COUNTED)
     rules = [f"trades between two firms of at least {format_amount(facts['min_value'])} move marks"]

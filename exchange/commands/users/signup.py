@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import closing
 from datetime import UTC
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -58,6 +58,7 @@ from replicated_exchange.oms.commands import (
 )
 from replicated_exchange.oms.operators.signup import INVITATIONS_TOGETHER
 from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.signups import (
     INVITATIONS_MAX,
     SignupMode,
@@ -66,6 +67,9 @@ from replicated_exchange.oms.state.signups import (
 )
 from replicated_exchange.posttrade.notifications.settings import FILE_NAME
 from replicated_exchange.protocols.mail_addresses import ONE_ADDRESS, bare_address
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 _DAY_S: Final = 86_400
 _MODES: Final[dict[int, str]] = {
@@ -83,7 +87,7 @@ def signup() -> None:
     """
 
 
-def _rules_of(facts: dict[str, Any]) -> SignupRules:
+def _rules_of(facts: answers.Signups) -> SignupRules:
     return SignupRules(*as_tuples(facts["rules"]))
 
 
@@ -91,7 +95,7 @@ def apply_signup(config: Config, *, is_trusted: bool) -> tuple[list[str], list[i
     """For `config apply`: give the exchange the rules of [signup]. Return sentences, and the
     numbers of the changes that wait."""
     try:
-        ours, theirs = config.signup.rules, _rules_of(ask(config, "signups"))
+        ours, theirs = config.signup.rules, _rules_of(ask(config, catalog.SIGNUPS))
     except admin.Unreachable:  # nodes of an earlier release know neither the query nor the command
         later = "[signup] is not applied: repeat this after `exchange cluster upgrade --finish`"
         return [later] * config.signup.is_enabled, []
@@ -108,7 +112,7 @@ def apply_signup(config: Config, *, is_trusted: bool) -> tuple[list[str], list[i
 @config_verb(signup, "show", "exchange users signup show")
 def show(config: Config) -> None:
     """Show who may sign up, what a new account gets, and how many there are."""
-    facts = ask(config, "signups")
+    facts = ask(config, catalog.SIGNUPS)
     rules = _rules_of(facts)
     limits = zip(Limits._fields, rules.limits, strict=True)
     template = {
@@ -142,7 +146,7 @@ def close(config: Config) -> None:
     Customers still log in and reset their passwords. `exchange config apply --changes` opens
     sign-up again.
     """
-    rules = _rules_of(ask(config, "signups"))
+    rules = _rules_of(ask(config, catalog.SIGNUPS))
     if rules.mode != SignupMode.CLOSED:
         closed = rules._replace(mode=int(SignupMode.CLOSED))
         act_or_fail(config, SetSignupRules(CommandKind.SET_SIGNUP_RULES, *closed))
@@ -214,13 +218,13 @@ def invite(
     if not (waiting and wants_json()):
         report(facts, table, validity)
     end_if_waiting(waiting, **facts)
-    if ask(config, "signups")["mode"] == "closed":
+    if ask(config, catalog.SIGNUPS)["mode"] == "closed":
         warn("sign-up is closed, so no code works yet: `exchange config apply --changes` opens it")
 
 
 def _teams(config: Config, wanted: tuple[str, ...]) -> dict[str, str]:
     """The names of these teams, or of all, by their accounts. A team may be named by either."""
-    teams = {account: name for name, account, *_ in ask(config, "competition")["teams"]}
+    teams = {account: name for name, account, *_ in ask(config, catalog.COMPETITION)["teams"]}
     if not teams:
         raise Failed("there is no competition: `exchange competition teams FILE` starts one")
     known = {team_key(account): account for account in teams}
@@ -238,7 +242,7 @@ def _time(time_s: int) -> str:
 @config_verb(signup, "codes", "exchange users signup codes")
 def codes(config: Config) -> None:
     """Show the invitation codes by their ids, and how often each was used."""
-    rows = ask_all(config, "invitations")["invitations"]
+    rows = ask_all(config, catalog.INVITATIONS)["invitations"]
     cells = (
         row | {"until": _time(row["end_s"]), "usable": "yes" if row["is_usable"] else "no"}
         for row in rows
@@ -264,7 +268,7 @@ def _digests(config: Config, text: str, *, takes_any_key: bool = False) -> Addre
     """Raises ExitWith unless this machine has the key of the exchange's addresses."""
     if (address := bare_address(text.strip())) is None:
         raise click.UsageError(ONE_ADDRESS)
-    path, wanted = config.data_dir / WEB_FACTORS_KEY, ask(config, "signups")["key_id"]
+    path, wanted = config.data_dir / WEB_FACTORS_KEY, ask(config, catalog.SIGNUPS)["key_id"]
     with reraised(OSError, Failed):
         digests = digests_of(address, key_in(path))
         if not wanted or digests.key_id != wanted:
@@ -298,7 +302,7 @@ def find(config: Config, address: str) -> None:
 
     Run it on the machine of the post-trade process or of a web gateway.
     """
-    found = ask(config, "user_at_address", _digests(config, address).address.hex())
+    found = ask(config, catalog.USER_AT_ADDRESS, _digests(config, address).address.hex())
     if found is None:
         raise Failed("no user has this address; a sign-up counts once its link has been used")
     user, account = found
@@ -319,7 +323,7 @@ def set_address(config: Config, name: str, address: str, new_key: bool) -> None:
     It replaces the user's address, and is not confirmed by mail. Run it on the machine of the
     post-trade process or of a web gateway.
     """
-    is_first = not ask(config, "signups")["key_id"]
+    is_first = not ask(config, catalog.SIGNUPS)["key_id"]
     key_id, *digests = _digests(config, address, takes_any_key=new_key or is_first)
     if not key_id:
         raise Failed(f"there is no {config.data_dir}: run this on the machine of a web gateway")

@@ -53,6 +53,7 @@ from replicated_exchange.oms.commands import (
 )
 from replicated_exchange.oms.events import EventKind, UsersReported
 from replicated_exchange.oms.events.users import UserRole
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.users import LONGEST_SUBJECT, User
 
 _ROLES = (UserRole.TRADER, UserRole.VIEWER, UserRole.RISK, UserRole.OPERATOR, UserRole.COMPLIANCE)
@@ -194,10 +195,12 @@ def user_rows(config: Config, text: str = "") -> list[dict[str, Any]]:
         return any(text.upper() in each.upper() for each in (user.name, user.account, user.firm))
 
     async def read(nodes: admin.Addresses, tls: admin.Tls) -> list[Any]:
-        rows, place = await admin.ask_leader(nodes, "users", text, 0, tls=tls)
+        rows, place = await catalog.USERS.ask(partial(admin.ask_leader, nodes, tls=tls), text, 0)
         found = [*rows]
         while place:
-            rows, place = await admin.ask_leader(nodes, "users", text, place, tls=tls)
+            rows, place = await catalog.USERS.ask(
+                partial(admin.ask_leader, nodes, tls=tls), text, place
+            )
             found += rows
         return found
 
@@ -206,7 +209,7 @@ def user_rows(config: Config, text: str = "") -> list[dict[str, Any]]:
 
 def named_rows(config: Config, *names: str) -> list[dict[str, Any]]:
     """Those of these users who exist."""
-    read = partial(ask, config, "named_users", *names)
+    read = partial(ask, config, catalog.NAMED_USERS, *names)
     return _rows_of(config, read, lambda user: user.name in names)
 
 
@@ -336,7 +339,7 @@ def _refuse_second_link(config: Config, name: str, issuer: str, forms: list[str]
     """The nodes see only that two digests are equal, not that two forms have one subject."""
     rows = named_rows(config, name)
     for form in forms:
-        read = partial(ask, config, "linked_users", issuer, form)
+        read = partial(ask, config, catalog.LINKED_USERS, issuer, form)
         rows += _rows_of(config, read, lambda user: bool(user.subject))
     is_member = {row["name"]: bool(row["account"] or row.get("firm")) for row in rows}
     for row in rows:

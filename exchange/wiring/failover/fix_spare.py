@@ -26,6 +26,7 @@ from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import FIX, Process
 from replicated_exchange.exchange.exchange_ids import exchange_of_gateway
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.wiring.failover.waiting_pages import waiting_pages
 from replicated_exchange.exchange.wiring.notes import notes_of
 from replicated_exchange.exchange.wiring.races import first_of
@@ -81,7 +82,7 @@ def _gateway_class(process: Process) -> type[RecordingGateway]:
 
 
 def _reader_options(config: Config, process: Process) -> dict[str, Any]:
-    tls = settings.client_tls(config, process.name)
+    tls = Nodes(config, process).tls
     return {"tls": tls, "cluster_id": exchange_of_gateway(config, process.name)}
 
 
@@ -89,7 +90,7 @@ async def follow_at_waiting_site(config: Config, process: Process) -> None:
     """Keep the stores up to date until canceled, so that clients continue their numbers after a
     planned change of the site. Raises OSError."""
     own = settings.session_gateway_settings(config, process)
-    near = settings.node_addresses(dataclasses.replace(config, only_site=config.sites.here))
+    near = Nodes(config, process).here().addresses
     options = _reader_options(config, process)
     reader = partial(SiteReader, process.client_id, own.nodes, near, **options)
     how = _gateway_class(process).reporting(own.sender_comp_id)

@@ -22,15 +22,13 @@ from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
-from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.sites.messages import Facts
 from replicated_exchange.cluster.spares import NameClaim
-from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.data_files import SERVED_MARK
-from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.records import archive_location
 from replicated_exchange.exchange.serving_records import STANDBY_PATH
 from replicated_exchange.exchange.wiring import posttrade_parts
@@ -56,13 +54,8 @@ class PostTradeWithSpare:
 
     def __init__(self, config: Config, process: Process, copies: SiteCopies | None = None) -> None:
         self._config, self._process, self._copies = config, process, copies
-        self._own = own = replace(config, only_site=config.sites.here)
-        self._nodes = EventReader(
-            process.client_id,
-            settings.node_addresses(own),
-            tls=settings.client_tls(config, process.name),
-            cluster_id=configured_exchange(config),
-        )
+        self._own = replace(config, only_site=config.sites.here)
+        self._nodes = Nodes(config, process).here().reader()
         self._mark = config.records_dir / SERVED_MARK
         self._claim = self._new_claim()
         self._copying: asyncio.Task[None] | None = None
@@ -117,7 +110,7 @@ class PostTradeWithSpare:
     # --- waiting ---
 
     def _new_claim(self) -> NameClaim:
-        connect = partial(posttrade_parts.cluster_client, self._own, self._process)
+        connect = Nodes(self._own, self._process).client
         return NameClaim(connect, is_spare=self._process.is_spare)
 
     async def _withdraw(self) -> None:

@@ -21,10 +21,10 @@ from replicated_exchange.cluster.reader import Position, ReadBatch
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.sites.reader import SiteReader
 from replicated_exchange.exchange.active_rules import RulesCheck
-from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.records import archive_location
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.exchange.wiring import posttrade_parts
@@ -154,12 +154,12 @@ class Standby:
     def _reader(self, consumer: Consumer) -> SiteReader:
         return SiteReader(
             self._process.client_id,
-            settings.node_addresses(self._config),
-            settings.node_addresses(self._own),
+            Nodes(self._config).addresses,
+            Nodes(self._own).addresses,
             categories=consumer.categories,
             kinds=consumer.kinds,
             gather_s=GATHER_S,
             keeps_packed=consumer.keeps_packed,
-            tls=settings.client_tls(self._config, self._process.name),
+            tls=Nodes(self._config, self._process).tls,
             cluster_id=configured_exchange(self._config),
         )

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
-from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.sites.link import Links
@@ -37,6 +36,7 @@ from replicated_exchange.exchange.config.process_table import (
 )
 from replicated_exchange.exchange.config.shared_keys import with_present_clients
 from replicated_exchange.exchange.config.sites import waiting_text
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.serving_records import STANDBY_PATH
 from replicated_exchange.exchange.wiring.failover.waiting_pages import waiting_pages
 from replicated_exchange.exchange.wiring.races import first_of
@@ -73,8 +73,9 @@ class AtActiveSite:
 
     def __init__(self, config: Config, process: Process, make: Callable[[Config], Service]) -> None:
         self._config, self._process, self._make = config, process, make
-        self._nodes = settings.node_addresses(config)
-        self._links = Links(self._nodes.__getitem__, settings.client_tls(config, process.name))
+        nodes = Nodes(config, process)
+        self._nodes = nodes.addresses
+        self._links = Links(self._nodes.__getitem__, nodes.tls)
         self._polls: list[asyncio.Task[None]] = []
         self._newest = Facts()
         """The answer with the highest epoch."""
@@ -267,11 +268,7 @@ class AtActiveSite:
     async def _oldest_event(self) -> int:
         """Of the nodes of this site; 0 if they have lost their leader."""
         config, process = self._config, self._process
-        nodes = settings.node_addresses(dataclasses.replace(config, only_site=config.sites.here))
-        tls = settings.client_tls(config, process.name)
-        reader = EventReader(
-            process.client_id, nodes, tls=tls, cluster_id=config.cluster.id, patience_s=_PATIENCE_S
-        )
+        reader = Nodes(config, process).here().reader(patience_s=_PATIENCE_S)
         with contextlib.suppress(ClientRefused, NoQuorum, Unreachable):
             return (await reader.extent()).first
         return 0

@@ -38,6 +38,7 @@ from replicated_exchange.oms.events import (
     PositionListed,
 )
 from replicated_exchange.oms.events.linked_orders import ListOccasion, ListReported
+from replicated_exchange.oms.queries.partition_sums import account_report
 from replicated_exchange.oms.state.work import ORDERS_PER_PAGE
 from replicated_exchange.protocols.fix import FixMessage
 
@@ -327,8 +328,7 @@ class Positions(Query):
 
 
 class Collateral(Query):
-    """CollateralInquiry(BB). Cash that has moved counts where it came from, so the sums hold
-    although the parts are read at different moments."""
+    """CollateralInquiry(BB)."""
 
     def take(self, partition: int, answer: TimedEvent) -> None:
         if not AccountReported(*answer.event).remaining:  # each event has the sums
@@ -339,13 +339,7 @@ class Collateral(Query):
             return self._lacking("the sums of the account are not known")
         answers = self._in_order()
         parts = [AccountReported(*each.event) for each in answers]
-        joined = parts[0]._replace(
-            request_id=self._request_id,
-            cash=sum(each.cash - each.moved for each in parts),
-            equity=sum(each.equity - each.moved for each in parts),
-            available=max(0, sum(each.available - each.moved for each in parts)),
-            margin=sum(each.margin for each in parts),
-        )
+        joined = account_report(parts)._replace(request_id=self._request_id)
         return [collateral(joined, answers[0].event_seq)]
 
 

@@ -28,6 +28,7 @@ from replicated_exchange.gateway.operations.partitions.sources import (
     Records,
     Source,
 )
+from replicated_exchange.oms.queries import catalog
 
 _Choose: TypeAlias = Callable[[Call], Awaitable[int]]
 _OF_ONE_LEDGER: Final = ("/v1/clearing", "/v1/clearing/differences")
@@ -54,7 +55,7 @@ class _AllLedgers(Clearing):
         self._facts = facts
 
     async def _instruments(self, first: int) -> Any:
-        return await self._facts.ask("instruments", first)
+        return await self._facts.ask(catalog.INSTRUMENTS, first)
 
 
 def joint_routes(

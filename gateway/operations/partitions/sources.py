@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, cast
 
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum
@@ -24,6 +24,7 @@ from replicated_exchange.gateway.operations.settings import Watched
 from replicated_exchange.gateway.records.log_search import Readers
 from replicated_exchange.gateway.records.store_search import AskStore
 from replicated_exchange.gateway.web.page.status import Questions
+from replicated_exchange.oms.queries.query import Answer, Query, Values
 
 MISSING: Final = "missing_partitions"
 """The key of an answer that lists the partitions which it lacks."""
@@ -115,16 +116,16 @@ class Connected(Partitions):
         super().__init__({number: each.nodes for number, each in enumerate(sources)}, tls)
         self._sources = sources
 
-    async def ask(self, number: int, question: str, *values: int | str) -> Any:
+    async def ask(self, number: int, query: Query[Answer, *Values], *values: *Values) -> Answer:
         cluster = self._sources[number].cluster
 
-        async def query(nodes: admin.Addresses, tls: admin.Tls) -> Any:
+        async def ask(nodes: admin.Addresses, tls: admin.Tls) -> Answer:
             with suppress(OSError, ValueError):
                 if cluster.leader_id is not None:  # a follower may have old values
-                    return await cluster.query("node", (question, *values), timeout_s=_TIMEOUT_S)
+                    return await query.query(cluster.query, *values, timeout_s=_TIMEOUT_S)
             raise NoQuorum("no leader has answered")
 
-        return await self.at(number, query)
+        return await self.at(number, ask)
 
 
 class PartitionedFacts(Facts):
@@ -139,18 +140,18 @@ class PartitionedFacts(Facts):
         super().__init__(sources[0].cluster, connections, len(sources))
         self._sources, self._tls = sources, tls
 
-    async def ask(self, *request: Any) -> Any:
+    async def ask(self, query: Query[Answer, *Values], *values: *Values) -> Answer:
         """An answer that cannot name the partitions which it lacks is not given."""
         partitions = Connected(self._sources, self._tls)
         try:
-            found = await answers.ask(partitions, *request)
+            found = await answers.ask(partitions, query, *values)
         except AWAY as error:
             raise ApiError(Code.EXCHANGE_AWAY, f"{error}: ask again") from error
         if not partitions.lacking or found is None:
             return found
         if not isinstance(found, dict):
             raise ApiError(Code.EXCHANGE_AWAY, f"{partitions.lack_text()}: ask again")
-        return found | {MISSING: sorted(partitions.lacking)}
+        return cast("Answer", found | {MISSING: sorted(partitions.lacking)})
 
     async def partition_of(self, symbol: str) -> int:
         """Home for an unknown instrument."""

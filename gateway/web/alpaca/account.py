@@ -14,6 +14,7 @@ from replicated_exchange.gateway.web.lookup import Lookup
 from replicated_exchange.oms.accounts.limits import AccountType, Status
 from replicated_exchange.oms.events import AccountReported
 from replicated_exchange.oms.price import BASIS_POINTS, money_text
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.users import web_session
 
 _NOT_OFFERED: Final = {
@@ -94,7 +95,7 @@ class AccountHandlers:
         """An account that is not verified is reported as suspended, and only the nodes know why."""
         if report.status < Status.SUSPENDED:
             return "LIMITED" if report.status == Status.REDUCING else "ACTIVE"
-        facts = await self._ask(("entry_status", web_session(report.account), ""))
+        facts = await catalog.ENTRY_STATUS.send(self._ask, web_session(report.account), "")
         return str(facts.get("verification", "ACTIVE"))
 
     async def _buying_power(self, report: AccountReported) -> Json:

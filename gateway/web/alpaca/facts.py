@@ -8,6 +8,7 @@ from typing import Any
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.web.alpaca.ids import named_uuid
 from replicated_exchange.gateway.web.instruments import Instruments
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.queries.public_facts import LISTINGS_PER_ANSWER, Hours, ListingFacts
 
 _UUID_LENGTH = 36
@@ -27,13 +28,13 @@ class Facts:
 
     async def hours(self) -> Hours:
         """Whether and when the market trades."""
-        return Hours(*await self._read("hours"))
+        return Hours(*await catalog.HOURS.ask(self._read))
 
     async def all_listings(self) -> list[ListingFacts]:
         """All instruments, in listing order."""
         found: list[ListingFacts] = []
         while True:
-            page = await self._read("listings", len(found))
+            page = await catalog.LISTINGS.ask(self._read, len(found))
             found += map(ListingFacts._make, page)
             if len(page) < LISTINGS_PER_ANSWER:
                 return found
@@ -42,7 +43,9 @@ class Facts:
         """The listed ones of these symbols, in their order."""
         found: dict[str, ListingFacts] = {}
         for first in range(0, len(symbols), LISTINGS_PER_ANSWER):
-            rows = await self._read("named_listings", *symbols[first : first + LISTINGS_PER_ANSWER])
+            rows = await catalog.NAMED_LISTINGS.ask(
+                self._read, *symbols[first : first + LISTINGS_PER_ANSWER]
+            )
             found |= {each.symbol: each for each in map(ListingFacts._make, rows)}
         return found
 

@@ -15,6 +15,7 @@ from typing import Any, Final, Protocol
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.ticks import next_tick
 from replicated_exchange.cluster.tools.topology import topology
+from replicated_exchange.oms.queries import catalog
 
 AGE_S: Final = 1.0
 WATCH_S: Final = 0.5
@@ -96,7 +97,7 @@ class ExchangeStatus:
     async def _ask(self) -> dict[str, Any]:
         node_ids = sorted(self._node_ids)
         market, feed, *found = await asyncio.gather(
-            self._cluster.query("node", ("market",), timeout_s=TIMEOUT_S, node_id=self._follower),
+            catalog.MARKET.query(self._cluster.query, timeout_s=TIMEOUT_S, node_id=self._follower),
             self._feed(),
             *(
                 self._cluster.query("node", ("status",), timeout_s=TIMEOUT_S, node_id=node_id)

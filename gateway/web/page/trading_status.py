@@ -4,7 +4,8 @@ closes of the day before. Each request is one short query to the leader."""
 from __future__ import annotations
 
 import asyncio
-from typing import Annotated, Any, Final, Literal
+from itertools import starmap
+from typing import Annotated, Any, Final, Literal, cast
 
 from msgspec import Meta, Struct
 
@@ -15,6 +16,7 @@ from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.web.market_data import MarketData
 from replicated_exchange.gateway.web.page.status import Questions
 from replicated_exchange.oms.local_time import time_text
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.queries.public_facts import ListingFacts
 from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.oms.state.users import web_session
@@ -154,7 +156,7 @@ class TradingStatusHandlers:
     async def status(self, call: Call) -> TradingStatus:
         """GET /v1/trading-status."""
         user, symbol = call.identity.user, call.query.symbol or ""
-        facts = await self.ask_leader("entry_status", web_session(user.account), symbol)
+        facts = await catalog.ENTRY_STATUS.ask(self.ask_leader, web_session(user.account), symbol)
         has_market_data = not self._market_data.is_interrupted
         if facts is None:
             return TradingStatus(
@@ -170,7 +172,7 @@ class TradingStatusHandlers:
             hasMarketData=has_market_data,
             isCounted=facts["is_counted"],
             instruments=facts["instruments"],
-            restrictions=[Restriction(*row) for row in facts["restrictions"]],
+            restrictions=[*starmap(Restriction, facts["restrictions"])],
             instrument=instrument and InstrumentState(*instrument),
             nextPhase=phase and Phase(time_text(phase[0]), phase[1]),
             isDiskNearlyFull=facts.get("is_short_of_disk", False),  # an older node has no such fact
@@ -178,8 +180,8 @@ class TradingStatusHandlers:
                 CloseOut(name, lacking, date_text(date), is_restricted)
                 for name, lacking, date, is_restricted in facts.get("close_outs", ())
             ],
-            verification=facts.get("verification", "ACTIVE"),
-            round=_round_state(*facts["round"]) if facts.get("round") else None,
+            verification=cast("Any", facts.get("verification", "ACTIVE")),
+            round=_round_state(*own_round) if (own_round := facts.get("round")) else None,
         )
 
     async def closes(self, call: Call) -> CloseList:
@@ -188,7 +190,7 @@ class TradingStatusHandlers:
         if len(symbols) > CLOSES_MAX or max(map(len, symbols)) > 8:
             detail = f"symbols must be at most {CLOSES_MAX} symbols of up to 8 characters"
             raise ApiError(Code.INVALID_FIELD, detail)
-        rows = await self.ask_leader("named_listings", *symbols)
+        rows = await catalog.NAMED_LISTINGS.ask(self.ask_leader, *symbols)
         if rows is None:
             raise ApiError(Code.EXCHANGE_AWAY, headers={"Retry-After": "1"})
         listings = (ListingFacts(*row) for row in rows)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import heapq
 from itertools import islice
-from typing import Any, Final
 
 from msgspec import Struct, structs
 
@@ -15,7 +14,7 @@ from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.web.alpaca.activities import SHELVES, ActivityHandlers
 from replicated_exchange.gateway.web.journal_queries import LAST, Page, Reach, Span
 from replicated_exchange.gateway.web.partitions.links import Link, Links, away, from_all, lacks
-from replicated_exchange.gateway.web.partitions.lookup import PartitionedLookup, summed
+from replicated_exchange.gateway.web.partitions.lookup import PartitionedLookup
 from replicated_exchange.gateway.web.partitions.pages import merged, own_span
 from replicated_exchange.gateway.web.v1.account import portfolio_of
 from replicated_exchange.gateway.web.v1.allocations import AllocationHandlers
@@ -30,14 +29,13 @@ from replicated_exchange.oms.accounts.statement import OPENING_CASH, Line
 from replicated_exchange.oms.commands import HOME, AllocateShares
 from replicated_exchange.oms.events import AllocationAnswered, FeesReported
 from replicated_exchange.oms.events.clearing import AllocationRefusal
+from replicated_exchange.oms.queries.partition_sums import account_report, fees_report
 from replicated_exchange.protocols.event_positions import (
     numbers_in,
     partition_of,
     start_of,
     text_of,
 )
-
-_FEE_SUMS: Final = ("today", "total", "held")
 
 
 class PortfolioQuery(Struct):
@@ -65,7 +63,7 @@ async def show_portfolio(links: Links, lookup: PartitionedLookup, call: Call) ->
     found, missing = await lookup.available_reports(call.identity.user.account, [*links])
     if missing and not (found and call.query.partial):
         raise away(missing)
-    report = summed([each for _, each in found], is_whole=not missing)
+    report = account_report([each for _, each in found], is_whole=not missing)
     return SummedPortfolio(**structs.asdict(portfolio_of(report)), incomplete=lacks(missing))
 
 
@@ -183,10 +181,7 @@ class PartitionedFeeHandlers(FeeHandlers):
         if missing := self._links.missing():
             raise away(missing)
         parts = await from_all(self._links, lambda link: FeeHandlers(link.entry).report(account))
-        sums: dict[str, Any] = {
-            field: sum(getattr(each, field) for each in parts) for field in _FEE_SUMS
-        }
-        return parts[HOME]._replace(**sums)
+        return fees_report(parts)
 
 
 class PartitionedAllocationHandlers(AllocationHandlers):

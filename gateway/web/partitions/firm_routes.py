@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Any
 
 from replicated_exchange.gateway.http.endpoint import Call
 from replicated_exchange.gateway.web.partitions.links import Link, Links, away, from_all
@@ -11,10 +11,7 @@ from replicated_exchange.gateway.web.v1.firm import FirmHandlers
 from replicated_exchange.gateway.web.v1.firm_models import FirmOutcome
 from replicated_exchange.oms.accounts.limits import Status
 from replicated_exchange.oms.commands import HOME, CommandKind
-
-_TOTALS: Final = ("cash", "equity", "day_result", "calls")
-
-Row = dict[str, Any]
+from replicated_exchange.oms.queries.partition_sums import FIRM_TOTALS, Row, firm_or_account
 
 
 class PartitionedFirmHandlers(FirmHandlers):
@@ -29,7 +26,7 @@ class PartitionedFirmHandlers(FirmHandlers):
             raise away(missing)
         parts = await self._parts(call, view, *values)
         if view == "firm":
-            return parts[HOME] | _limits_and_statuses(parts)
+            return firm_or_account(parts)
         if view == "actions":
             return sorted((row for part in parts for row in part), key=lambda row: row[0])
         if view == "accounts" and values[3:] == (1,):
@@ -37,11 +34,11 @@ class PartitionedFirmHandlers(FirmHandlers):
         if behind := [n for n, part in enumerate(parts) if part["next"] != parts[HOME]["next"]]:
             raise away(behind)  # it has yet to learn of a new account
         if view == "totals":
-            return parts[HOME] | {name: sum(part[name] for part in parts) for name in _TOTALS}
+            return FIRM_TOTALS(parts)
         rows: dict[str, list[Row]] = {row["account"]: [] for row in parts[HOME]["accounts"]}
         for row in (row for part in parts for row in part["accounts"]):
             rows.get(row["account"], []).append(row)
-        return parts[HOME] | {"accounts": [*map(_account, rows.values())]}
+        return parts[HOME] | {"accounts": [*map(firm_or_account, rows.values())]}
 
     async def _parts(self, call: Call, view: str, *values: str | int) -> list[Any]:
         return await from_all(self._links, lambda x: self._read_at(x.entry, call, view, *values))
@@ -73,32 +70,3 @@ class PartitionedFirmHandlers(FirmHandlers):
             if missing := self._links.missing():
                 outcome.text += f"; partition {missing[0]} cannot be reached, and follows later"
         return outcome
-
-
-def _limits_and_statuses(parts: Sequence[Row]) -> Row:
-    limits = []
-    for rows in zip(*(part["limits"] for part in parts if part["limits"]), strict=True):
-        name, *values, used = rows[HOME]
-        if name == "max_net_value":
-            used = abs(sum(part["net_value"] for part in parts))
-        elif used is not None:
-            used = sum(row[-1] for row in rows)
-        limits.append((name, *values, used))
-    statuses = dict.fromkeys(tuple(row) for part in parts for row in part["statuses"])
-    return {"limits": limits, "statuses": [*statuses]}
-
-
-def _account(parts: Sequence[Row]) -> Row:
-    found = parts[HOME] | _limits_and_statuses(parts)
-    for name in _TOTALS[:3] if "cash" in found else ():
-        moved = 0 if name == "day_result" else sum(part["moved"] for part in parts)
-        found[name] = sum(part[name] for part in parts) - moved
-    sessions: dict[str, tuple[str, bool, int]] = {}
-    for name, is_open, orders in (row for part in parts for row in part["sessions"]):
-        _, was_open, before = sessions.get(name, (name, False, 0))
-        sessions[name] = name, is_open or was_open, before + orders
-    return found | {
-        "status": max((part["status"] for part in parts), key=Status.__getitem__),
-        "call": next((part["call"] for part in parts if part["call"]), ()),
-        "sessions": [*sessions.values()],
-    }

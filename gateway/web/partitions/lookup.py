@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.web import journal_queries as queries
@@ -25,41 +25,10 @@ from replicated_exchange.gateway.web.partitions.links import (
 from replicated_exchange.gateway.web.partitions.pages import Place, beside, merged, own_span
 from replicated_exchange.oms.accounts.statement import Line
 from replicated_exchange.oms.events import AccountReported
-from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.oms.queries.partition_sums import account_report
 from replicated_exchange.protocols.event_positions import Position, numbers_in, start_of, text_of
 
 Item = TypeVar("Item")
-
-
-def summed(parts: Sequence[AccountReported], *, is_whole: bool = True) -> AccountReported:
-    """The report of an account from those of its parts, which may be of different moments.
-
-    Cash less moved cash does not change with a move. So the sum of `moved` is the cash that the
-    reports count twice, or below 0 the cash in transit. Without all parts it means nothing.
-    """
-
-    def total(field: str) -> int:
-        return sum(getattr(each, field) for each in parts)
-
-    first, in_transit = parts[0], -total("moved") if is_whole else 0
-    call = next((each.call for each in parts if each.call), ())
-    is_unlimited = any(each.available < 0 for each in parts)
-    power = total("buying_power") + in_transit * BASIS_POINTS // (first.initial_bps or BASIS_POINTS)
-    has_unsettled = all(each.unsettled >= 0 for each in parts)
-    added = ("margin", "maintenance", "bought_value", "sold_value", "order_count")
-    sums: dict[str, Any] = {field: total(field) for field in added}
-    sums |= {field: total(field) + in_transit for field in ("cash", "equity", "equity_before")}
-    return first._replace(
-        **sums,
-        status=max(each.status for each in parts),
-        available=-1 if is_unlimited else max(total("available") + in_transit, 0),
-        buying_power=-1 if is_unlimited else 0 if call else max(power, 0),
-        withdrawable=max(total("withdrawable") + in_transit, 0) if is_whole and not call else 0,
-        positions=tuple(sorted(row for each in parts for row in each.positions)),
-        call=call,
-        unsettled=total("unsettled") if has_unsettled else -1,
-        moved=0,
-    )
 
 
 class PartitionedLookup(Lookup):
@@ -94,7 +63,7 @@ class PartitionedLookup(Lookup):
     # --- balances ---
 
     async def report(self, account: str) -> AccountReported:
-        return summed([report for _, report in await self.reports(account)])
+        return account_report([report for _, report in await self.reports(account)])
 
     async def reports(self, account: str, symbol: str = "") -> list[tuple[int, AccountReported]]:
         links = [await self._links.find(symbol)] if symbol else [*self._links]

@@ -18,6 +18,7 @@ from replicated_exchange.gateway.http.user_directory import CONFIRMATION_S
 from replicated_exchange.gateway.web.post_trade import PostTrade
 from replicated_exchange.gateway.web.signup.digests import AddressDigests, digests_of, key_in
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.signups import SignupRefusal
 from replicated_exchange.protocols.mail_addresses import bare_address
 
@@ -113,6 +114,8 @@ class Registry:
             async with asyncio.timeout(CONFIRMATION_S):
                 while True:
                     with suppress(TimeoutError):  # the node is lost
-                        return Facts(**await self._ask_node(("signup", TO_WEB_GATEWAYS, *values)))
+                        return Facts(
+                            **await catalog.SIGNUP.send(self._ask_node, TO_WEB_GATEWAYS, *values)
+                        )
                     await asyncio.tasks.sleep(_PAUSE_S)
         raise ApiError(Code.EXCHANGE_AWAY, headers={"Retry-After": "1"})

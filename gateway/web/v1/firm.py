@@ -40,6 +40,7 @@ from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
 from replicated_exchange.oms.local_time import time_text
 from replicated_exchange.oms.operators.table import command_text
 from replicated_exchange.oms.price import money_text
+from replicated_exchange.oms.queries import catalog
 
 _CODES: Final = {
     FirmRefusal.NO_RISK_USER: Code.NOT_AUTHENTICATED,
@@ -199,9 +200,9 @@ class FirmHandlers:
         self, entry: WebOrderEntry, call: Call, view: str, *values: str | int
     ) -> Any:
         user = call.identity.user
-        request = "firm", TO_WEB_GATEWAYS, user.name, user.generation, view, *values
+        asker = TO_WEB_GATEWAYS, user.name, user.generation
         try:
-            found = await entry.cluster.query("node", request)
+            found = await catalog.FIRM.query(entry.cluster.query, *asker, view, *values)
         except (TimeoutError, ValueError) as error:
             detail = "no node of the exchange answers: ask again"
             raise ApiError(Code.EXCHANGE_AWAY, detail, headers={"Retry-After": "1"}) from error

@@ -7,7 +7,7 @@ and share one query.
 from __future__ import annotations
 
 import asyncio
-from typing import Annotated, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 from msgspec import Meta, Struct
 
@@ -17,8 +17,12 @@ from replicated_exchange.gateway.web.order_entry import WebOrderEntry
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
 from replicated_exchange.oms.local_time import time_text
 from replicated_exchange.oms.price import decimal_text, money_text
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.queries.competition import Ranked, ranked
 from replicated_exchange.oms.state.competition import TEAMS_MAX
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 _GATHER_S: Final = 0.1
 """Requests wait so long for others, so a node gets at most ten queries a second for a round."""
@@ -59,7 +63,7 @@ class Ranking(Struct):
 
 
 class _Round(NamedTuple):
-    facts: dict[str, Any]
+    facts: answers.Ranking
     viewers: frozenset[str]
     rows: list[TeamResult]
     by_account: dict[str, tuple[int, Ranked]]
@@ -106,8 +110,10 @@ class RankingHandlers:
         facts = found.facts
         ended = time_text(facts["ended_ns"]) if facts["ended_ns"] else None
         times = time_text(facts["started_ns"]), ended
-        ends = time_text(facts["ends_ns"]) if facts.get("ends_ns") else None
-        return Ranking(facts["round"], facts["rounds"], *times, len(found.rows), own, teams, ends)
+        ends = time_text(ends_ns) if (ends_ns := facts.get("ends_ns")) else None
+        return Ranking(
+            facts["round"], [*facts["rounds"]], *times, len(found.rows), own, teams, ends
+        )
 
     async def _round(self, number: int) -> _Round:
         """A round as the nodes have it after the start of this call."""
@@ -123,7 +129,7 @@ class RankingHandlers:
         await asyncio.tasks.sleep(_GATHER_S)
         del self._gathering[number]
         try:
-            facts = await self._entry.cluster.query("node", ("ranking", TO_WEB_GATEWAYS, number))
+            facts = await catalog.RANKING.query(self._entry.cluster.query, TO_WEB_GATEWAYS, number)
         except (TimeoutError, ValueError):
             return None
         rows = ranked(facts["standings"])

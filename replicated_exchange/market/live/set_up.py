@@ -51,6 +51,7 @@ from replicated_exchange.oms.commands import (
     RemoveSessions,
 )
 from replicated_exchange.oms.price import format_cents
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
 from replicated_exchange.oms.state.users import web_session
 
@@ -191,7 +192,7 @@ def _give_shares(
 
 def _refuse_if_guarded(config: Config) -> None:
     """The command itself is consent enough only for an exchange that any local user controls."""
-    takes_two = ask(config, "proposals")["approvals"] > 1
+    takes_two = ask(config, catalog.PROPOSALS)["approvals"] > 1
     if guard := guard_of(config, takes_two_operators=takes_two):
         raise CannotTrade(guard)
 
