@@ -41,12 +41,12 @@ class Backup(Enum):
     """How a file gets into a backup."""
 
     LEFT_OUT = "left out"
-    OF_ONE_NODE = "of one node, up to the position"
-    BEFORE = "copied before the position"
+    OF_ONE_NODE = "of one node, up to the cursor"
+    BEFORE = "copied before the cursor"
     """In the order of the table. The file is replaced atomically or only grows, or each of its
     records has a checksum."""
-    DATABASE_BEFORE = "copied by SQLite before the position"
-    DATABASE_CUT_BACK = "copied by SQLite, and cut back to the position"
+    DATABASE_BEFORE = "copied by SQLite before the cursor"
+    DATABASE_CUT_BACK = "copied by SQLite, and cut back to the cursor"
     WITH_DATABASE = "part of the database's copy"
 
 
@@ -177,19 +177,19 @@ KINDS: Final = (
     ),
     # A position precedes the files that it describes: they may be ahead of it, but not behind.
     Kind(
-        "the position from which a FIX gateway with a spare follows the log",
+        "the cursor from which a FIX gateway with a spare follows the log",
         tuple(f"{folder}/checkpoint" for folder in _FIX),
         Format.UNCHECKED,
         *_SESSIONS,
     ),
     Kind(
-        "a FIX gateway's position",
+        "a FIX gateway's cursor",
         tuple(f"{folder}/progress" for folder in _FIX),
         Format.FIX_PROGRESS,
         *_SESSIONS,
     ),
     Kind(
-        "a common FIX gateway's position in each further partition",
+        "a common FIX gateway's cursor in each further partition",
         tuple(f"{folder}/progress-[1-7]" for folder in _FIX),
         Format.FIX_FURTHER_PROGRESS,
         *_SESSIONS,
@@ -228,7 +228,7 @@ KINDS: Final = (
         tuple(f"{folder}/{name}" for folder in _FIX for name in ("*.kept", "before-rebuild/**")),
         *_TRANSIENT,
     ),
-    Kind("an OUCH gateway's positions", (f"{_OUCH}/positions",), Format.OUCH_POSITIONS, *_SESSIONS),
+    Kind("an OUCH gateway's cursors", (f"{_OUCH}/positions",), Format.OUCH_POSITIONS, *_SESSIONS),
     Kind("OUCH sessions", (f"{_OUCH}/*.session",), Format.OUCH_SESSION, *_SESSIONS),
     Kind(
         "OUCH messages of two days",
@@ -324,7 +324,7 @@ KINDS: Final = (
         *(Backup.LEFT_OUT, Restore.ABSENT, Rescue.KEPT, Reset.SET_ASIDE),
     ),
     Kind(
-        "the next part of the archive",
+        "the next segment of the archive",
         ("posttrade/archive/*.*", "posttrade/archive/draft/*"),
         Format.UNCHECKED,
         *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.SET_ASIDE),

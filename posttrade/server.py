@@ -23,13 +23,13 @@ from replicated_exchange.posttrade.gateway_port import GatewayPort, answer_refus
 from replicated_exchange.posttrade.restore_confirmation import Takeover
 
 FIGURES: Final = {
-    "event_seq": "Last event that the part has written",
-    "behind": "Events that the part has yet to read",
-    "waits": "1 while the part cannot work; /status has the reason",
-    "failures": "Attempts of the part that have failed",
+    "event_seq": "Last event that the consumer has written",
+    "behind": "Events that the consumer has yet to read",
+    "waits": "1 while the consumer cannot work; /status has the reason",
+    "failures": "Attempts of the consumer that have failed",
     "first_event_seq": "First event that the store or the archive has",
-    "drafted": "Events that are prepared for the next part of the archive",
-    "parts": "Number of the newest part of the archive",
+    "drafted": "Events that are prepared for the next segment of the archive",
+    "parts": "Number of the newest segment of the archive",
     "days": "Days that have a historical data file",
     "fails": "Open fails in the clearing ledger",
     "debtors": "Accounts that owe more from settlement than they can pay",

@@ -79,7 +79,7 @@ def gap_routes(
                 lines = [await answer(values), {}]
         except (Unavailable, OSError, ClientRefused) as error:
             late = (
-                "the nodes or a part of the post-trade process did not answer: see `exchange "
+                "the nodes or a consumer of the post-trade process did not answer: see `exchange "
                 "status`, and try again"
             )
             lines = [{"error": str(error) or late, "is_invalid": False}]

@@ -53,7 +53,7 @@ class ArchivedMoments:
         self.segments = [segment for segment in segments if segment.number not in changed]
         if not self.segments:
             raise BackupError(
-                f"{self._place} has no readable part. Mount it, or name the archive with "
+                f"{self._place} has no readable segment. Mount it, or name the archive with "
                 "--archive: `exchange reset` without --for-restore renames one beside exchange.toml"
             )
         if others := {segment.exchange_id for segment in self.segments} - {exchange_id}:
@@ -71,8 +71,8 @@ class ArchivedMoments:
         last = self.segments[-1]
         if last.number + 1 in self.unreadable:
             raise BackupError(
-                f"the end of {self._place} is unknown: the manifest of part {last.number + 1} is "
-                f"missing or changed. Use another copy of the archive, or --at {last.last_event}"
+                f"the end of {self._place} is unknown: the manifest of segment {last.number + 1} "
+                f"is missing or changed. Use another copy of the archive, or --at {last.last_event}"
             )
         return Span(last, last.last_event)
 

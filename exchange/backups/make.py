@@ -301,7 +301,7 @@ def _sources_of(config: Config, opened: _Included) -> list[_Source]:
             sources.append(_Source(folder, is_partial=False))
         elif not (config.partitions and partition_folders(folder)):
             raise BackupError(
-                f"--include {path}: neither a part of a backup nor a data folder. Name the folder "
+                f"--include {path}: neither a partial backup nor a data folder. Name the folder "
                 "that contains gateway-*, marketdata or store"
             )
     return sources
@@ -311,11 +311,12 @@ def _partial_backup_of(config: Config, path: Path, folder: Path) -> Iterator[_So
     for number, (root, manifest) in read_manifests(folder).items():
         if not manifest.is_partial:
             raise BackupError(
-                f"--include {path}: this is a whole backup, not a part. Make a part with --no-node"
+                f"--include {path}: this is a whole backup, not a partial one. Make one with "
+                "--no-node"
             )
         if number == config.partition:
             for file, what in damaged_files(root, manifest):
-                raise BackupError(f"{file}: {what}. Make this part again")
+                raise BackupError(f"{file}: {what}. Make this partial backup again")
             yield _Source(
                 root,
                 is_partial=True,
@@ -348,7 +349,7 @@ async def _choose_node(
     if not here:
         raise BackupError(
             f"{config.data_dir}: contains no node folder. Run this command on a node's machine, "
-            "or make a part of a backup with --no-node"
+            "or make a partial backup with --no-node"
         )
     nodes = Nodes(config)
     found, problem = {}, ""
@@ -473,7 +474,7 @@ class _Copier:
         """The source of each process."""
         self._left_out = dict(each for source in sources for each in source.left_out)
         self.damaged = [
-            f"{name} is NOT in the backup, because its part lacks it: {finding}"
+            f"{name} is NOT in the backup, because its partial backup lacks it: {finding}"
             for name, finding in self._left_out.items()
         ]
         self.notes: list[str] = []
@@ -540,8 +541,8 @@ class _Copier:
             except Unusable as error:
                 raise BackupError(
                     f"{name} {error}: its data does not match the log of the nodes. `exchange "
-                    "status` shows what its process needs. Leave its part out, or run `exchange "
-                    "recovery set-aside` for it"
+                    "status` shows what its process needs. Leave its partial backup out, or run "
+                    "`exchange recovery set-aside` for it"
                 ) from error
         for source, path, name, form in self._of_processes(Backup.DATABASE_CUT_BACK):
             is_current = path.name == file_name(manifest.feed_session)

@@ -147,7 +147,7 @@ class Manifest:
         if self.is_partial:
             names = ", ".join([*self.processes, *self.partition_folders])
             made_at = in_zone(self.made_at, zone)
-            return f"part of a backup of {what} {self.exchange_id}, made at {made_at}: {names}"
+            return f"partial backup of {what} {self.exchange_id}, made at {made_at}: {names}"
         return (
             f"backup of {what} {self.exchange_id}, nodes "
             f"{', '.join(map(str, self.members))}, made at {in_zone(self.made_at, zone)}: up to "

@@ -180,7 +180,7 @@ class _Replay:
     def add(self, span: Span) -> None:
         """Apply the commands of a span, and store and compare what is new."""
         segment, archive, stored = span.segment, self._archive, self._events
-        assert segment.commands_after is not None, "the way has only parts with commands"
+        assert segment.commands_after is not None, "the way has only segments with commands"
         # Entries without events may be missing between segments, and a restore changes the nodes.
         if segment.starts_replay and (segment.commands_after > self._index or segment.follows_loss):
             self._start_at_snapshot(segment)
@@ -234,7 +234,7 @@ class _Replay:
 
     def _mismatch(self, segment: archived.Manifest, event_seq: int) -> BackupError:
         return BackupError(
-            f"the replay of part {segment.number} of {self._archive.location} does not give the "
+            f"the replay of segment {segment.number} of {self._archive.location} does not give the "
             f"archived event {event_seq}. Check the archive with `exchange records archive verify "
             f"--replay`. The last event that matches is --at {self._events.next_event_seq - 1}"
         )

@@ -54,14 +54,15 @@ class ArchiveSection:
     """The object lock: compliance (nobody can delete an object before its term ends), governance
     (users with a special permission can), none (the bucket has no lock)."""
     retention_days: Annotated[int, Meta(ge=1, le=36_525)] = 2_557
-    """How long each part must be kept; the default is seven years. The exchange deletes no part."""
+    """How long each segment must be kept; the default is seven years. The exchange deletes no
+    segment."""
     key: Path | None = None
-    """Key file from `exchange config backup-key` that encrypts the parts; "": no encryption.
+    """Key file from `exchange config backup-key` that encrypts the segments; "": no encryption.
     Writing needs only the public key."""
     part_bytes: Annotated[int, Meta(ge=1 << 12, le=4 << 30)] = 256 << 20
-    """A part of a day is archived when its events have this size before compression."""
+    """A segment of a day is archived when its events have this size before compression."""
     part_after_s: Annotated[int, Meta(ge=1, le=86_400)] = 21_600
-    """A part of a day is archived when its first event is this old."""
+    """A segment of a day is archived when its first event is this old."""
     warn_after_s: Annotated[int, Meta(ge=3, le=86_400)] = 600
     """The nodes warn when the archive has not reported to them for this long."""
 

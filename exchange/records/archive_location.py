@@ -70,7 +70,7 @@ class _Age:
         from replicated_exchange.exchange.backups.encryption import decrypting
 
         # The file has passed its checksum, so only the key can be wrong.
-        wrong = f"the archive has a part that was not encrypted for a key in {self._keys.path}"
+        wrong = f"the archive has a segment that was not encrypted for a key in {self._keys.path}"
         remedy = "add the secret key with which it was written to that file"
         with self._errors(f"{wrong}: {remedy}"), decrypting(path, self._keys) as file:
             yield file

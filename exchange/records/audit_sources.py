@@ -62,7 +62,7 @@ def all_parts(archive: Archive) -> list[ArchivedSegment]:
 def archived_parts(archive: Archive, parts: Iterable[Manifest]) -> list[ArchivedSegment]:
     return [
         ArchivedSegment(
-            f"{part.day}, part {part.number}",
+            f"{part.day}, segment {part.number}",
             part.first_event,
             part.last_event,
             list(part.files),

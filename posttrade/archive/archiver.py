@@ -184,7 +184,7 @@ class Archiver:
             noted_location, number = json.loads(self._noted.read_bytes())
             if noted_location == location and number not in numbers:
                 raise Unavailable(
-                    f"{location} had {number} parts, and now lacks part {number}. Mount or "
+                    f"{location} had {number} segments, and now lacks segment {number}. Mount or "
                     "restore the archive. Otherwise its events are lost, unless the nodes still "
                     "have them. To accept that loss, stop this process and run `exchange "
                     f"recovery set-aside {self._noted}`"
@@ -203,7 +203,7 @@ class Archiver:
             self._check_nothing_is_gone(archive.location, archive.numbers())
             self._last = self._last_own = segment
             self._note_segment(archive.location, segment)
-            text = "archived part %d of %s: events %d to %d, %d bytes"
+            text = "archived segment %d of %s: events %d to %d, %d bytes"
             logger.info(
                 text,
                 segment.number,

@@ -150,7 +150,7 @@ def decode_manifest(data: bytes, key: str) -> Manifest:
         pairs = {name: tuple(map(tuple, facts[name])) for name in ("epochs", "gaps")}
         manifest = Manifest(**facts | pairs | {"files": files, "lacks": tuple(facts["lacks"])})
         if any(number_in(file.key) != manifest.number for file in files.values()):
-            raise ValueError("a file of another part")
+            raise ValueError("a file of another segment")
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
         raise Damaged(f"{key} was changed: it does not match its own checksum") from error
     return manifest

@@ -73,7 +73,7 @@ class Archive:
             with self.storage.opened(key) as path:
                 manifest = decode_manifest(path.read_bytes(), key)
             if manifest.number != number:
-                raise Damaged(f"{key} was replaced by the manifest of part {manifest.number}")
+                raise Damaged(f"{key} was replaced by the manifest of segment {manifest.number}")
             self._manifests[number] = manifest
         return self._manifests[number]
 
@@ -84,7 +84,7 @@ class Archive:
         for before, segment in pairwise(segments):
             if segment.previous != before.sha256:
                 raise Damaged(
-                    f"part {segment.number} of {self.location} does not follow part "
+                    f"segment {segment.number} of {self.location} does not follow segment "
                     f"{before.number}: `exchange records archive verify` shows what is missing or "
                     "changed"
                 )
@@ -116,7 +116,7 @@ class Archive:
             if self.cipher is not None:
                 remedy = f"the given file has only public keys, so {remedy}"
             raise Unavailable(
-                f"part {segment.number} of {self.location} is encrypted, and reading needs the "
+                f"segment {segment.number} of {self.location} is encrypted, and reading needs the "
                 f"secret key: {remedy}"
             )
         with ExitStack() as stack:

@@ -49,11 +49,11 @@ def advance(
             yield replica.apply(index, term, payload)
             rebuilt.entry, rebuilt.replayed = (b"", index, term), index - rebuilt.base_index
     except CodecError as error:
-        raise Unavailable(f"part {segment.number} cannot be replayed: {error}") from error
+        raise Unavailable(f"segment {segment.number} cannot be replayed: {error}") from error
     if replica.next_event_seq - 1 != segment.last_event:
         raise Damaged(
-            f"the replay of part {segment.number} ends with event {replica.next_event_seq - 1}, "
-            f"but the part ends with event {segment.last_event}"
+            f"the replay of segment {segment.number} ends with event {replica.next_event_seq - 1}, "
+            f"but the segment ends with event {segment.last_event}"
         )
 
 

@@ -72,7 +72,7 @@ class Verifier:
         oldest = segments[0].number if has_expired else 1
         if has_expired:
             findings.notes.append(
-                f"the parts before {oldest} were deleted after their retention period"
+                f"the segments before {oldest} were deleted after their retention period"
             )
         present = sorted({oldest - 1, *numbers, max([0, *numbers, *summed]) + 1})
         for before, after in pairwise(present):
@@ -86,7 +86,7 @@ class Verifier:
                 )
         if head and all(segment.sha256 != head for segment in segments):
             findings.problems.append(
-                f"no manifest has the SHA-256 {head}: parts are gone or changed"
+                f"no manifest has the SHA-256 {head}: segments are gone or changed"
             )
         findings.head = segments[-1].sha256 if segments else ""
         self._note_strangers(segments)
@@ -111,7 +111,7 @@ class Verifier:
         archive, findings = self._archive, self.findings
         findings.parts += 1
         findings.notes += [
-            f"{segment.day}, part {segment.number}: {each}" for each in segment.lacks
+            f"{segment.day}, segment {segment.number}: {each}" for each in segment.lacks
         ]
         if hole := segment.missing_events:
             text = f"events {hole[0]} to {hole[-1]} were deleted before the archive had them"
@@ -173,7 +173,7 @@ class Verifier:
             if ours != stored:
                 number = (stored or ours)[0]
                 raise Damaged(
-                    f"the replay of part {segment.number} differs from the archive at event "
+                    f"the replay of segment {segment.number} differs from the archive at event "
                     f"{number}"
                 )
             self.findings.replayed_events += 1

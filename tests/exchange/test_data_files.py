@@ -398,11 +398,11 @@ def test_wrong_parts_and_processes_are_refused(data, backup):
     assert typed("backup", "part", "--no-node").is_ok
     Path("empty").mkdir()
     for words, sentence in (
-        (("restore", "part"), "a part of a backup. Restore the backup that has included it"),
+        (("restore", "part"), "a partial backup. Restore the backup that has included it"),
         (("restore", backup, "--process", "node-1"), "not in this backup, which has gateway-"),
         (("restore", backup, "--process", "gateway-fix"), "already exists and is not overwritten"),
         (("backup", "b", "--no-node", "--include", backup), "a whole backup"),
-        (("backup", "b", "--no-node", "--include", "empty"), "neither a part of a backup nor"),
+        (("backup", "b", "--no-node", "--include", "empty"), "neither a partial backup nor"),
         (("backup", "b", "--no-node", "--include", "part"), "takes one folder of each process"),
     ):
         answer = typed(*words)

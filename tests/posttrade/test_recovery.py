@@ -270,7 +270,7 @@ def test_moments_that_the_archive_cannot_give_are_refused(past, tmp_path):
         ((), "give exactly one point in time"),
         (("--time", "latest", "--process", "gateway-fix"), "--process takes no point in time"),
         (("--time", "latest", "--archive", ""), "'--archive': it is empty"),
-        (("--time", "latest", "--archive", tmp_path / "empty"), "has no readable part"),
+        (("--time", "latest", "--archive", tmp_path / "empty"), "has no readable segment"),
         (("--time", "latest", "--archive", tmp_path / "absent"), "not an archive"),
     ):
         code, text = invoke(*words_for(past, tmp_path, *words), "--yes")

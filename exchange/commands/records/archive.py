@@ -101,7 +101,7 @@ def archive() -> None:
 
 @config_verb(archive, "list", "exchange records archive list /mnt/archive --day 2030-01-31")
 @location_argument
-@click.option("--day", type=LOCAL_DATE, help="Show the parts of this day, or of today.")
+@click.option("--day", type=LOCAL_DATE, help="Show the segments of this day, or of today.")
 @in_each_partition
 def list_days(config: Config, location: str, day: int | None) -> None:
     """List the days of an archive.
@@ -207,8 +207,8 @@ def _row(title: str, name: object, facts: dict[str, Any]) -> dict[str, Any]:
     "node_keys",
     multiple=True,
     metavar="KEY",
-    help="A node's public key, or a file of `exchange audit keys`: every part must be signed with "
-    "these. Repeatable.  [default: the keys that each part names]",
+    help="A node's public key, or a file of `exchange audit keys`: every segment must be signed "
+    "with these. Repeatable.  [default: the keys that each segment names]",
 )
 @signatures_option
 @in_each_partition
@@ -242,9 +242,9 @@ def verify(config: Config, location: str, key: Path | None, **options: Any) -> i
     if not parts:
         findings.problems.append(f"{found.location} has no day to check")
     if closed:
-        some = counted(closed, "part")
+        some = counted(closed, "segment")
         findings.notes.append(f"{some} checked only as stored, without the secret key")
-    amounts = (days, "day"), (findings.parts, "part"), (findings.files, "file")
+    amounts = (days, "day"), (findings.parts, "segment"), (findings.files, "file")
     checked = ", ".join(counted(*each) for each in (*amounts, (findings.size, "byte")))
     if signed:
         checked += f", {counted(signed, 'signed checkpoint')}"

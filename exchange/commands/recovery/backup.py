@@ -236,7 +236,7 @@ def restore_backup(
         for own, folder, manifest in chosen:
             if manifest.is_partial:
                 raise BackupError(
-                    f"{backup}: a part of a backup. Restore the backup that has included it, with "
+                    f"{backup}: a partial backup. Restore the backup that has included it, with "
                     f"--process {next(iter(manifest.processes), 'NAME')}"
                 )
             warn_without_ledger(own, manifest)

@@ -134,7 +134,7 @@ def source_of(
                 )
             if moments.unreadable:
                 numbers = listed([*map(str, moments.unreadable)])
-                warn(f"the manifests of these parts are missing or changed: {numbers}")
+                warn(f"the manifests of these segments are missing or changed: {numbers}")
             if moment.last_event > manifest.event_seq:
                 say(f"replaying the commands from event {manifest.event_seq} on")
             result = stack.enter_context(
@@ -210,7 +210,7 @@ def _described(config: Config, result: Recovered, moments: ArchivedMoments) -> S
         until = time_text(changes.lost_until_ns, zone)
         later = f"The archive has {counted(changes.lost_events, 'such event')}, until {until}."
     elif moments.unreadable and moments.unreadable[-1] > moments.segments[-1].number:
-        later = "The archive has later parts, which cannot be read."
+        later = "The archive has later segments, which cannot be read."
     before.append(f"LOST, even if acknowledged: everything after this event. {later}")
     if changes.returning_events:
         some = counted(changes.returning_events, "event")

@@ -38,13 +38,13 @@ _EFFECTS: Final = {
 def skip_gap(config: Config, yes: bool) -> None:
     """Let the post-trade process skip events that it cannot read.
 
-    These are events that have been deleted, or the rest of a log entry in which a part has an
+    These are events that have been deleted, or the rest of a log entry in which a consumer has an
     internal error.
 
-    It first lists the events and the period that each part of the post-trade process misses. The
-    store, the ledger, surveillance and the historical data keep all their rows, and mark the period
-    as incomplete. If an archive has the events, configure it instead. The post-trade process must
-    run.
+    It first lists the events and the period that each consumer of the post-trade process misses.
+    The store, the ledger, surveillance and the historical data keep all their rows, and mark the
+    period as incomplete. If an archive has the events, configure it instead. The post-trade process
+    must run.
     """
     from replicated_exchange.cluster.access import OPERATOR
     from replicated_exchange.exchange.records.store_reader import operators_port
@@ -64,7 +64,7 @@ def skip_gap(config: Config, yes: bool) -> None:
         if agreed := {gap["part"]: gap["event_seq"] for gap in gaps if gap["can_skip"]}:
             confirm(yes, f"Let {', '.join(agreed)} skip these events?", "nothing was changed")
             list(remote.ask(port, "skip", agreed, _SILENCE_S, remote.GAPS_PATH))
-    sentence = "no part waits for deleted events" if not gaps else "nothing was skipped"
+    sentence = "no consumer waits for deleted events" if not gaps else "nothing was skipped"
     if agreed:
         sentence = f"skipped by {', '.join(agreed)}; `exchange status` shows how far each is behind"
     report({"gaps": gaps, "skipped": list(agreed)}, sentence)

@@ -232,7 +232,7 @@ def test_a_part_waits_while_the_folder_is_unmounted(writer, tmp_path, monkeypatc
         else:
             unmount()
         for attempt in lambda: archiver._upload(archive), archiver._open:
-            with pytest.raises(Unavailable, match="lacks part 3"):
+            with pytest.raises(Unavailable, match="lacks segment 3"):
                 attempt()
     assert during_upload or not list(writer.root.iterdir())
     assert archiver.facts()["event_seq"] == 30
