@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection
-from typing import Any, Final, Generic, NamedTuple, TypeVar
+from typing import Any, Final, Generic, NamedTuple, NotRequired, TypedDict, TypeVar
 
 from replicated_exchange.cluster.client import ClusterClient, QueueFull
 from replicated_exchange.cluster.server.admission.password_checks import (
@@ -32,6 +32,15 @@ class PastEvent(NamedTuple):
     event: Event
 
 
+class Surroundings(TypedDict):
+    """The options of BaseOrderEntry."""
+
+    clock_ns: Callable[[], int]
+    call_soon: Callable[[Callable[[], None]], object]
+    run_aside: NotRequired[RunAside]
+    observe_latency_s: NotRequired[Callable[[float], None]]
+
+
 class BaseOrderEntry(ABC, Generic[Settings]):
     """All sessions of one gateway. Everything runs on one event loop and nothing blocks."""
 
@@ -55,9 +64,7 @@ class BaseOrderEntry(ABC, Generic[Settings]):
         run_aside: RunAside | None = None,
         observe_latency_s: Callable[[float], None] = lambda latency_s: None,
     ) -> None:
-        """Open the sessions. Raises OSError when their files cannot be used.
-
-        `run_aside` runs blocking work off the loop; without it that work runs in the next turn.
+        """`run_aside` runs blocking work off the loop; without it that work runs in the next turn.
         `observe_latency_s` receives the latency of each answer from the cluster.
         """
         self.settings = settings
@@ -71,11 +78,6 @@ class BaseOrderEntry(ABC, Generic[Settings]):
         self._passwords = PasswordChecks(clock_ns, run_aside or a_turn_later(call_soon))
         self._outage = OutageMonitor()
         self._read_ahead = ReadAhead()
-        self._load()
-
-    @abstractmethod
-    def _load(self) -> None:
-        """Make the sessions from the settings and the data folder."""
 
     def attach(self, queue: ClusterClient) -> None:
         """Set the command queue. Call it once, before anything else."""
@@ -89,7 +91,7 @@ class BaseOrderEntry(ABC, Generic[Settings]):
         """Note the last `count` commands, whose numbers have reached the next sampled one."""
         self._queue.trace.submitted(last_number, count, (self.clock_ns() - received_ns) / 1e9)
 
-    def _try_close(self, name: str, gateway_id: str) -> bool:
+    def try_close(self, name: str, gateway_id: str) -> bool:
         """Submit CloseSession; False if the queue is full."""
         try:
             self._queue.submit(CloseSession(int(CommandKind.CLOSE_SESSION), name, gateway_id))

@@ -90,7 +90,7 @@ class GatewayProcess(ABC, Generic[Settings]):
         self._order_entry: OrderEntry | None = None
         self._listener: Listener | None = None
         self._http: HttpServer | None = None
-        self._ticker = Ticker(self._tick, self._is_idle)
+        self._ticker = Ticker(self.tick, self._is_idle)
         self._ticked_event_seq = 0
         self._stopped: asyncio.Future[None] | None = None
         self._is_closing = self._has_failed = False
@@ -100,67 +100,67 @@ class GatewayProcess(ABC, Generic[Settings]):
     # ---- supplied by each protocol ----
 
     @abstractmethod
-    def _open(self, loop: asyncio.AbstractEventLoop) -> tuple[OrderEntry, ClusterClient]:
+    def open(self, loop: asyncio.AbstractEventLoop) -> tuple[OrderEntry, ClusterClient]:
         """Return the order entry and its client of the cluster, which is not started yet."""
 
     @abstractmethod
-    def _connection(self) -> asyncio.Protocol:
+    def new_connection(self) -> asyncio.Protocol:
         """The protocol of a new connection."""
 
     @property
     @abstractmethod
-    def _handshake_timeout_s(self) -> float:
+    def handshake_timeout_s(self) -> float:
         """How long the TLS handshake of a client may take."""
 
-    async def _prepare(self, cluster: ClusterClient) -> None:
+    async def prepare(self, cluster: ClusterClient) -> None:
         """Ask the nodes for whatever the order entry needs before its first event."""
 
-    async def _on_caught_up(self) -> None:
+    async def on_caught_up(self) -> None:
         """The order entry has all earlier events, and clients are accepted next."""
 
-    def _refusal(self) -> asyncio.Protocol:
+    def refused_connection(self) -> asyncio.Protocol:
         """The protocol of a new connection while the gateway is cut off (gateway/cut_off.py)."""
         return _ClosedAtOnce()
 
     @abstractmethod
-    def _on_cut_off(self, reason: str) -> None:
+    def on_cut_off(self, reason: str) -> None:
         """The gateway is cut off for this reason; "": it is back."""
 
     @abstractmethod
-    def _send_first_commands(self) -> None:
+    def send_first_commands(self) -> None:
         """Submit the commands whose answers must arrive before clients are accepted."""
 
-    def _has_first_answers(self, cluster: ClusterClient) -> bool:
+    def has_first_answers(self, cluster: ClusterClient) -> bool:
         return not cluster.pending
 
     @abstractmethod
-    async def _on_listening(self, cluster: ClusterClient) -> None:
+    async def on_listening(self, cluster: ClusterClient) -> None:
         """Start whatever else serves while clients are accepted."""
 
-    async def _before_closing(self) -> None:
+    async def before_closing(self) -> None:
         """The gateway is no longer ready, and still accepts clients."""
 
     @abstractmethod
-    async def _end_clients(self) -> None:
+    async def end_clients(self) -> None:
         """End the connections of clients before the gateway stops. Their last commands are sent."""
 
-    def _needs_every_tick(self) -> bool:
+    def needs_every_tick(self) -> bool:
         """Whether a client is connected, or anything else has a time limit or counts ticks."""
         return True
 
-    def _awaits_clients(self) -> bool:
+    def awaits_clients(self) -> bool:
         """Whether a client has yet to confirm the end of its session."""
         return False
 
-    def _awaits_answers(self, cluster: ClusterClient) -> bool:
+    def awaits_answers(self, cluster: ClusterClient) -> bool:
         """Whether a gateway that closes still waits for the nodes or for a client."""
-        return bool(cluster.pending) or self._awaits_clients()
+        return bool(cluster.pending) or self.awaits_clients()
 
-    def _further_pages(self) -> dict[str, Callable[[web.Request], Awaitable[web.Response]]]:
+    def further_pages(self) -> dict[str, Callable[[web.Request], Awaitable[web.Response]]]:
         """The protocol's own pages for operators, by path."""
         return {}
 
-    def _problem(self) -> str:
+    def problem(self) -> str:
         """The protocol's own reason why the process is not ready; "" if there is none."""
         return ""
 
@@ -205,9 +205,9 @@ class GatewayProcess(ABC, Generic[Settings]):
             f"{self.protocol} port",
             lambda names: self._accept(),
             settings.tls,
-            self._handshake_timeout_s,
+            self.handshake_timeout_s,
         )
-        self._order_entry, cluster = self._open(loop)
+        self._order_entry, cluster = self.open(loop)
         self._cluster = cluster
         await self._start_http()
         self._metrics.stages = {
@@ -221,20 +221,20 @@ class GatewayProcess(ABC, Generic[Settings]):
             ),
         }
         try:
-            await self._prepare(cluster)
+            await self.prepare(cluster)
             await cluster.start()
         except ClientRefused as refused:
             if refused.code not in _AHEAD:
                 raise
             raise ClientRefused(f"{refused}.{self._advice(refused.code)}", refused.code) from None
         if not stopped.done():
-            self._send_first_commands()
+            self.send_first_commands()
         # The answers to these first commands follow all earlier events.
         await self._until_answered(cluster)
-        await self._on_caught_up()
+        await self.on_caught_up()
         await listener.start(settings.bind)
         self._listener = listener
-        await self._on_listening(cluster)
+        await self.on_listening(cluster)
         self._ticker.run()
         logger.info("%s gateway %s listens on %s", self.protocol, settings.gateway_id, self.address)
 
@@ -242,7 +242,7 @@ class GatewayProcess(ABC, Generic[Settings]):
         stopped = self._stopped
         assert stopped is not None, "start() comes first"
         while not await _until(
-            lambda: stopped.done() or self._has_first_answers(cluster), _PROGRESS_S
+            lambda: stopped.done() or self.has_first_answers(cluster), _PROGRESS_S
         ):
             logger.info("reading earlier events; clients are accepted afterwards")
         if stopped.done():
@@ -261,14 +261,14 @@ class GatewayProcess(ABC, Generic[Settings]):
         self._is_closing = True
         if self._listener is not None:
             if not self._has_failed:
-                await self._before_closing()
+                await self.before_closing()
             self._listener.close()
         self._ticker.stop()
         if self._order_entry is not None and (cluster := self._cluster) is not None:
             if self._listener is not None:
-                await self._end_clients()
+                await self.end_clients()
             # Commands that stay unanswered have an unknown outcome, and their clients resend them.
-            await _until(lambda: not self._awaits_answers(cluster), _CLOSE_TIMEOUT_S)
+            await _until(lambda: not self.awaits_answers(cluster), _CLOSE_TIMEOUT_S)
             if cluster.pending:
                 logger.warning("%d commands remain unanswered", cluster.pending)
             await cluster.close()
@@ -282,20 +282,20 @@ class GatewayProcess(ABC, Generic[Settings]):
 
     def _accept(self) -> asyncio.Protocol:
         self._ticker.wake()
-        return self._refusal() if self._cut_off.reason else self._connection()
+        return self.refused_connection() if self._cut_off.reason else self.new_connection()
 
     def _is_idle(self) -> bool:
         """Whether there is a leader, but no client, no command and no event since the last call."""
         cluster = self._cluster
-        if cluster is None or self._needs_every_tick():
+        if cluster is None or self.needs_every_tick():
             return False
         before, self._ticked_event_seq = self._ticked_event_seq, cluster.last_event_seq
         return before == cluster.last_event_seq and cluster.is_level and not cluster.pending
 
-    def _tick(self) -> None:
+    def tick(self) -> None:
         assert self._order_entry is not None, "start() comes first"
         if self._cluster is not None and self._cut_off.tick(self._cluster):
-            self._on_cut_off(self._cut_off.reason)
+            self.on_cut_off(self._cut_off.reason)
         self._order_entry.on_time()
         RESERVE.fill(self.settings.data_dir)
 
@@ -351,7 +351,7 @@ class GatewayProcess(ABC, Generic[Settings]):
         application.router.add_get("/metrics", in_turn(share, self._serve_metrics))
         application.router.add_get("/sessions", in_turn(share, self._sessions))
         application.router.add_get("/traces", in_turn(share, self._traces))
-        for path, page in self._further_pages().items():
+        for path, page in self.further_pages().items():
             application.router.add_get(path, page)
         self._http = HttpServer(application, self.settings.http_names)
         await self._http.start(self.settings.http_bind)
@@ -362,7 +362,7 @@ class GatewayProcess(ABC, Generic[Settings]):
             return "stopping"
         if self._cut_off.reason:
             return f"cut off: {self._cut_off.reason}"
-        if problem := self._problem():
+        if problem := self.problem():
             return problem
         state = self._cluster.state if self._cluster is not None else ConnectionState.SEARCHING
         is_ready = state is ConnectionState.READY and self._listener is not None

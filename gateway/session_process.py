@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
-from abc import abstractmethod
 from collections.abc import Callable
-from typing import Protocol
+from typing import Any, Protocol
 
 from replicated_exchange.cluster.client import ClusterClient, EventBatch
 from replicated_exchange.gateway.control import FILE_NAME as CONTROL_SOCKET
@@ -49,6 +47,16 @@ class SessionEntry(OrderEntry, Protocol):
         """Restart the numbers of a session for the operator. Raises Refused."""
 
 
+def client_options(entry: SessionEntry) -> dict[str, Any]:
+    """The options of the ClusterClient that serves these sessions."""
+    return {
+        "on_batch": entry.on_batch,
+        "owners": entry.owners,
+        "from_event_seq": entry.from_event_seq,
+        "max_pending": entry.queue_capacity,
+    }
+
+
 class SessionGateway(GatewayProcess[Settings]):
     """A gateway that also closes and logs out sessions, and takes the commands of operators."""
 
@@ -65,25 +73,16 @@ class SessionGateway(GatewayProcess[Settings]):
         self._reread = reread
         self._control: Control | None = None
 
-    @abstractmethod
-    def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> SessionEntry:
-        """Make the order entry and register its metrics."""
+    def _connect(self, entry: SessionEntry) -> ClusterClient:
+        """Give the sessions a client of the cluster."""
+        self._sessions_entry = entry
+        entry.attach(cluster := self._new_cluster(**client_options(entry)))
+        return cluster
 
-    def _open(self, loop: asyncio.AbstractEventLoop) -> tuple[OrderEntry, ClusterClient]:
-        self._sessions_entry = entry = self._open_order_entry(loop)
-        cluster = self._new_cluster(
-            on_batch=entry.on_batch,
-            owners=entry.owners,
-            from_event_seq=entry.from_event_seq,
-            max_pending=entry.queue_capacity,
-        )
-        entry.attach(cluster)
-        return entry, cluster
-
-    def _send_first_commands(self) -> None:
+    def send_first_commands(self) -> None:
         self._sessions_entry.close_left_open()
 
-    async def _on_listening(self, cluster: ClusterClient) -> None:
+    async def on_listening(self, cluster: ClusterClient) -> None:
         entry, reload = self._sessions_entry, None
         if self._reread is not None and isinstance(entry, BaseOrderEntry):
             reload = Reloader(entry, cluster, self._reread, self._fail).reload
@@ -91,11 +90,11 @@ class SessionGateway(GatewayProcess[Settings]):
         self._control = Control(self.settings.data_dir / CONTROL_SOCKET, orders, reload)
         await self._control.start()
 
-    def _on_cut_off(self, reason: str) -> None:
+    def on_cut_off(self, reason: str) -> None:
         if reason:
             self._sessions_entry.log_out_all("The gateway is cut off from the exchange")
 
-    async def _end_clients(self) -> None:
+    async def end_clients(self) -> None:
         if self._control is not None:
             await self._control.close()
         self._sessions_entry.log_out_all("The gateway is shutting down")

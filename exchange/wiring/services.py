@@ -90,18 +90,17 @@ def node(config: Config, process: Process) -> Factory:
 
 def fix_gateway(config: Config, process: Process) -> Factory:
     """Order entry over FIX."""
-    from replicated_exchange.gateway.fix.server import FaultyFixGateway, FixGateway
+    from replicated_exchange.gateway.fix.server import FixGateway, Purpose
 
-    return _with_stores(
-        config, process, FaultyFixGateway if config.fix.test_exchange else FixGateway
-    )
+    purpose = Purpose.TEST_EXCHANGE if config.fix.test_exchange else Purpose.TRADING
+    return _with_stores(config, process, partial(FixGateway, purpose=purpose))
 
 
 def drop_copy_gateway(config: Config, process: Process) -> Factory:
     """Copies of reports over FIX."""
-    from replicated_exchange.gateway.fix.server import DropCopyGateway
+    from replicated_exchange.gateway.fix.server import FixGateway, Purpose
 
-    return _with_stores(config, process, DropCopyGateway)
+    return _with_stores(config, process, partial(FixGateway, purpose=Purpose.DROP_COPY))
 
 
 def _with_stores(config: Config, process: Process, gateway: Callable[..., Service]) -> Factory:
@@ -115,10 +114,11 @@ def _with_stores(config: Config, process: Process, gateway: Callable[..., Servic
     read = partial(settings.session_gateway_settings, process=process)
     if config.partitions and read(config).partitions:
         from replicated_exchange.exchange.wiring.partitions import connectors
-        from replicated_exchange.gateway.fix.partitions.server import COMMON
+        from replicated_exchange.gateway.fix.partitions.deployment import AllPartitions
 
         others = connectors(config, process)
-        gateway = partial(COMMON[gateway], connectors=others, partition_of=config.partition_of)
+        deploy = partial(AllPartitions, connectors=others, partition_of=config.partition_of)
+        gateway = partial(gateway, deploy=deploy)
     with_notes = partial(gateway, notes=partial(notes_of, config, process))
     single = _reloadable(config, process, with_notes, read)
     client = partial(_cluster_client(config, process), fills_gaps=True)

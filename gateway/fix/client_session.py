@@ -240,6 +240,19 @@ class ClientSession:
         self._day_began_ns = parse_utc_timestamp(transact_time) or 0
         self._describe_sender()
 
+    def send(
+        self,
+        msg_type: str,
+        body: str,
+        sending_time: str,
+        event_seq: int = 0,
+        answered_seq: int = 0,
+    ) -> None:
+        """Store an application message and queue it for the next flush."""
+        if self.store.numbering.is_version_open or not self.store.numbering.version:
+            self.set_version(self.fix.dictionary.name)  # a report before any Logon decides
+        self.fix.send(msg_type, body, sending_time, event_seq, answered_seq)
+
     # ---- the compiled core ----
 
     def receive_frequent(
@@ -265,18 +278,20 @@ class ClientSession:
         place: int,
         time_ns: int,
         now_ns: int,
+        partition: int = 0,
     ) -> tuple[int, int]:
         """Store and queue the reports of the events from index `place` on, which happened at
         `time_ns`. Returns the index of the first event left for Python, and the number of
-        reports."""
+        reports. Only a common session names a `partition`."""
         fix, store = self.fix, self.store
+        stored_through = store.further.get(partition, 0) if partition else store.last_event_seq
         place, last_event_seq, records, offsets, frames = native.core.fix_reports(
             templates, events, place, time_ns, now_ns, fix.encoder.header,
-            store.last_event_seq, store.next_out, store.size, fix.room,
+            stored_through, store.next_out, store.size, fix.room,
         )  # fmt: skip
         if not records:
             return place, 0
-        count = store.append_reports(records, offsets, last_event_seq)
+        count = store.append_reports(records, offsets, last_event_seq, partition)
         fix.send_stored(frames, count)
         return place, count
 

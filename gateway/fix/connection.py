@@ -54,6 +54,23 @@ class Endpoint(Protocol):
         """Process and remove messages while possible. drain() offers the rest again."""
 
 
+class Output:
+    """The way of a connection's bytes to its socket. This one is direct. That of a test exchange
+    damages them, and that of a gateway with a spare holds them."""
+
+    def write(self, transport: asyncio.Transport, peer: str, data: bytes, now_ns: int) -> None:
+        """Write messages for the session with the CompID `peer`."""
+        transport.write(data)
+
+    def defer_next_piece(self) -> bool:
+        """Return True to call Connection.write_soon() later, in the place of the connection."""
+        return False
+
+    def close(self, transport: asyncio.Transport) -> None:
+        """Close the socket behind the last byte."""
+        transport.close()
+
+
 class Connection(TcpConnection):
     """Reads as fast as its endpoint takes messages, and writes what its session has to send.
 
@@ -68,7 +85,8 @@ class Connection(TcpConnection):
         "session",
     )  # fmt: skip
 
-    def __init__(self, endpoint: Endpoint) -> None:
+    def __init__(self, endpoint: Endpoint, output: Output | None = None) -> None:
+        self.output = output or Output()
         self.session: FixSession | None = None
         """The session that writes to this connection."""
         self.is_logged_on = False
@@ -211,17 +229,19 @@ class Connection(TcpConnection):
         data = session.data_to_send(now_ns, has_room=has_room)
         if not data:
             return
-        self._write(transport, data, now_ns)
+        self.output.write(transport, session.peer, data, now_ns)
         # The transport reports a full buffer a turn later than we can see it.
         limit = self._endpoint.write_buffer_bytes
         if session.is_behind or transport.get_write_buffer_size() > limit:
             self._write_later()
 
-    def _write(self, transport: asyncio.Transport, data: bytes, now_ns: int) -> None:
-        """A test exchange replaces this with its faults."""
-        transport.write(data)
-
     def _write_later(self) -> None:
+        self._writes_later = True
+        if not self.output.defer_next_piece():
+            self.write_soon()
+
+    def write_soon(self) -> None:
+        """Write the next piece in the next turn of the loop."""
         self._writes_later = True
         self._endpoint.call_soon(self._write_on)
 
@@ -246,7 +266,7 @@ class Connection(TcpConnection):
         """Stop reading, and close after the written data is sent."""
         self._end()
         if self.transport is not None:
-            self.transport.close()
+            self.output.close(self.transport)
 
     def abort(self) -> None:
         """Close at once and discard unsent data."""

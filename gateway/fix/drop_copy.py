@@ -26,7 +26,7 @@ from replicated_exchange.gateway.fix.application.texts import Message
 from replicated_exchange.gateway.fix.client_session import ClientSession, TimedEvent, Times
 from replicated_exchange.gateway.fix.connection import Connection
 from replicated_exchange.gateway.fix.inbox import Inbox
-from replicated_exchange.gateway.fix.order_entry import OrderEntry
+from replicated_exchange.gateway.fix.order_entry import Backend
 from replicated_exchange.gateway.fix.session_layer.session import Received
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
 from replicated_exchange.oms.events import (
@@ -86,13 +86,12 @@ def copied_message(
     return msg_type, f"115={event[_OWNER]}\x01{body}{mark}"
 
 
-class DropCopy(OrderEntry):
-    """All drop copy sessions of one gateway. They submit no commands."""
+class DropCopy(Backend):
+    """The backend of drop copy sessions. They submit no commands."""
 
-    _reporter = staticmethod(copied_message)
-    _core_reads = False
+    reporter = staticmethod(copied_message)
 
-    def _owners(self, client: FixSessionSettings) -> tuple[str, ...]:
+    def owners(self, client: FixSessionSettings) -> tuple[str, ...]:
         """The trading sessions that it watches."""
         return client.copies_of
 
@@ -101,25 +100,25 @@ class DropCopy(OrderEntry):
         """A drop copy submits no commands."""
         return 1
 
-    def close_left_open(self) -> None:
+    def close_in_cluster(self, session: ClientSession) -> None:
         """These sessions do not exist in the cluster."""
 
-    def _follow_cluster(self, now_ns: int) -> None:
+    def follow_cluster(self, now_ns: int) -> None:
         """Outages of order entry are not reported to these sessions."""
 
-    def _open(self, session: ClientSession, *, is_reset: bool, now_ns: int) -> None:
+    def open(self, session: ClientSession, *, is_reset: bool, now_ns: int) -> None:
         """Open the session at once; all stored messages precede the Logon's answer."""
-        self._flush(session, now_ns)  # before a Logon restarts the numbers
-        name, gateway_id = session.settings.comp_id, self.settings.gateway_id
+        self._entry.flush(session, now_ns)  # before a Logon restarts the numbers
+        name, gateway_id = session.settings.comp_id, self._entry.settings.gateway_id
         opened = SessionOpened(int(EventKind.SESSION_OPENED), name, gateway_id, 0)
-        session.verdict = TimedEvent(self.last_event_seq, opened, "")
-        self._decide_opening(session, now_ns)
+        session.verdict = TimedEvent(self._entry.last_event_seq, opened, "")
+        self._entry.decide_opening(session, now_ns)
 
-    def _take_frequent(self, connection: Connection, inbox: Inbox) -> bool:
+    def take_frequent(self, connection: Connection, inbox: Inbox) -> bool:
         """No message becomes a command."""
         return False
 
-    def _deliver(
+    def deliver(
         self, session: ClientSession, received: Received, now_ns: int, received_ns: int
     ) -> None:
         """Reject every application message."""
@@ -129,27 +128,23 @@ class DropCopy(OrderEntry):
         reason = NOT_AUTHORIZED if session.dialect.defines(797) else OTHER
         text = "A drop copy session is read-only: it receives copies of other sessions' reports"
         answer = business_reject(message, seq, reason, text)
-        self._answer(session, answer, seq, format_utc_timestamp(now_ns))
+        self._entry.answer(session, answer, seq, format_utc_timestamp(now_ns))
 
-    def _on_event(
+    def on_event(
         self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
     ) -> None:
         """Copy the report of an event, unless it was stored before a crash. A past event is copied
         even if the store has later events of other sessions."""
         if event[0] == EventKind.SESSION_RESTORED and not is_past:
-            self._on_restore(session, event)
+            self._entry.on_restore(session, event)
         if event[0] not in COPIED_KINDS or (seq <= session.store.last_event_seq and not is_past):
             return
         if is_past:
             session.receipt.doubt(seq)
         msg_type, body = report_or_news(
-            self._reporter, event, seq, times.transact, session.dialect, session.notes
+            self.reporter, event, seq, times.transact, session.dialect, session.notes
         )
-        self._send(session, msg_type, body, times.sending, seq)
+        self._entry.send(session, msg_type, body, times.sending, seq)
 
-    def session_facts(self) -> list[dict[str, Any]]:
-        """The content of /sessions, with the sessions that each client watches."""
-        return [
-            {**facts, "copies_of": list(self.sessions[facts["comp_id"]].settings.copies_of)}
-            for facts in super().session_facts()
-        ]
+    def facts(self, session: ClientSession) -> dict[str, Any]:
+        return {"copies_of": list(session.settings.copies_of)}

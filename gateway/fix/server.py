@@ -1,4 +1,4 @@
-"""The processes of the FIX gateway and the drop copy."""
+"""The process of a FIX gateway or a drop copy."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC
+from enum import Enum, auto
 from functools import partial
-from typing import Final
+from typing import Final, final
 
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT
@@ -16,10 +17,9 @@ from replicated_exchange.cluster.notes import Notes, pack_note
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.gateway.currency import Currency
 from replicated_exchange.gateway.dates import Dates
-from replicated_exchange.gateway.fix.connection import Connection
-from replicated_exchange.gateway.fix.drop_copy import DropCopy
-from replicated_exchange.gateway.fix.faults.order_entry import FaultyConnection, FaultyOrderEntry
-from replicated_exchange.gateway.fix.order_entry import OrderEntry
+from replicated_exchange.gateway.fix.deployment import Deployment, Process, alone
+from replicated_exchange.gateway.fix.faults.injector import FaultInjector
+from replicated_exchange.gateway.fix.order_entry import Backend, OrderEntry, Recorder
 from replicated_exchange.gateway.fix.power_failures import close_folder, open_folder
 from replicated_exchange.gateway.fix.receipts import decoded, encoded
 from replicated_exchange.gateway.fix.session_layer.session import SessionState
@@ -28,7 +28,6 @@ from replicated_exchange.gateway.fix.session_layer.store import store_path
 from replicated_exchange.gateway.metrics import Gauge
 from replicated_exchange.gateway.process import ClusterFactory
 from replicated_exchange.gateway.session_process import SessionGateway
-from replicated_exchange.oms.queries.instrument_names import InstrumentNames
 from replicated_exchange.protocols.fix import NS_PER_SECOND
 
 _RECEIPTS: Final = "receipts"
@@ -43,18 +42,23 @@ _AFTER_START_S: Final = (0.1,) * 20 + (1.0,) * 10
 """The gateway of the old site leaves its last receipts while that of the new site starts."""
 
 
+class Purpose(Enum):
+    TRADING = auto()
+    TEST_EXCHANGE = auto()
+    """Trading, with faults on command."""
+    DROP_COPY = auto()
+
+
+@final
 class FixGateway(SessionGateway[FixGatewaySettings]):
     """One FIX gateway. start() also raises StoreError for a store that cannot be used."""
 
-    protocol = "FIX"
     metrics_prefix = "exchange_fix"
-    keeps_packed = True
     if_events_are_gone = (
         "Its clients have missed reports. Keep its folder with `exchange recovery set-aside`, "
         "and start it again; the clients then log on with ResetSeqNumFlag(141)=Y, get the "
         "reports that the nodes still have, and query the status of their orders"
     )
-    _order_entry_class: Callable[..., OrderEntry] = OrderEntry
     _currency_query: asyncio.Task[None] | None = None
     _names_query: asyncio.Task[None] | None = None
 
@@ -64,20 +68,47 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         cluster: ClusterFactory = ClusterClient,
         reread: Callable[[], FixGatewaySettings] | None = None,
         notes: Callable[[], Notes] | None = None,
+        *,
+        purpose: Purpose = Purpose.TRADING,
+        deploy: Callable[[Process], Deployment] = alone,
     ) -> None:
         """With `notes` the gateway asks its clients for receipts, and leaves these at the nodes."""
         super().__init__(settings, cluster, reread)
+        self.protocol = "FIX drop copy" if purpose is Purpose.DROP_COPY else "FIX"
+        self._purpose, self._deploy = purpose, deploy
         self._notes = notes and notes()
         self._receipt_tasks: list[asyncio.Task[None]] = []
         self._taken: dict[str, int] = {}
         """The stamp of the latest note that was read of each site."""
 
-    def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> OrderEntry:
-        has_lost_power = self._open_folder()
-        self._fix = order_entry = self._order_entry_class(
+    def open(self, loop: asyncio.AbstractEventLoop) -> tuple[OrderEntry, ClusterClient]:
+        process = Process(
+            is_drop_copy=self._purpose is Purpose.DROP_COPY,
+            open_entry=self._open_entry,
+            connect=partial(self._make_cluster, self.settings.gateway_id, self.settings.nodes),
+            on_state=self._on_cluster_state,
+            until_answered=self._until_answered,
+            fail=self._fail,
+        )
+        self._deployment = deployment = self._deploy(process)
+        self._sessions_entry = self._fix = deployment.entry
+        self._metrics.register(self._fix.counters, deployment.gauges(self._gauges()))
+        return self._fix, deployment.cluster
+
+    def _open_entry(
+        self,
+        backend: Callable[[OrderEntry], Backend],
+        recorder: Callable[[OrderEntry], Recorder] | None = None,
+    ) -> OrderEntry:
+        # With a recorder, the log has all that a power failure takes.
+        has_lost_power = recorder is None and self._open_folder()
+        order_entry = OrderEntry(
             self.settings,
+            backend,
+            FaultInjector if self._purpose is Purpose.TEST_EXCHANGE else None,
+            recorder,
             clock_ns=system.current().time_ns,
-            call_soon=loop.call_soon,
+            call_soon=asyncio.get_running_loop().call_soon,
             run_aside=self._threads.run_aside,
             observe_latency_s=self._metrics.observe_latency_s,
         )
@@ -86,7 +117,6 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         if self._notes is not None:
             every_s = _RECEIPT_WITH_SITES_S if self._notes.site else _RECEIPT_S
             order_entry.receipt_ns = every_s * NS_PER_SECOND
-        self._metrics.register(order_entry.counters, self._gauges())
         return order_entry
 
     def _open_folder(self) -> bool:
@@ -113,24 +143,42 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         }
 
     @property
-    def _handshake_timeout_s(self) -> float:
+    def handshake_timeout_s(self) -> float:
         return self.settings.logon_timeout_s
 
-    def _connection(self) -> asyncio.Protocol:
+    def new_connection(self) -> asyncio.Protocol:
         self._ask_for_currency()
-        return Connection(self._fix)
+        return self._fix.new_connection()
 
-    async def _prepare(self, cluster: ClusterClient) -> None:
-        await super()._prepare(cluster)
+    async def prepare(self, cluster: ClusterClient) -> None:
+        await super().prepare(cluster)
         ask = partial(cluster.query, "node")
         self._dates = Dates(ask, self.settings.market_zone or UTC)
         self._currency = Currency(ask, self._dates)
-        self._names = InstrumentNames(ask, {})
+        self._names = self._deployment.instrument_names()
         await self._take_receipts()  # they name the FIX versions for the reports that come next
+        self._deployment.before_events()
+
+    def has_first_answers(self, cluster: ClusterClient) -> bool:
+        return self._deployment.has_first_answers()
+
+    async def on_listening(self, cluster: ClusterClient) -> None:
+        if self._fix.faults is not None:
+            self._fix.faults.takes_faults = True
+        await super().on_listening(cluster)
+
+    def tick(self) -> None:
+        if self._deployment.tick():
+            super().tick()
+
+    def awaits_answers(self, cluster: ClusterClient) -> bool:
+        may_wait = self._deployment.drains_after_failure or not self._has_failed
+        return may_wait and super().awaits_answers(cluster)
 
     # ---- receipts ----
 
-    async def _on_caught_up(self) -> None:
+    async def on_caught_up(self) -> None:
+        await self._deployment.after_events()
         await self._dates.refresh()
         await self._take_receipts()
         self._fix.finish_rebuilding()
@@ -140,6 +188,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
             self._receipt_tasks.append(asyncio.create_task(self._take_late_receipts()))
         for task in self._receipt_tasks:
             task.add_done_callback(report_failure)
+        await self._deployment.before_clients()
 
     async def _take_receipts(self) -> None:
         fix, notes = self._fix, self._notes
@@ -153,8 +202,8 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
                 if self._listener is not None:  # until then, an event may make a session owed
                     self._taken[site] = found.heading.stamp
 
-    def _needs_every_tick(self) -> bool:
-        return not self._fix.is_idle
+    def needs_every_tick(self) -> bool:
+        return self._deployment.counts_ticks or not self._fix.is_idle
 
     async def _take_late_receipts(self) -> None:
         for pause_s in _AFTER_START_S:
@@ -214,36 +263,10 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
             await self._names.read()
             await asyncio.tasks.sleep(_NAMES_S)
 
-    async def _end_clients(self) -> None:
+    async def end_clients(self) -> None:
         for query in filter(None, (self._currency_query, self._names_query)):
             query.cancel()
-        await super()._end_clients()
+        await super().end_clients()
 
-    def _awaits_clients(self) -> bool:
+    def awaits_clients(self) -> bool:
         return self._listener is not None and self._fix.awaits_logouts
-
-
-class FaultyFixGateway(FixGateway):
-    """The FIX gateway of a test exchange."""
-
-    _order_entry_class = FaultyOrderEntry
-    _fix: FaultyOrderEntry
-
-    def _connection(self) -> asyncio.Protocol:
-        self._ask_for_currency()
-        return FaultyConnection(self._fix)
-
-    async def _on_listening(self, cluster: ClusterClient) -> None:
-        self._fix.takes_faults = True
-        await super()._on_listening(cluster)
-
-
-class DropCopyGateway(FixGateway):
-    """A FIX gateway for read-only sessions that receive the reports of other sessions."""
-
-    protocol = "FIX drop copy"
-    _order_entry_class = DropCopy
-
-    def _has_first_answers(self, cluster: ClusterClient) -> bool:
-        """It submits nothing, but must know of a restore before it answers a Logon."""
-        return cluster.is_level

@@ -17,7 +17,7 @@ import marshal
 from collections import deque
 from collections.abc import Collection
 from operator import attrgetter
-from typing import Any
+from typing import Any, Unpack
 
 from replicated_exchange import native
 from replicated_exchange.cluster.client import EventBatch
@@ -29,7 +29,12 @@ from replicated_exchange.cluster.server.connection_slots import eviction_candida
 from replicated_exchange.gateway.audience import Numbered, events_by_reader
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.gateway.days import DAY_EVENTS, Today, find_day_starts, find_today
-from replicated_exchange.gateway.order_entry import INTERNAL_ERROR, BaseOrderEntry, PastEvent
+from replicated_exchange.gateway.order_entry import (
+    INTERNAL_ERROR,
+    BaseOrderEntry,
+    PastEvent,
+    Surroundings,
+)
 from replicated_exchange.gateway.ouch.client_session import (
     RECONNECT_GRACE_NS,
     SESSION,
@@ -104,8 +109,8 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
     clients_field = "users"
     needs_all_past_events = True
 
-    def _load(self) -> None:
-        settings = self.settings
+    def __init__(self, settings: OuchGatewaySettings, **surroundings: Unpack[Surroundings]) -> None:
+        super().__init__(settings, **surroundings)
         self.counters = Counters()
         self._connections: dict[Connection, None] = {}
         self._not_logged_in: dict[Connection, None] = {}
@@ -536,7 +541,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
     def _submit_close(self, session: ClientSession) -> None:
         """Submit CloseSession; if the queue is full, on_time() retries."""
         name = session.settings.username
-        session.close_pending = not self._try_close(name, self.settings.gateway_id)
+        session.close_pending = not self.try_close(name, self.settings.gateway_id)
 
     # ---- events ----
 

@@ -23,7 +23,7 @@ class OuchGateway(SessionGateway[OuchGatewaySettings]):
         "Start it again: it then continues with the events that the nodes still have"
     )
 
-    def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> OuchOrderEntry:
+    def open(self, loop: asyncio.AbstractEventLoop) -> tuple[OuchOrderEntry, ClusterClient]:
         self._ouch = order_entry = OuchOrderEntry(
             self.settings,
             clock_ns=system.current().monotonic_ns,  # messages carry the time of their events
@@ -43,18 +43,18 @@ class OuchGateway(SessionGateway[OuchGatewaySettings]):
             ),
         }
         self._metrics.register(order_entry.counters, gauges)
-        return order_entry
+        return order_entry, self._connect(order_entry)
 
-    def _needs_every_tick(self) -> bool:
+    def needs_every_tick(self) -> bool:
         return not self._ouch.is_idle
 
-    async def _prepare(self, cluster: ClusterClient) -> None:
+    async def prepare(self, cluster: ClusterClient) -> None:
         await self._ouch.find_start()
         cluster.begin_at(self._ouch.from_event_seq)
 
     @property
-    def _handshake_timeout_s(self) -> float:
+    def handshake_timeout_s(self) -> float:
         return self.settings.login_timeout_ms / 1_000
 
-    def _connection(self) -> asyncio.Protocol:
+    def new_connection(self) -> asyncio.Protocol:
         return Connection(self._ouch)

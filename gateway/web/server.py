@@ -135,52 +135,52 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
         return WebSite(self.settings, self._new_cluster, self._threads)
 
     @property
-    def _handshake_timeout_s(self) -> float:
+    def handshake_timeout_s(self) -> float:
         return _HANDSHAKE_S
 
-    def _connection(self) -> asyncio.Protocol:
+    def new_connection(self) -> asyncio.Protocol:
         return self._site.server.connection()
 
-    def _needs_every_tick(self) -> bool:
+    def needs_every_tick(self) -> bool:
         return self._site.server.has_connections
 
-    def _refusal(self) -> asyncio.Protocol:
-        return self._connection()  # its requests get 503
+    def refused_connection(self) -> asyncio.Protocol:
+        return self.new_connection()  # its requests get 503
 
-    def _on_cut_off(self, reason: str) -> None:
+    def on_cut_off(self, reason: str) -> None:
         self._site.users.distrust = reason
 
-    def _open(self, loop: asyncio.AbstractEventLoop) -> tuple[OrderEntry, ClusterClient]:
+    def open(self, loop: asyncio.AbstractEventLoop) -> tuple[OrderEntry, ClusterClient]:
         return self._site, self._site.entry.cluster
 
-    async def _prepare(self, cluster: ClusterClient) -> None:
+    async def prepare(self, cluster: ClusterClient) -> None:
         if not self._site.entry.journal.last_seq:
             await key_check.check_keys(self.settings.others, *self._key_files)
         self._site.users.attach(cluster)
         await self._site.accounts.catch_up()
         await self._site.start()
 
-    def _send_first_commands(self) -> None:
+    def send_first_commands(self) -> None:
         self._site.load_users()
 
-    def _has_first_answers(self, cluster: ClusterClient) -> bool:
+    def has_first_answers(self, cluster: ClusterClient) -> bool:
         return self._site.has_users and cluster.is_level
 
-    async def _on_caught_up(self) -> None:
+    async def on_caught_up(self) -> None:
         await self._site.dates.refresh()
 
-    async def _on_listening(self, cluster: ClusterClient) -> None:
+    async def on_listening(self, cluster: ClusterClient) -> None:
         with contextlib.suppress(ApiError):  # subscriptions then work while no node leads
             await self._site.instruments.all()
 
-    async def _end_clients(self) -> None:
+    async def end_clients(self) -> None:
         await self._site.server.drain(_IN_FLIGHT_S)
         await self._site.end_streams()
 
-    async def _before_closing(self) -> None:
+    async def before_closing(self) -> None:
         await asyncio.tasks.sleep(self.settings.drain_s)
 
-    def _further_pages(self) -> dict[str, Callable[[web.Request], Awaitable[web.Response]]]:
+    def further_pages(self) -> dict[str, Callable[[web.Request], Awaitable[web.Response]]]:
         async def keys(request: web.Request) -> web.Response:
             files = () if self._listener is None else self._key_files
             return web.json_response(key_check.fingerprints(*files))

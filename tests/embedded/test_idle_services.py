@@ -18,7 +18,7 @@ from replicated_exchange.gateway.process import GatewayProcess
 SECONDS = 10
 LABELS = {
     (Poller, "select"): lambda *_: "turn",
-    (GatewayProcess, "_tick"): lambda gateway: gateway.protocol,
+    (GatewayProcess, "tick"): lambda gateway: gateway.protocol,
     (OperationsSite, "_on_time"): lambda _: "operations",
     (NodeHttp, "tell_condition"): lambda _: "condition",
     (Timings, "_summarize"): lambda _: "summary",

@@ -56,6 +56,7 @@ from replicated_exchange.gateway.fix.session_layer.settings import (
     FixGatewaySettings,
     FixSessionSettings,
 )
+from replicated_exchange.gateway.fix.trading import Trading
 from replicated_exchange.oms.commands import ClockTick, CommandKind, EndDay, GatewayLost
 from replicated_exchange.oms.events import TradingState
 from replicated_exchange.protocols.fix import (
@@ -217,7 +218,7 @@ class ScriptPlayer:
     def order_entry(self) -> OrderEntry:
         if self._order_entry is None:
             self._order_entry = OrderEntry(
-                self.settings, clock_ns=lambda: self.now_ns, call_soon=self._soon.append
+                self.settings, Trading, clock_ns=lambda: self.now_ns, call_soon=self._soon.append
             )
             self._client = self.cluster.client(
                 "fix-1",

@@ -35,6 +35,7 @@ from replicated_exchange.gateway.fix.session_layer.settings import (
     FixSessionSettings,
 )
 from replicated_exchange.gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.gateway.fix.trading import Trading
 from replicated_exchange.gateway.ouch.translate import translate
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import TradingState
@@ -82,7 +83,7 @@ class Side:
         }
         common = {"bind": NOWHERE, "http_bind": NOWHERE, "nodes": {}, **limits}
         self._settings = {
-            OrderEntry: FixGatewaySettings(data_dir=folder / "fix", sessions=traders, **common),
+            Trading: FixGatewaySettings(data_dir=folder / "fix", sessions=traders, **common),
             DropCopy: FixGatewaySettings(data_dir=folder / "copy", sessions=readers, **common),
         }
         self.gateways = []
@@ -97,8 +98,9 @@ class Side:
         for client in list(self.cluster.clients):
             client.kill()
         self.gateways = [
-            kind(
+            OrderEntry(
                 settings,
+                kind,
                 clock_ns=lambda: self.now_ns,
                 call_soon=self._soon.append,
                 observe_latency_s=self._latencies_s.append,
@@ -111,7 +113,7 @@ class Side:
                 from_event_seq=gateway.from_event_seq, max_pending=gateway.queue_capacity,
             )  # fmt: skip
             client.trace = ClientTrace(one_in=7)
-            gateway._send = partial(self._count_report, gateway._send)
+            gateway.send = partial(self._count_report, gateway.send)
             gateway.attach(client)
             client.set_ready()
             gateway.close_left_open()

@@ -13,7 +13,7 @@ from support.web_lab import web_lab
 from replicated_exchange.cluster import client
 from replicated_exchange.cluster.errors import InvalidCommand
 from replicated_exchange.exchange.config.process_table import DROP_COPY
-from replicated_exchange.gateway.fix import order_entry
+from replicated_exchange.gateway.fix import trading
 from replicated_exchange.gateway.fix.application import reports, request_templates
 from replicated_exchange.gateway.fix.partitions import joins
 from replicated_exchange.gateway.fix.session_layer.session import FixSession
@@ -68,14 +68,12 @@ def test_an_unset_date_is_rejected_and_a_real_one_is_accepted(fix, date, time_in
 @pytest.mark.parametrize("place", ["translation", "packing", "dictionary"])
 def test_a_bug_in_a_fix_request_rejects_it(fix, bug, monkeypatch, place):
     if place == "translation":
-        bug.into(order_entry, "translate", is_odd, afterwards=True)
+        bug.into(trading, "translate", is_odd, afterwards=True)
         bug.into(request_templates, "translate", is_odd)
     elif place == "packing":
-        usual = order_entry.translate
+        usual = trading.translate
         bug.expect(OverflowError)
-        monkeypatch.setattr(
-            order_entry, "translate", lambda *a: (*usual(*a), *[(2**70,)] * is_odd(*a))
-        )
+        monkeypatch.setattr(trading, "translate", lambda *a: (*usual(*a), *[(2**70,)] * is_odd(*a)))
     else:
         bug.into(FixDictionary, "validate", lambda _, message: is_odd(message))
     (rejection,) = answers(fix, f"-> {ODD}|{ORDER}|34=2|11=a")
@@ -144,7 +142,7 @@ async def test_a_report_that_fails_is_the_same_news_at_the_spare_and_the_drop_co
 
 @pytest.mark.embedded
 async def test_a_session_of_all_partitions_continues(tmp_path, bug):
-    bug.into(order_entry, "translate", is_odd)
+    bug.into(trading, "translate", is_odd)
     bug.into(joins.JOINS["x"], "finish")
     async with embedded_exchange(tmp_path, partitions=2) as exchange:
         member = Member(exchange.config, "CLIENT1")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from ipaddress import ip_network
 
 import pytest
@@ -19,7 +20,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.admission.passwords import hash_password
 from replicated_exchange.exchange.http_client import reload_gateway
 from replicated_exchange.gateway.control import Refused
-from replicated_exchange.gateway.fix.server import DropCopyGateway, FixGateway
+from replicated_exchange.gateway.fix.server import FixGateway, Purpose
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
 from replicated_exchange.gateway.ouch.server import OuchGateway
 from replicated_exchange.oms.commands import AddReferenceData, CommandKind, EndDay
@@ -188,7 +189,11 @@ async def test_a_late_drop_copy_gets_each_report_of_a_new_session_once(tmp_path)
     cluster = fix_cluster()
     async with (
         running(FixGateway, settings_for(tmp_path / "fix"), cluster) as fix,
-        running(DropCopyGateway, drop_copy_settings(tmp_path / "copy"), cluster) as copy,
+        running(
+            partial(FixGateway, purpose=Purpose.DROP_COPY),
+            drop_copy_settings(tmp_path / "copy"),
+            cluster,
+        ) as copy,
     ):
         reader = Reader(copy.address, "RISK")
         await reader.client.start()
@@ -204,7 +209,7 @@ async def test_a_late_drop_copy_gets_each_report_of_a_new_session_once(tmp_path)
         for each in (reader, new, old):
             await each.client.stop()
         stored = copy.entry.sessions["RISK"].store.next_out
-        copy.entry._progress.write(1)  # it may lag behind by any number of events
+        copy.entry.progress.write(1)  # it may lag behind by any number of events
         await copy.kill_and_start()
         cluster.run()
         assert copy.entry.sessions["RISK"].store.next_out == stored

@@ -12,8 +12,9 @@ import pytest
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.gateway.fix.partitions.order_entry import PartitionedOrderEntry
+from replicated_exchange.gateway.fix.order_entry import OrderEntry
 from replicated_exchange.gateway.fix.partitions.routing import partitions_of
+from replicated_exchange.gateway.fix.partitions.trading import PartitionedTrading
 from replicated_exchange.gateway.fix.receipts import Receipt, decoded, encoded
 from replicated_exchange.gateway.fix.session_layer.settings import (
     FixGatewaySettings,
@@ -82,9 +83,11 @@ def test_the_stores_of_a_release_open_whole_in_a_common_gateway(tmp_path, releas
     common = {"bind": None, "http_bind": None, "nodes": {}, "partitions": 2}
     settings = FixGatewaySettings(data_dir=tmp_path, sessions=sessions, **common)
     for _ in range(2):
-        with closing(PartitionedOrderEntry(settings, clock_ns=lambda: 0, call_soon=None)) as entry:
+        with closing(
+            OrderEntry(settings, PartitionedTrading, clock_ns=lambda: 0, call_soon=None)
+        ) as entry:
             assert {name: content(each.store) for name, each in entry.sessions.items()} == before
-            for session in entry.common_sessions:  # home keeps its highest MsgSeqNum
+            for session in entry.backend.common_sessions:  # home keeps its highest MsgSeqNum
                 assert session.needs_reset(session.legs[0]) == session.store.numbering.reset_pending
 
 

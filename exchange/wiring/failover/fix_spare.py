@@ -31,12 +31,12 @@ from replicated_exchange.exchange.wiring.failover.waiting_pages import waiting_p
 from replicated_exchange.exchange.wiring.notes import notes_of
 from replicated_exchange.exchange.wiring.races import first_of
 from replicated_exchange.gateway.control import Refused
-from replicated_exchange.gateway.fix.server import FixGateway
+from replicated_exchange.gateway.fix.server import FixGateway, Purpose
 from replicated_exchange.gateway.fix.session_layer.settings import FixGatewaySettings
 from replicated_exchange.gateway.fix.spare import checkpoint
+from replicated_exchange.gateway.fix.spare.deployment import WithSpare, reporting
 from replicated_exchange.gateway.fix.spare.follower import DoesNotFit, Follower, Inheritance
 from replicated_exchange.gateway.fix.spare.records import LaterRelease
-from replicated_exchange.gateway.fix.spare.server import RecordingDropCopyGateway, RecordingGateway
 
 _AGAIN_S: Final = 0.25
 _WATCH_S: Final = 0.02
@@ -77,10 +77,6 @@ def watch_file(path: Path | None) -> Callable[[], bool]:
     return lambda: changed_ns() != at_start
 
 
-def _gateway_class(process: Process) -> type[RecordingGateway]:
-    return RecordingGateway if process.kind is FIX else RecordingDropCopyGateway
-
-
 def _reader_options(config: Config, process: Process) -> dict[str, Any]:
     tls = Nodes(config, process).tls
     return {"tls": tls, "cluster_id": exchange_of_gateway(config, process.name)}
@@ -93,7 +89,7 @@ async def follow_at_waiting_site(config: Config, process: Process) -> None:
     near = Nodes(config, process).here().addresses
     options = _reader_options(config, process)
     reader = partial(SiteReader, process.client_id, own.nodes, near, **options)
-    how = _gateway_class(process).reporting(own.sender_comp_id)
+    how = reporting(own.sender_comp_id, is_drop_copy=process.kind is not FIX)
     async with aclosing(Follower(own, how, reader)) as follower:
         while True:
             with suppress(DoesNotFit, ClientRefused, LaterRelease):  # a takeover reports them
@@ -160,7 +156,7 @@ class GatewayWithSpare:
             await gateway.close()
 
     async def _wait(self, claim: NameClaim) -> Inheritance:
-        how = _gateway_class(self._process).reporting(self._settings.sender_comp_id)
+        how = reporting(self._settings.sender_comp_id, is_drop_copy=self._process.kind is not FIX)
         follower = Follower(self._settings, how, self._reader)
 
         def metrics() -> bytes:
@@ -232,8 +228,11 @@ class GatewayWithSpare:
         try:
             if own.has_spare:
                 notes = partial(notes_of, self._config, self._process)
-                kind = _gateway_class(self._process)
-                self.gateway = kind(own, claim.client, inherited, self._reread, notes)
+                purpose = Purpose.TRADING if self._process.kind is FIX else Purpose.DROP_COPY
+                deploy = partial(WithSpare, client=claim.client, inherited=inherited)
+                self.gateway = FixGateway(
+                    own, reread=self._reread, notes=notes, purpose=purpose, deploy=deploy
+                )
                 await self.gateway.start()
         finally:
             while inherited.stores:  # those that the gateway has not taken; a reload opens them

@@ -9,7 +9,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Collection
 from dataclasses import dataclass
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Unpack
 
 from replicated_exchange.cluster.client import EventBatch
 from replicated_exchange.cluster.machine import system
@@ -41,7 +41,12 @@ from replicated_exchange.gateway.fix.session_layer.settings import (
     FixGatewaySettings,
     FixSessionSettings,
 )
-from replicated_exchange.gateway.order_entry import INTERNAL_ERROR, BaseOrderEntry, PastEvent
+from replicated_exchange.gateway.order_entry import (
+    INTERNAL_ERROR,
+    BaseOrderEntry,
+    PastEvent,
+    Surroundings,
+)
 from replicated_exchange.protocols.fix import FixMessage
 from replicated_exchange.protocols.fix_application import Application
 from replicated_exchange.protocols.fix_validation import printable
@@ -73,8 +78,8 @@ class Acceptor(BaseOrderEntry[FixGatewaySettings]):
     application: Application
     """Set by the process, once there is a client of the cluster to build it with."""
 
-    def _load(self) -> None:
-        settings = self.settings
+    def __init__(self, settings: FixGatewaySettings, **surroundings: Unpack[Surroundings]) -> None:
+        super().__init__(settings, **surroundings)
         self.max_message_bytes = settings.max_message_bytes
         self.write_buffer_bytes = min(settings.write_buffer_bytes, UNSENT_BYTES)
         self.counters = Counters()

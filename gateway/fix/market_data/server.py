@@ -12,7 +12,7 @@ from replicated_exchange.gateway.fix.market_data.acceptor import Acceptor
 from replicated_exchange.gateway.fix.market_data.session import UnstoredConnection
 from replicated_exchange.gateway.fix.session_layer.settings import FixGatewaySettings
 from replicated_exchange.gateway.metrics import Gauge
-from replicated_exchange.gateway.process import ClusterFactory, OrderEntry
+from replicated_exchange.gateway.process import ClusterFactory
 from replicated_exchange.gateway.session_process import SessionGateway
 from replicated_exchange.protocols.fix_application import Application
 
@@ -35,18 +35,14 @@ class MarketDataGateway(SessionGateway[FixGatewaySettings]):
         super().__init__(settings, cluster, reread)
         self._make_application = application
 
-    def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> Acceptor:
-        self._acceptor = Acceptor(
+    def open(self, loop: asyncio.AbstractEventLoop) -> tuple[Acceptor, ClusterClient]:
+        self._acceptor = acceptor = Acceptor(
             self.settings,
             clock_ns=system.time_ns,
             call_soon=loop.call_soon,
             run_aside=self._threads.run_aside,
         )
-        return self._acceptor
-
-    def _open(self, loop: asyncio.AbstractEventLoop) -> tuple[OrderEntry, ClusterClient]:
-        entry, cluster = super()._open(loop)
-        acceptor = self._acceptor
+        cluster = self._connect(acceptor)
         self._application = acceptor.application = application = self._make_application(cluster)
 
         def value(name: str) -> int:
@@ -58,28 +54,28 @@ class MarketDataGateway(SessionGateway[FixGatewaySettings]):
         }
         active = Gauge("Sessions that are logged on", lambda: len(acceptor.clients))
         self._metrics.register(acceptor.counters, {"sessions_active": active, **gauges})
-        return entry, cluster
+        return acceptor, cluster
 
-    async def _prepare(self, cluster: ClusterClient) -> None:
+    async def prepare(self, cluster: ClusterClient) -> None:
         await self._acceptor.application.start()
 
-    def _has_first_answers(self, cluster: ClusterClient) -> bool:
+    def has_first_answers(self, cluster: ClusterClient) -> bool:
         return self._acceptor.application.is_open
 
-    def _needs_every_tick(self) -> bool:
+    def needs_every_tick(self) -> bool:
         return not self._acceptor.is_idle
 
-    def _problem(self) -> str:
+    def problem(self) -> str:
         return self._acceptor.application.problem
 
     @property
-    def _handshake_timeout_s(self) -> float:
+    def handshake_timeout_s(self) -> float:
         return self.settings.logon_timeout_s
 
-    def _connection(self) -> asyncio.Protocol:
+    def new_connection(self) -> asyncio.Protocol:
         return UnstoredConnection(self._acceptor)
 
-    def _awaits_clients(self) -> bool:
+    def awaits_clients(self) -> bool:
         return self._listener is not None and self._acceptor.awaits_logouts
 
     async def close(self) -> None:

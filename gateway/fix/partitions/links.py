@@ -61,8 +61,9 @@ class Reader(Protocol):
     """The sessions of the gateway (merging.py)."""
 
     links: list[Link]
-    is_rebuilding: bool
 
+    @property
+    def is_rebuilding(self) -> bool: ...
     @property
     def queue_capacity(self) -> int: ...
     def take_invalid(self, link: Link, number: int, problem: str) -> None: ...

@@ -7,14 +7,14 @@ different partitions follow each other as they arrive.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, Protocol, final
 
 from replicated_exchange.cluster.client import EventBatch
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.gateway.audience import Numbered, events_by_reader
 from replicated_exchange.gateway.fix.client_session import ClientSession, Times
 from replicated_exchange.gateway.fix.drop_copy import DropCopy
-from replicated_exchange.gateway.fix.order_entry import OrderEntry
+from replicated_exchange.gateway.fix.order_entry import Backend, OrderEntry
 from replicated_exchange.gateway.fix.partitions.links import Link
 from replicated_exchange.gateway.fix.session_layer.store import (
     PROGRESS_FILE,
@@ -39,32 +39,42 @@ _SAME_STOP_S: Final = 2
 """A partition may get one stop twice within this time: from its relay, and from the operator."""
 
 
-class Merging(OrderEntry):
-    """The part that common order entry and the common drop copy share."""
+class Requests(Protocol):
+    """The part of a backend that submits commands to the partitions (trading.py)."""
 
-    _core_reads = False
+    def take_events(
+        self, link: Link, session: ClientSession, events: Numbered, time_ns: int, now_ns: int
+    ) -> None: ...
+    def take_answers(self, link: Link, answered: int, now_ns: int) -> list[ClientSession]: ...
+    def take_invalid(self, link: Link, number: int, problem: str) -> None: ...
+    def on_new_client(self, link: Link) -> None: ...
+    def stored_through(self, link: Link) -> int: ...
 
-    def _load(self) -> None:
-        super()._load()
-        settings = self.settings
-        self.links = [Link(HOME, self._progress, self.owners)]
+
+@final
+class Merger:
+    """Reads all partitions for a backend. A drop copy has no `requests`."""
+
+    def __init__(self, entry: OrderEntry, backend: Backend, requests: Requests | None) -> None:
+        self._entry, self._requests, settings = entry, requests, entry.settings
+        owners = [name for each in settings.sessions.values() for name in backend.owners(each)]
+        self.links = [Link(HOME, entry.progress, owners)]
         for number in range(1, settings.partitions):
             path = settings.data_dir / f"{PROGRESS_FILE}-{number}"
             progress = ProgressFile(path, sync=settings.store_sync)
-            if progress.event_seq and not self._progress.event_seq:
+            if progress.event_seq and not self._entry.progress.event_seq:
                 progress.write(0)  # an operator has set `progress` aside to read all events again
-            self.links.append(Link(number, progress, self.owners))
-        self._link = self.links[HOME]
-        """The partition whose events are being processed."""
+            self.links.append(Link(number, progress, owners))
 
-    def _open_store(self, comp_id: str) -> SessionStore:
-        store = super()._open_store(comp_id)
-        if not store.marks:
-            self._adopt(store)
-            store.flush()
-        return store
+    @property
+    def queue_capacity(self) -> int:
+        return self._entry.queue_capacity
 
-    def _adopt(self, store: SessionStore) -> None:
+    @property
+    def is_rebuilding(self) -> bool:
+        return self._entry.is_rebuilding
+
+    def mark(self, store: SessionStore) -> None:
         """Mark a store that is new, or that has known only one partition."""
         store.append_mark(f"restored {HOME}", store.numbering.restored_s)
 
@@ -72,122 +82,163 @@ class Merging(OrderEntry):
 
     def take_invalid(self, link: Link, number: int, problem: str) -> None:
         """As `on_invalid`, for one partition."""
+        if self._requests is not None:
+            self._requests.take_invalid(link, number, problem)
 
     def take_batch(self, link: Link, batch: EventBatch) -> None:
         """As on_batch(), for one partition."""
-        if self.is_abandoned:
+        if self._entry.is_abandoned:
             return
-        now_ns, self._link = self.clock_ns(), link
-        self._follow_schedule(now_ns)
-        self.counters.batches += 1
-        self.counters.events += len(batch.events)
+        now_ns = self._entry.clock_ns()
+        self._entry.follow_schedule(now_ns)
+        self._entry.counters.batches += 1
+        self._entry.counters.events += len(batch.events)
         touched: list[ClientSession] = []
-        for session, events in events_by_reader(batch.events, self._audience).items():
+        for session, events in events_by_reader(batch.events, self._entry.audience).items():
             if not (link.number and session.settings.is_tied):
                 touched.append(session)
-                self._on_events(session, events, 0, batch.time_ns, now_ns)
+                (self._requests or self).take_events(link, session, events, batch.time_ns, now_ns)
         link.last_event_seq = batch.last_event_seq
-        self.last_event_seq = self.links[HOME].last_event_seq
-        touched += self._take_answers(link, batch.answered, now_ns)
+        self._entry.last_event_seq = self.links[HOME].last_event_seq
+        # Answers follow the events, because the verdict on a Logon is among those.
+        if self._requests is not None:
+            touched += self._requests.take_answers(link, batch.answered, now_ns)
         for session in dict.fromkeys(touched):
-            self._flush(session, now_ns)
-        if self._stalled:
-            self._resume_stalled()
+            self._entry.flush(session, now_ns)
+        if self._entry.stalled:
+            self._entry.resume_stalled()
 
-    def _take_answers(self, link: Link, answered: int, now_ns: int) -> list[ClientSession]:
-        """A partition has applied all commands up to a number. Returns the sessions to flush."""
-        return []
+    def take_events(
+        self, link: Link, session: ClientSession, events: Numbered, time_ns: int, now_ns: int
+    ) -> None:
+        """Report the events of a session that has no requests."""
+        place, count, times = 0, len(events), None
+        while (
+            place := self.report_frequent(link, session, events, place, time_ns, now_ns)
+        ) < count:
+            times = times or self._entry.times(time_ns, now_ns)
+            self._entry.front.on_event(session, *events[place], times)
+            place += 1
 
     def take_past(self, link: Link, past: list[PastEvent]) -> None:
         """Report events of sessions that a further partition has not followed so far."""
-        if self.is_abandoned:
+        if self._entry.is_abandoned:
             return
-        now_ns, self._link = self.clock_ns(), link
+        now_ns = self._entry.clock_ns()
         for event_seq, time_ns, event in past:
-            for session in self._audience[event[1]]:
+            for session in self._entry.audience[event[1]]:
                 if not session.settings.is_tied:
-                    times = self._times(time_ns, now_ns)
-                    self._on_event(session, event_seq, event, times, is_past=True)
-                    self._flush(session, now_ns)
-
-    def _report_past(self, past: list[PastEvent], now_ns: int) -> None:
-        self._link = self.links[HOME]
-        super()._report_past(past, now_ns)
+                    times = self._entry.times(time_ns, now_ns)
+                    self._entry.front.on_event(session, event_seq, event, times, is_past=True)
+                    self._entry.flush(session, now_ns)
 
     def on_new_client(self, link: Link) -> None:
         """A partition has refused its client, whose unanswered commands are gone."""
+        if self._requests is not None:
+            self._requests.on_new_client(link)
 
-    def _report_frequent(
-        self, session: ClientSession, events: Numbered, place: int, time_ns: int, now_ns: int
+    def report_frequent(
+        self,
+        link: Link,
+        session: ClientSession,
+        events: Numbered,
+        place: int,
+        time_ns: int,
+        now_ns: int,
     ) -> int:
-        """The core knows one last event, so it gets that of this partition. It gets no event that
-        is stored already, because a joined answer may need one."""
+        """Let the compiled core report events from index `place` on. Returns where it stopped."""
         if type(events) is not NumberedEvents or place == len(events):
             return place
-        store, number, first = session.store, self._link.number, events.number(place)
-        of_home, before = store.last_event_seq, store.last_event_of(first)
-        if first <= before:
+        # The core would skip an event that is stored already, but a joined answer may need it.
+        first = events.number(place)
+        if first <= session.store.last_event_of(first):
             return place
-        store.last_event_seq = before
-        place = super()._report_frequent(session, events, place, time_ns, now_ns)
-        if number != HOME:
-            if store.last_event_seq:
-                store.further[number] = store.last_event_seq
-            store.last_event_seq = of_home
-        return place
+        if link.number == HOME:  # the twin knows only the last event of home
+            return self._entry.report_frequent(session, events, place, time_ns, now_ns)
+        return self._entry.report_packed(session, events, place, time_ns, now_ns, link.number)
 
-    def _on_event(
-        self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
-    ) -> None:
-        store = session.store
-        if seq <= store.last_event_of(seq) and not (is_past and isinstance(self, DropCopy)):
-            return  # stored before a crash
-        if event[0] in _OF_ALL_PARTITIONS and _is_told(store, event, seq, times.transact):
-            store.append_passed(seq)
-        else:
-            super()._on_event(session, seq, event, times, is_past)
+    def absorbs(self, session: ClientSession, seq: int, event: Event, times: Times) -> bool:
+        """Handle a restore, or news that another partition has brought already. Returns False for
+        any other event, which the backend reports."""
+        if event[0] == EventKind.SESSION_RESTORED:
+            self._take_restore(session, SessionRestored(*event), seq // SHARD_NUMBERS)
+            return True
+        if event[0] in _OF_ALL_PARTITIONS and _is_told(session.store, event, seq, times.transact):
+            session.store.append_passed(seq)  # after a crash it must not count as new
+            return True
+        return False
 
-    def _on_restore(self, session: ClientSession, event: Event) -> None:
+    def _take_restore(self, session: ClientSession, restored: SessionRestored, number: int) -> None:
         """Each restore of each partition counts once, whatever their order. The stores are in
         home's folder, so for them the restore of another partition is like a rescue. Only home can
         say whether they were restored too."""
-        store, restored, number = session.store, SessionRestored(*event), self._link.number
+        store = session.store
         if restored.restored_s <= store.marks.get(f"restored {number}", 0):
             return
         is_rescue = restored.is_rescue or (number != HOME and self.links[HOME].was_reached)
+        # The session ignores a restore that is not later than its last one, of any partition.
         restored_s = max(restored.restored_s, store.numbering.restored_s + 1)
-        super()._on_restore(session, restored._replace(is_rescue=is_rescue, restored_s=restored_s))
+        self._entry.on_restore(
+            session, restored._replace(is_rescue=is_rescue, restored_s=restored_s)
+        )
         store.append_mark(f"restored {number}", restored.restored_s)
 
     # ---- time, and the end ----
 
-    def _write_progress(self) -> None:
+    def write_progress(self) -> None:
         for link in self.links:
             if (event_seq := self._stored_through(link)) > link.progress.event_seq:
                 link.progress.write(event_seq)
 
     def _stored_through(self, link: Link) -> int:
         """The event up to which a crash needs none again."""
-        return link.last_event_seq
+        return self._requests.stored_through(link) if self._requests else link.last_event_seq
 
-    def _follow_cluster(self, now_ns: int) -> None:
+    def follow_outages(self) -> None:
         for link in self.links:
             link.outage.tick(link.client.state)
 
-    def _log_out(self, session: ClientSession, text: str, now_ns: int) -> None:
-        super()._log_out(session, text, now_ns)
-        session.receipt.before_logout = 0  # only a TestRequest names an event of each partition
-
     def close(self) -> None:
-        super().close()
+        """Close the files of the further partitions. That of home is the order entry's."""
         for link in self.links[1:]:
-            if not (self.is_abandoned or self.is_rebuilding):
+            if not (self._entry.is_abandoned or self._entry.is_rebuilding):
                 link.progress.write(self._stored_through(link))
             link.progress.close()
 
 
-class PartitionedDropCopy(Merging, DropCopy):
+@final
+class PartitionedDropCopy(DropCopy):
     """The drop copy sessions of home's gateway."""
+
+    has_one_log = False
+
+    def __init__(self, entry: OrderEntry) -> None:
+        super().__init__(entry)
+        self.merger = Merger(entry, self, None)
+
+    def adopt(self, store: SessionStore) -> None:
+        if not store.marks:
+            self.merger.mark(store)
+            store.flush()
+
+    def on_event(
+        self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
+    ) -> None:
+        if is_past and event[0] == EventKind.SESSION_RESTORED:
+            return  # the client did not watch this session then, so it has lost no report
+        # A past event is new even if the store has later events of other sessions.
+        is_new = is_past or seq > session.store.last_event_of(seq)
+        if is_new and not self.merger.absorbs(session, seq, event, times):
+            super().on_event(session, seq, event, times, is_past)
+
+    def follow_cluster(self, now_ns: int) -> None:
+        self.merger.follow_outages()
+
+    def write_progress(self) -> None:
+        self.merger.write_progress()
+
+    def close(self) -> None:
+        self.merger.close()
 
 
 def _is_told(store: SessionStore, event: Event, seq: int, transact_time: str) -> bool:

@@ -82,6 +82,7 @@ class PartitionedSession(ClientSession):
     wanted: tuple[Leg, ...] = ()
     """The legs of the message that is next on the connection."""
     _day_began = ""
+    _delayed_from = 0
 
     @cached_property
     def legs(self) -> list[Leg]:
@@ -97,9 +98,10 @@ class PartitionedSession(ClientSession):
         return sum(leg.unanswered.count + len(leg.parked) for leg in self.legs)
 
     @property
-    def first_unanswered(self) -> int:
-        """The first message that the client must resend after a crash."""
-        first = self.unprocessed_from or self.fix.next_in
+    def unprocessed_from(self) -> int:
+        """The first message that the client must resend after a crash: a delayed one, or one that
+        a partition has yet to answer."""
+        first = self._delayed_from or self.fix.next_in
         for leg in self.legs:
             if leg.unanswered.count:
                 first = min(first, leg.unanswered.first_seq)
@@ -108,6 +110,10 @@ class PartitionedSession(ClientSession):
         for join in self.joins:
             first = min(first, join.seq or first)
         return first
+
+    @unprocessed_from.setter
+    def unprocessed_from(self, seq: int) -> None:
+        self._delayed_from = seq
 
     def receive_routed(
         self,

@@ -301,11 +301,16 @@ class SessionStore:
         self._offsets.append(self.size)
         self._append(payload)
 
-    def append_reports(self, records: bytes, offsets: bytes, last_event_seq: int) -> int:
+    def append_reports(
+        self, records: bytes, offsets: bytes, last_event_seq: int, partition: int = 0
+    ) -> int:
         """Add the records that native.core.fix_reports has made, and return their number."""
         count = len(offsets) // self._offsets.itemsize
         self.next_out += count
-        self.last_event_seq = last_event_seq
+        if partition:
+            self.further[partition] = last_event_seq
+        else:
+            self.last_event_seq = last_event_seq
         self._offsets.frombytes(offsets)
         self._pending.append(records)
         self.size += len(records)

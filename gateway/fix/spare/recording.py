@@ -1,4 +1,4 @@
-"""The order entry of a gateway that has a spare. It puts its changes of the stores into the log.
+"""A gateway that has a spare puts its changes of the stores into the log.
 
 A record is submitted at once, so it precedes every later command of the session. The output of the
 session then waits for its commit (holding.py). Orders and their reports pass none of this code.
@@ -17,20 +17,17 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.fix.application.open_requests import NOTED_KINDS
 from replicated_exchange.gateway.fix.application.texts import news
 from replicated_exchange.gateway.fix.client_session import ClientSession, Times
-from replicated_exchange.gateway.fix.drop_copy import DropCopy
 from replicated_exchange.gateway.fix.order_entry import OrderEntry
 from replicated_exchange.gateway.fix.session_layer.session import SessionState
-from replicated_exchange.gateway.fix.session_layer.settings import FixGatewaySettings
 from replicated_exchange.gateway.fix.session_layer.store import (
     NextFile,
     Numbering,
     Outline,
     Reports,
-    store_path,
 )
 from replicated_exchange.gateway.fix.spare import checkpoint
 from replicated_exchange.gateway.fix.spare.checkpoint import Checkpoint, KeptStore
-from replicated_exchange.gateway.fix.spare.holding import HoldingConnection
+from replicated_exchange.gateway.fix.spare.holding import HeldOutput
 from replicated_exchange.gateway.fix.spare.records import (
     Client,
     Counts,
@@ -65,13 +62,13 @@ class RecordedStore(KeptStore):
     """Reports each change to `recorder`, except a report that follows from its event alone."""
 
     recorder: _Recorder | None = None
-    records_reports = False
-    """A spare would not make the reports that are added now, or not in this place or form."""
+    recorded_event_seq = 0
+    """An event whose report a spare would not make, or not in this place or form."""
 
     def append_sent(
         self, seq: int, frame: bytes, *, event_seq: int, answered_seq: int, is_admin: bool
     ) -> None:
-        if self.recorder and (self.records_reports or not event_seq):
+        if self.recorder and event_seq in (0, self.recorded_event_seq):
             self.recorder(Sent, Counts.of(self), frame, event_seq, is_admin)
         super().append_sent(
             seq, frame, event_seq=event_seq, answered_seq=answered_seq, is_admin=is_admin
@@ -113,16 +110,16 @@ class _Uncommitted(NamedTuple):
     then: Callable[[], None]
 
 
-class RecordingOrderEntry(OrderEntry):
-    """`stores` are open already, by their paths. Nothing is recorded before `begin`."""
+class LogRecorder:
+    """The Recorder of an OrderEntry. `stores` are open already, by their paths. Nothing is recorded
+    before `begin`."""
 
-    def __init__(
-        self, settings: FixGatewaySettings, *, stores: dict[Path, RecordedStore], **options: Any
-    ) -> None:
+    def __init__(self, entry: OrderEntry, stores: dict[Path, RecordedStore]) -> None:
+        self._entry, self._backend = entry, entry.backend
         self.is_recording = False
         self._inherited = stores
         self._stores: dict[str, RecordedStore] = {}
-        self._owner = records_of(settings.gateway_id)
+        self._owner = records_of(entry.settings.gateway_id)
         self._uncommitted: deque[_Uncommitted] = deque()
         self._command_counts: Counter[ClientSession] = Counter()
         """Of the uncommitted records."""
@@ -130,121 +127,128 @@ class RecordingOrderEntry(OrderEntry):
         """The latest that were recorded."""
         self._clients: dict[str, Client] = {}
         self._ticks = self._full_at = 0
-        super().__init__(settings, **options)
 
-    def _open_store(self, comp_id: str) -> RecordedStore:
-        path = store_path(self.settings.data_dir, comp_id)
+    def output(self) -> HeldOutput:
+        return HeldOutput()
+
+    def open_store(self, comp_id: str, path: Path) -> RecordedStore:
         store = self._inherited.pop(path, None)
-        store = store or RecordedStore(path, sync=self.settings.store_sync, clock_ns=self.clock_ns)
+        store = store or RecordedStore(
+            path, sync=self._entry.settings.store_sync, clock_ns=self._entry.clock_ns
+        )
         self._stores[comp_id] = store
         return store
 
     @property
     def queue_capacity(self) -> int:
-        """A record cannot wait for room. `_is_full` bounds those that clients cause."""
+        """A record cannot wait for room. `is_full` bounds those that clients cause."""
         return _NO_LIMIT
 
-    def _is_full(self, session: ClientSession | None = None) -> bool:
+    def is_full(self, session: ClientSession | None = None) -> bool:
         count = 0 if session is None else self._command_counts[session]
-        return count >= self.settings.max_pending_per_session or super()._is_full(session)
+        return count >= self._entry.settings.max_pending_per_session or self._backend.is_full(
+            session
+        )
 
     # ---- the changes of one store ----
 
-    def _on_event(
+    def on_event(
         self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
     ) -> None:
         store = self._stores[session.settings.comp_id]
-        store.records_reports = is_past or (event[0] in NOTED_KINDS and bool(session.notes))
-        super()._on_event(session, seq, event, times, is_past)
-        store.records_reports = False
+        # A spare has neither the past events of a new session nor the notes about open requests.
+        is_recorded = is_past or (event[0] in NOTED_KINDS and bool(session.notes))
+        store.recorded_event_seq = seq if is_recorded else 0
+        self._backend.on_event(session, seq, event, times, is_past)
 
     def _record_change(
         self, session: ClientSession, kind: Callable[..., Record], counts: Counts, *fields: Any
     ) -> None:
         record = kind(session.settings.comp_id, counts, session.fix.next_in - 1, *fields)
+        # A client must see no number before the log has it, or the spare would use it again. That
+        # includes a connection that still gets its Logout.
         both = session.connection, session.leaving
-        held = [each for each in both if isinstance(each, HoldingConnection)]
-        before = self._queue.pending
+        held = [(e, e.output) for e in both if e is not None and isinstance(e.output, HeldOutput)]
+        before = self._entry.queue.pending
 
         def release() -> None:
             self._command_counts[session] -= count
-            for connection in held:
-                connection.release(number)
+            for connection, output in held:
+                output.release(connection, number)
 
         number = self._submit(record, release)
-        count = self._queue.pending - before
+        count = self._entry.queue.pending - before
         self._command_counts[session] += count
-        for connection in held:
-            connection.hold(number)
+        for connection, output in held:
+            output.hold(connection, number)
 
     def _submit(self, record: Record, then: Callable[[], None]) -> int:
-        number = self._queue.submit_all([*commands_of(self._owner, record)])
+        number = self._entry.queue.submit_all([*commands_of(self._owner, record)])
         self._uncommitted.append(_Uncommitted(number, then))
-        self._queue.deliver_to(self._on_batch_with_records)
+        self._entry.queue.deliver_to(self._on_batch_with_records)
         return number
 
     def _on_batch_with_records(self, batch: EventBatch) -> None:
         """Takes the place of on_batch() while records are uncommitted."""
         waiting = self._uncommitted
-        while waiting and waiting[0].number <= batch.answered and not self.is_abandoned:
+        while waiting and waiting[0].number <= batch.answered and not self._entry.is_abandoned:
             waiting.popleft().then()
         if not waiting:
-            self._queue.deliver_to(self.on_batch)
-        self.on_batch(batch)
+            self._entry.queue.deliver_to(self._entry.on_batch)
+        self._entry.on_batch(batch)
 
     # ---- progress ----
 
     def begin(self, *, is_continued: bool) -> None:
         """Record the state of all sessions, and each change from now on."""
         self.is_recording = True
-        for name, session in self.sessions.items():
+        for name, session in self._entry.sessions.items():
             self._stores[name].recorder = partial(self._record_change, session)
         self._clients = {
-            name: Client(self._owners(each), str(each.version), each.extension_packs)
-            for name, each in self.settings.sessions.items()
+            name: Client(self._backend.owners(each), str(each.version), each.extension_packs)
+            for name, each in self._entry.settings.sessions.items()
         }
         self._record_progress(is_full=True, is_continued=is_continued)
 
     def _record_progress(self, *, is_full: bool, is_continued: bool = True) -> None:
-        rows = {name: _row_of(session) for name, session in self.sessions.items()}
+        rows = {name: _row_of(session) for name, session in self._entry.sessions.items()}
         changed = {name: row for name, row in rows.items() if self._rows.get(name) != row}
         if not (changed or is_full):
             return
         self._rows = rows
-        held = (each.held[0].event_seq - 1 for each in self.sessions.values() if each.held)
-        through, record_id = min(held, default=self.last_event_seq), system.chance().getrandbits(62)
+        held = (each.held[0].event_seq - 1 for each in self._entry.sessions.values() if each.held)
+        through, record_id = (
+            min(held, default=self._entry.last_event_seq),
+            system.chance().getrandbits(62),
+        )
         record = Progress(record_id, through, changed)
         if is_full:
             record = Progress(record_id, through, rows, self._clients, is_continued)
             self._full_at = through
-        places = {name: self._stores[name].place for name in self.sessions}
+        places = {name: self._stores[name].place for name in self._entry.sessions}
         reached = Checkpoint(record_id, through, self._clients, places)
-        folder, sync = self.settings.data_dir, self.settings.store_sync
+        folder, sync = self._entry.settings.data_dir, self._entry.settings.store_sync
         self._submit(record, partial(checkpoint.write, folder, reached, self._stores, sync))
 
     def on_time(self) -> None:
-        super().on_time()
         self._ticks += 1
-        if self._ticks % TICKS_PER_S or self.is_abandoned:
+        if self._ticks % TICKS_PER_S or self._entry.is_abandoned:
             return
-        for session in self.sessions.values():
+        for session in self._entry.sessions.values():
             if session.fix.lacks_requested and session.fix.state is SessionState.ACTIVE:
-                session.fix.lacks_requested, now_ns = False, self.clock_ns()
-                self._send(session, *NOT_KEPT, format_utc_timestamp(now_ns))
-                self._flush(session, now_ns)
-        is_due = self.last_event_seq - self._full_at > _FULL_EVERY_EVENTS * (len(self.sessions) + 1)
+                session.fix.lacks_requested, now_ns = False, self._entry.clock_ns()
+                self._entry.send(session, *NOT_KEPT, format_utc_timestamp(now_ns))
+                self._entry.flush(session, now_ns)
+        is_due = self._entry.last_event_seq - self._full_at > _FULL_EVERY_EVENTS * (
+            len(self._entry.sessions) + 1
+        )
         self._record_progress(is_full=is_due or self._ticks % _FULL_EVERY_TICKS == 0)
 
     # ---- reload ----
 
-    def _set_clients(self, settings: FixGatewaySettings) -> None:
-        super()._set_clients(settings)
+    def on_clients_changed(self) -> None:
         if self.is_recording:
             self.begin(is_continued=True)
-
-
-class RecordingDropCopy(RecordingOrderEntry, DropCopy):
-    """The same for drop copies."""
 
 
 def _row_of(session: ClientSession) -> Row:

@@ -84,17 +84,17 @@ class PartitionedWebGateway(WebGateway):
         self._opening: list[asyncio.Task[None]] = []
         super().__init__(settings, cluster=cluster)
 
-    def _needs_every_tick(self) -> bool:
+    def needs_every_tick(self) -> bool:
         return True  # the outage of each partition counts ticks
 
     def _new_site(self) -> PartitionedWebSite:
         return PartitionedWebSite(self.settings, self._new_cluster, self._threads, self._further)
 
-    async def _prepare(self, cluster: ClusterClient) -> None:
+    async def prepare(self, cluster: ClusterClient) -> None:
         self._opening = [asyncio.create_task(self._open_link(x)) for x in self._site.further]
         for task in self._opening:
             task.add_done_callback(report_failure)
-        await super()._prepare(cluster)
+        await super().prepare(cluster)
 
     async def _open_link(self, link: Link) -> None:
         try:
@@ -106,10 +106,10 @@ class PartitionedWebGateway(WebGateway):
             return
         link.entry.is_open = True
 
-    async def _on_caught_up(self) -> None:
+    async def on_caught_up(self) -> None:
         await asyncio.wait(self._opening, timeout=_START_S)
         await self._site.follow_instruments()
-        await super()._on_caught_up()
+        await super().on_caught_up()
 
     def _on_partition_state(self, number: int, state: ConnectionState) -> None:
         logger.info("partition %d: %s", number, state)
@@ -155,7 +155,7 @@ class PartitionedWebGateway(WebGateway):
         serves = self._listener is not None and any(x.entry.is_current for x in self._site.further)
         return "" if serves and reason == f"cluster {ConnectionState.SEARCHING}" else reason
 
-    def _awaits_answers(self, cluster: ClusterClient) -> bool:
+    def awaits_answers(self, cluster: ClusterClient) -> bool:
         return any(x.entry.cluster.pending for x in self._site.links if x.entry.is_open)
 
     async def close(self) -> None:

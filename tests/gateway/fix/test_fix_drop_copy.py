@@ -18,7 +18,7 @@ from support.fake_cluster import FakeCluster
 from replicated_exchange.clients.fix_client import FixClient, FixClientError
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.admission.passwords import hash_password
-from replicated_exchange.gateway.fix.server import DropCopyGateway, FixGateway
+from replicated_exchange.gateway.fix.server import FixGateway, Purpose
 from replicated_exchange.gateway.ouch.translate import translate
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.protocols import ouch50
@@ -33,7 +33,9 @@ async def a_market(tmp_path):
     cluster = FakeCluster((*TRADERS, SECRET), clock_ns=system.time_ns, is_automatic=True)
     gateway = FixGateway(settings_for(tmp_path / "fix"), cluster=cluster.client)
     await gateway.start()
-    copying = DropCopyGateway(drop_copy_settings(tmp_path / "copy"), cluster=cluster.client)
+    copying = FixGateway(
+        drop_copy_settings(tmp_path / "copy"), cluster=cluster.client, purpose=Purpose.DROP_COPY
+    )
     await copying.start()
     traders = [Trader(gateway.address, comp_id) for comp_id in TRADERS]
     for trader in traders:
@@ -114,7 +116,7 @@ async def test_the_whole_day_can_be_read_again_also_after_the_gateway_was_killed
         await burst(traders, 2, 80)
         kill(copying)
         await burst(traders, 3, 80)
-        again = DropCopyGateway(copying.settings, cluster=cluster.client)
+        again = FixGateway(copying.settings, cluster=cluster.client, purpose=Purpose.DROP_COPY)
         await again.start()
         for trader in traders:
             await until(lambda trader=trader: trader.answered >= set(trader.asked), "all answered")
@@ -213,7 +215,9 @@ async def test_a_reader_has_tls_a_hash_and_addresses_as_others_have(tmp_path, la
         certificate_name="client-1",
     )
     settings = replace(settings, sessions={"RISK": reader}, tls=lab.mutual)
-    gateway = DropCopyGateway(settings, cluster=FakeCluster(is_automatic=True).client)
+    gateway = FixGateway(
+        settings, cluster=FakeCluster(is_automatic=True).client, purpose=Purpose.DROP_COPY
+    )
     await gateway.start()
     try:
         for certificate, password, is_let_in in (

@@ -12,7 +12,7 @@ from support.fake_cluster import FakeCluster
 from replicated_exchange import native
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.fix.faults.pending import PENDING_MAX
-from replicated_exchange.gateway.fix.server import FaultyFixGateway, FixGateway
+from replicated_exchange.gateway.fix.server import FixGateway, Purpose
 from replicated_exchange.gateway.outage import expire_stale
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.faults import COUNTERPARTY, COUNTERPARTY_SESSION, Fault
@@ -79,8 +79,10 @@ class Lab:
         self.client = Client(version)
         self._folder = folder
 
-    async def start(self, kind=FaultyFixGateway):
-        self.gateway = kind(settings_for(self._folder), cluster=self.cluster.client)
+    async def start(self, kind=Purpose.TEST_EXCHANGE):
+        self.gateway = FixGateway(
+            settings_for(self._folder), cluster=self.cluster.client, purpose=kind
+        )
         await self.gateway.start()
 
     def provoke(self, *values, target="CLIENT1", **more):
@@ -96,7 +98,7 @@ class Lab:
 
 
 @asynccontextmanager
-async def a_lab(folder, version="FIX.4.4", kind=FaultyFixGateway, heartbeat_s=30):
+async def a_lab(folder, version="FIX.4.4", kind=Purpose.TEST_EXCHANGE, heartbeat_s=30):
     lab = Lab(folder, version)
     await lab.start(kind)
     await lab.client.log_on(lab.gateway.address, heartbeat_s)
@@ -377,13 +379,13 @@ async def test_faults_of_one_session_are_bounded_and_leave_the_others_on_the_fas
         lab.provoke("reject", amount=-1, subject="cancel")
         await client.enters("b")
         lab.provoke("clear")
-        await until(lambda: list(lab.gateway._fix.active) == ["CLIENT2"], "no fault is left")
+        await until(lambda: list(lab.gateway._fix.faults.active) == ["CLIENT2"], "no fault is left")
         await client.enters("c")
         assert (counters.compiled_in, counters.compiled_out) == (2 * compiled, 2 * compiled)
 
 
 async def test_the_gateway_of_another_exchange_ignores_faults(tmp_path):
-    async with a_lab(tmp_path, kind=FixGateway) as (lab, client):
+    async with a_lab(tmp_path, kind=Purpose.TRADING) as (lab, client):
         await client.enters("a")
         for name in ("disconnect", "fill", "cancel"):
             lab.provoke(name)

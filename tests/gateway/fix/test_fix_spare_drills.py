@@ -12,8 +12,8 @@ from replicated_exchange.clients.fix_client import FixClientError
 from replicated_exchange.cluster import client
 from replicated_exchange.embedded.services import EmbeddedError
 from replicated_exchange.gateway.fix.spare.follower import Follower
-from replicated_exchange.gateway.fix.spare.holding import HoldingConnection
-from replicated_exchange.gateway.fix.spare.recording import RecordingOrderEntry
+from replicated_exchange.gateway.fix.spare.holding import HeldOutput
+from replicated_exchange.gateway.fix.spare.recording import LogRecorder
 from replicated_exchange.harness.simulation.mutations import Mutation, always, edited, without
 
 
@@ -29,16 +29,16 @@ def test_no_report_is_lost_or_doubled_and_no_sequence_is_reset(tmp_path, seed):
 
 
 def recorded_later(record_change):
-    def later(entry, session, *change):
+    def later(recorder, session, *change):
         if session.connection is not None:
-            session.connection.hold(1 << 60)
-        held = session.connection
+            session.connection.output.hold(session.connection, 1 << 60)
+        held = session.connection and session.connection.output
 
         def record():
-            if not entry.is_abandoned:
-                record_change(entry, session, *change)
+            if not recorder._entry.is_abandoned:
+                record_change(recorder, session, *change)
                 if held is not None:
-                    number = entry._uncommitted[-1].number
+                    number = recorder._uncommitted[-1].number
                     held._held = type(held._held)((min(n, number), data) for n, data in held._held)
 
         asyncio.get_running_loop().call_later(0.05, record)
@@ -50,14 +50,14 @@ INVARIANTS = (
     Mutation(
         "record at once",
         "a later order is in the log, and the rejection before it is not",
-        RecordingOrderEntry,
+        LogRecorder,
         "_record_change",
         recorded_later,
     ),
     Mutation(
         "hold until committed",
         "the client has a number that the spare uses again",
-        HoldingConnection,
+        HeldOutput,
         "hold",
         always(None),
     ),

@@ -293,7 +293,9 @@ async def test_a_new_spare_starts_when_the_oldest_events_are_deleted(tmp_path):
         lab.exchange.spawn(SPARE)
         await asyncio.sleep(5)
         assert "no state of the sessions yet" in await why_not_ready(lab, SPARE)
-        lab.exchange.running[FIRST].service.gateway._fix._ticks = -1  # the next record is full
+        lab.exchange.running[
+            FIRST
+        ].service.gateway._fix.recorder._ticks = -1  # the next record is full
         await lab.exchange.until_ready(SPARE)
         await lab.lose_machine()
         await lab.answered(member, member.order("1"))

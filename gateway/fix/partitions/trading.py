@@ -1,4 +1,4 @@
-"""Order entry for sessions that reach all partitions.
+"""The backend of trading sessions that reach all partitions.
 
 Exactly once, in: each partition remembers only its own highest MsgSeqNum. After a crash the gateway
 requests all messages after the store's `received_through`, and skips one if the number of its
@@ -13,9 +13,13 @@ they are back.
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
+from functools import cached_property
 from itertools import count
-from typing import Any, Final, cast
+from operator import attrgetter
+from typing import Any, Final, cast, final
 
+from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.gateway.audience import Numbered
@@ -38,7 +42,12 @@ from replicated_exchange.gateway.fix.client_session import (
 )
 from replicated_exchange.gateway.fix.connection import Connection
 from replicated_exchange.gateway.fix.inbox import Inbox
-from replicated_exchange.gateway.fix.order_entry import NOT_ENTERED, NOT_REACHED
+from replicated_exchange.gateway.fix.order_entry import (
+    NOT_ENTERED,
+    NOT_REACHED,
+    Backend,
+    OrderEntry,
+)
 from replicated_exchange.gateway.fix.partitions.joins import (
     JOINS,
     Books,
@@ -48,7 +57,7 @@ from replicated_exchange.gateway.fix.partitions.joins import (
     unavailable,
 )
 from replicated_exchange.gateway.fix.partitions.links import Link, Links
-from replicated_exchange.gateway.fix.partitions.merging import Merging
+from replicated_exchange.gateway.fix.partitions.merging import Merger
 from replicated_exchange.gateway.fix.partitions.routing import INDIVISIBLE, partitions_of
 from replicated_exchange.gateway.fix.partitions.session import (
     Leg,
@@ -58,6 +67,7 @@ from replicated_exchange.gateway.fix.partitions.session import (
 )
 from replicated_exchange.gateway.fix.session_layer.session import LOGOUT, Received, SessionState
 from replicated_exchange.gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.gateway.fix.trading import Destination, Trading
 from replicated_exchange.gateway.outage import expire_stale
 from replicated_exchange.oms.commands import (
     HOME,
@@ -89,6 +99,7 @@ _QUICK_REFUSALS: Final = 10
 """A further partition learns of a new session within so many ticks. Afterwards it counts as down,
 and is asked every _RETRY_NS."""
 _RETRY_NS: Final = 2 * NS_PER_SECOND
+_WAITS: Final = attrgetter("waits")
 _UNCLAIMED_MAX: Final = 1_000
 _NOT_JOINED: Final = (
     "The request was carried out, but its answer is missing because of an internal error. "
@@ -96,41 +107,52 @@ _NOT_JOINED: Final = (
 )
 
 
-class PartitionedOrderEntry(Merging):
+@final
+class PartitionedTrading(Backend):
     """The FIX sessions of home's gateway. One that is tied to home has only that leg.
 
-    `_queue` stands for all partitions, except while the base class works for one of them.
+    This class decides where and when a request goes. Trading translates requests and events.
     """
 
-    _session_class = PartitionedSession
+    session_class = PartitionedSession
+    has_one_log = False
 
-    def _load(self) -> None:
-        super()._load()
+    def __init__(self, entry: OrderEntry) -> None:
+        super().__init__(entry)
+        self._trading = Trading(entry)
+        self.merger = Merger(entry, self, self)
+        self.links = self.merger.links
         self._busy: list[dict[ClientSession, None]] = [{} for _ in self.links]
         """By partition, the sessions with unanswered commands."""
         self._tokens = map(f"{system.chance().getrandbits(48)}-{{}}".format, count())
 
-    def attach(self, queue: Any) -> None:
-        self._queue = queue
-        self._all: Links = queue
+    @cached_property
+    def _all(self) -> Links:
+        return cast(Links, self._entry.queue)
 
-    def _adopt(self, store: SessionStore) -> None:
+    def queue_of(self, event_seq: int) -> ClusterClient:
+        return self.links[event_seq // SHARD_NUMBERS].client
+
+    def adopt(self, store: SessionStore) -> None:
         """Home has the numbers of a store from before the partitions. A lost store leaves the
         numbers of all partitions as they are."""
-        super()._adopt(store)
+        if store.marks:
+            return
+        self.merger.mark(store)
         if not store.numbering.reset_pending:
             is_new = not (store.received_through or store.resets)
-            for number in range(self.settings.partitions if is_new else 1):
+            for number in range(self._entry.settings.partitions if is_new else 1):
                 note_numbers(store, number, 0)
+        store.flush()
 
     @property
     def common_sessions(self) -> list[PartitionedSession]:
-        return cast(list[PartitionedSession], list(self.sessions.values()))
+        return cast(list[PartitionedSession], list(self._entry.sessions.values()))
 
     @property
     def queue_capacity(self) -> int:
         """Also room for the pages of joined lists, and for a cancel on disconnect."""
-        return super().queue_capacity + (MAX_LISTINGS + 2) * len(self.sessions)
+        return self._trading.queue_capacity + (MAX_LISTINGS + 2) * len(self._entry.sessions)
 
     def _submit(self, session: PartitionedSession, leg: Leg, command: Command) -> int:
         self._busy[leg.number][session] = None
@@ -139,22 +161,25 @@ class PartitionedOrderEntry(Merging):
     # ---- messages of clients ----
 
     def _room(self, leg: Leg) -> int:
-        return self._room_for(leg, self.links[leg.number].client)
+        return self.room_for(leg, self.links[leg.number].client)
 
-    def _is_read_ahead(self, session: ClientSession) -> bool:
-        most, legs = self.settings.max_pending_per_session, cast(PartitionedSession, session).legs
+    def is_read_ahead(self, session: ClientSession) -> bool:
+        most, legs = (
+            self._entry.settings.max_pending_per_session,
+            cast(PartitionedSession, session).legs,
+        )
         return any(leg.unanswered.count >= most and not leg.is_down for leg in legs)
 
-    def _is_too_many(self, session: ClientSession, message: FixMessage) -> bool:
+    def is_too_many(self, session: ClientSession, message: FixMessage) -> bool:
         joins = cast(PartitionedSession, session).joins
-        return len(joins) >= MAX_LISTINGS or super()._is_too_many(session, message)
+        return len(joins) >= MAX_LISTINGS or self._trading.is_too_many(session, message)
 
-    def _is_full(self, session: ClientSession | None = None) -> bool:
+    def is_full(self, session: ClientSession | None = None) -> bool:
         """Whether the next message of a session must wait. A rejected one takes memory for as long
         as an earlier one is unanswered."""
         if not isinstance(session, PartitionedSession):
             return False
-        settings = self.settings
+        settings = self._entry.settings
         return any(
             len(leg.parked) >= settings.max_pending
             or len(session.store.answered) >= settings.max_backlog_messages
@@ -163,16 +188,17 @@ class PartitionedOrderEntry(Merging):
             for leg in session.wanted
         )
 
-    def _take_frequent(self, connection: Connection, inbox: Inbox) -> bool:
+    def take_frequent(self, connection: Connection, inbox: Inbox) -> bool:
         fix, frames, received_ns = connection.session, inbox[0], inbox.received_ns
         if fix is None or not isinstance(frames, Frames) or connection.closing_since_ns:
             return False
-        session = cast(PartitionedSession, self.sessions[fix.peer])
+        session = cast(PartitionedSession, self._entry.sessions[fix.peer])
+        # A leg without room stops the core, and _offer() then parks or rejects the request.
         rooms = [
             self._room(leg) if leg.is_open and not (leg.is_down or leg.parked) else 0
             for leg in session.legs
         ]
-        now_ns = self.clock_ns() if connection.is_reading_paused else received_ns
+        now_ns = self._entry.clock_ns() if connection.is_reading_paused else received_ns
         placement = self._all.placement.partitions
         total, routed = session.receive_routed(frames, placement, rooms, now_ns, received_ns)
         if not total:
@@ -182,12 +208,12 @@ class PartitionedOrderEntry(Merging):
                 client = self.links[leg.number].client
                 number = client.submit_packed(commands, size)
                 if number >= client.trace.next_number:
-                    client.trace.submitted(number, size, (self.clock_ns() - received_ns) / 1e9)
+                    self._trading.trace(client, number, size, received_ns)
                 # The true MsgSeqNums may be higher. A crash then only requests more messages.
                 leg.unanswered.add(size, number, first_seq + size - 1, received_ns)
                 self._busy[leg.number][session] = None
-        self.counters.commands += total
-        self.counters.compiled_in += total
+        self._entry.counters.commands += total
+        self._entry.counters.compiled_in += total
         if frames.start == frames.stop:
             inbox.popleft()
         return not inbox
@@ -196,30 +222,29 @@ class PartitionedOrderEntry(Merging):
         legs = session.legs
         return tuple(legs[n] for n in partitions_of(message, self._all.partition_of, len(legs)))
 
-    def _accept(self, connection: Connection, message: FixMessage, received_ns: int) -> bool:
+    def admits(self, session: ClientSession, message: FixMessage) -> bool:
         """A Logout waits for the answers of the partitions that are available."""
-        fix = connection.session
-        if fix is not None and fix.state is SessionState.ACTIVE:
-            session = cast(PartitionedSession, self.sessions[fix.peer])
-            session.wanted = self._legs_of(session, message)
-            if message.msg_type == LOGOUT and (
-                session.joins
-                or any(e.unanswered.count or e.parked for e in session.legs if not e.is_down)
-            ):
-                self._stalled[connection] = None
-                return False
-        return super()._accept(connection, message, received_ns)
+        assert isinstance(session, PartitionedSession), "session_class has made it"
+        if session.fix.state is not SessionState.ACTIVE:
+            return True
+        # is_full() asks only these partitions, so a full one holds up no request for another.
+        session.wanted = self._legs_of(session, message)
+        return message.msg_type != LOGOUT or not (
+            session.joins
+            or any(e.unanswered.count or e.parked for e in session.legs if not e.is_down)
+        )
 
-    def _deliver(
+    def deliver(
         self, session: ClientSession, received: Received, now_ns: int, received_ns: int
     ) -> None:
-        assert isinstance(session, PartitionedSession), "_session_class has made it"
+        assert isinstance(session, PartitionedSession), "session_class has made it"
         message, seq, is_over_limit = received
         if seq in session.store.answered or any(join.seq == seq for join in session.joins):
             return
         legs = self._legs_of(session, message)
+        # Such a message becomes no command, so it needs no destination.
         if is_over_limit or not legs:
-            super()._deliver(session, received, now_ns, received_ns)
+            self._trading.deliver(session, received, now_ns, received_ns)
         elif len(legs) == 1:
             self._offer(session, legs[0], Request(received, received_ns), now_ns)
         else:
@@ -230,11 +255,11 @@ class PartitionedOrderEntry(Merging):
     ) -> None:
         """Start a request that concerns several partitions, or refuse it."""
         (message, seq, _), now = request.received, format_utc_timestamp(now_ns)
-        outcome = _refusal(session, message, seq, now) or self._translate_or_reject(
+        outcome = _refusal(session, message, seq, now) or self._trading.translate_or_reject(
             session, message, seq, now
         )
         if isinstance(outcome, Answer):
-            self._answer(session, outcome, seq, now)
+            self._entry.answer(session, outcome, seq, now)
             return
         commands = {leg.number: outcome for leg in legs}
         if message.msg_type == "V":
@@ -252,6 +277,8 @@ class PartitionedOrderEntry(Merging):
     def _offer(self, session: PartitionedSession, leg: Leg, request: Request, now_ns: int) -> None:
         """Carry out a request, park it or reject it."""
         (message, seq, _), join = request.received, request.join
+        # A message from before the Logon may be in the partition's log. A rejection could then be
+        # false, so the message waits for the partition.
         may_be_there = seq < session.logon_seq and (leg.covered is None or seq <= leg.covered)
         if leg.is_down and join is not None:
             join.give_up(leg.number)
@@ -259,8 +286,9 @@ class PartitionedOrderEntry(Merging):
         elif leg.is_down and not may_be_there:
             text = f"{unavailable([leg.number])}; the request was not entered. Send it again later"
             answer = business_reject(message, seq, NOT_AVAILABLE, text)
-            self._answer(session, answer, seq, format_utc_timestamp(now_ns))
+            self._entry.answer(session, answer, seq, format_utc_timestamp(now_ns))
         elif leg.parked or leg.is_down or not leg.is_open:
+            # Behind parked requests it waits too, so that a partition gets them in their order.
             leg.parked.append(request)
         else:
             self._carry_out(session, leg, request, now_ns)
@@ -269,15 +297,15 @@ class PartitionedOrderEntry(Merging):
         self, session: PartitionedSession, leg: Leg, request: Request, now_ns: int
     ) -> None:
         seq, join = request.received.seq, request.join
+        # The client resends everything behind the first unanswered message. The partition's highest
+        # MsgSeqNum shows which of these it has already.
         is_covered = seq < session.logon_seq and seq <= (leg.covered or 0)
         if join is None and not is_covered:
-            idle, session.unanswered = session.unanswered, leg.unanswered
-            self._queue, self._waiting = self.links[leg.number].client, self._busy[leg.number]
-            try:
-                super()._deliver(session, request.received, now_ns, request.received_ns)
-            finally:
-                self._queue, session.unanswered = cast(Any, self._all), idle
+            to = Destination(self.links[leg.number].client, leg.unanswered, self._busy[leg.number])
+            self._trading.deliver(session, request.received, now_ns, request.received_ns, to)
         elif join is not None and is_covered and join.runs_once:
+            # The partition has done its share for an earlier process. Its answer has arrived
+            # already, or follows if the command still waits in the state machine.
             if isinstance(join, Books):
                 join.forget(leg.number)
             del join.commands[leg.number]
@@ -287,13 +315,14 @@ class PartitionedOrderEntry(Merging):
                 join.numbers[leg.number], self._busy[leg.number][session] = 0, None
             self._go_on(session, join, now_ns)
         elif join is not None:
+            # The share is new, or it is a query, which may run twice.
             commands = tuple(join.commands.pop(leg.number))
             if isinstance(join, Books):
                 session.listings.begin("V", commands)
             for command in commands:
                 join.numbers[leg.number] = number = self._submit(session, leg, command)
                 leg.unanswered.add(1, number, seq, request.received_ns)
-            self.counters.commands += len(commands)
+            self._entry.counters.commands += len(commands)
 
     def _release_parked(self, session: PartitionedSession, leg: Leg, now_ns: int) -> None:
         while leg.parked and leg.is_open and not leg.is_down and self._room(leg) > 0:
@@ -313,11 +342,11 @@ class PartitionedOrderEntry(Merging):
             messages = [business_reject(join.message, join.seq, OTHER, _NOT_JOINED)]
         self._send_all(session, messages[:-1], now)
         for last in messages[-1:]:
-            self._send(session, *last, now, answered_seq=join.seq)
+            self._entry.send(session, *last, now, answered_seq=join.seq)
 
     def _send_all(self, session: PartitionedSession, messages: list[Message], now: str) -> None:
         for message in messages:
-            self._send(session, *message, now)
+            self._entry.send(session, *message, now)
 
     def _give_up(self, session: PartitionedSession, leg: Leg, now_ns: int) -> None:
         """Let the joined requests end without a partition."""
@@ -328,42 +357,43 @@ class PartitionedOrderEntry(Merging):
             if (request := leg.parked.popleft()).join is None:
                 leg.parked.append(request)
 
-    def _flush(self, session: ClientSession, now_ns: int) -> None:
-        delayed = session.unprocessed_from
-        session.unprocessed_from = cast(PartitionedSession, session).first_unanswered
-        super()._flush(session, now_ns)
-        session.unprocessed_from = delayed
-
     # ---- events ----
 
-    def _on_events(
-        self, session: ClientSession, events: Numbered, place: int, time_ns: int, now_ns: int
+    def take_events(
+        self, link: Link, session: ClientSession, events: Numbered, time_ns: int, now_ns: int
     ) -> None:
-        legs = cast(PartitionedSession, session).legs
-        leg = legs[self._link.number]
-        self._queue, session.waits = self._link.client, leg.waits
-        session.logon_has_passed = leg.logon_has_passed
-        super()._on_events(session, events, place, time_ns, now_ns)
-        leg.logon_has_passed = session.logon_has_passed
-        if leg.waits and not session.waits:
-            self._read_ahead.end(leg)
-        self._queue, leg.waits = cast(Any, self._all), session.waits
-        session.waits = leg.waits or (len(legs) > 1 and any(each.waits for each in legs))
+        """Process the events of one session in a batch of one partition."""
+        assert isinstance(session, PartitionedSession), "session_class has made it"
+        legs, leg = session.legs, session.legs[link.number]
+        place, count, times, has_waited = 0, len(events), None, leg.waits
+        while place < count:
+            # A report may overtake a joined answer, whose messages must then be sent before it.
+            if not session.joins:
+                place = self.merger.report_frequent(link, session, events, place, time_ns, now_ns)
+                if place == count:
+                    break
+            event_seq, event = events[place]
+            if event[0] == EventKind.SESSION_WAITS:
+                leg.waits = True
+            elif event[0] == EventKind.SESSION_CONTINUES:
+                leg.waits = leg.logon_has_passed = False
+            elif event[0] == EventKind.LOGON_PASSED:
+                leg.logon_has_passed = True
+            else:
+                times = times or self._entry.times(time_ns, now_ns)
+                self._entry.front.on_event(session, event_seq, event, times)
+            place += 1
+        if has_waited and not leg.waits:
+            self._entry.read_ahead.end(leg)
+        session.waits = any(map(_WAITS, legs))
 
-    def _report_frequent(
-        self, session: ClientSession, events: Numbered, place: int, time_ns: int, now_ns: int
-    ) -> int:
-        if cast(PartitionedSession, session).joins:
-            return place
-        return super()._report_frequent(session, events, place, time_ns, now_ns)
-
-    def _on_event(
+    def on_event(
         self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
     ) -> None:
-        assert isinstance(session, PartitionedSession), "_session_class has made it"
-        kind, leg = event[0], session.legs[self._link.number]
+        assert isinstance(session, PartitionedSession), "session_class has made it"
+        kind, leg = event[0], session.legs[seq // SHARD_NUMBERS]
         if kind in _OF_THE_SESSION:
-            if decode(event).gateway_id == self.settings.gateway_id:
+            if decode(event).gateway_id == self._entry.settings.gateway_id:
                 if kind == EventKind.SESSION_CLOSED:  # the next tick opens it again
                     leg.verdict, leg.is_open = None, False
                 elif leg.opening:
@@ -375,7 +405,9 @@ class PartitionedOrderEntry(Merging):
                 session.doubt_numbers(leg, SessionRestored(*event))
             for join in session.joins if kind in ORDER_REPORTS else ():
                 self._send_all(session, join.due(is_overtaken=True), times.sending)
-            super()._on_event(session, seq, event, times, is_past)
+            is_new = seq > session.store.last_event_of(seq)  # else it was stored before a crash
+            if is_new and not self.merger.absorbs(session, seq, event, times):
+                self._trading.on_event(session, seq, event, times, is_past)
 
     def _on_part(
         self, session: PartitionedSession, leg: Leg, key: Hashable, answer: TimedEvent
@@ -385,7 +417,7 @@ class PartitionedOrderEntry(Merging):
             if join.key == key and leg.number in join.numbers:
                 if (next_page := join.take(leg.number, answer)) is not None:
                     join.numbers[leg.number] = self._submit(session, leg, next_page)
-                self._go_on(session, join, self.clock_ns())
+                self._go_on(session, join, self._entry.clock_ns())
                 return
         if not isinstance(key, str):  # a query is asked again
             leg.unclaimed[key] = answer
@@ -398,9 +430,11 @@ class PartitionedOrderEntry(Merging):
         for session in self._busy[link.number]:
             if seq := cast(PartitionedSession, session).legs[link.number].unanswered.seq_of(number):
                 headline = f"A request from MsgSeqNum(34) {seq} on stays unanswered"
-                self._send_news(session, headline, NOT_ENTERED, self.clock_ns())
+                self._entry.send_news(session, headline, NOT_ENTERED, self._entry.clock_ns())
 
-    def _stored_through(self, link: Link) -> int:
+    def stored_through(self, link: Link) -> int:
+        """The event up to which a crash needs none again. A request that runs only once cannot be
+        repeated, so its answers must be read again until they are joined."""
         held = (
             answer.event_seq - 1
             for session in self.common_sessions
@@ -410,17 +444,20 @@ class PartitionedOrderEntry(Merging):
         )
         return min(held, default=link.last_event_seq)
 
-    def _take_answers(self, link: Link, answered: int, now_ns: int) -> list[ClientSession]:
+    def take_answers(self, link: Link, answered: int, now_ns: int) -> list[ClientSession]:
+        """A partition has applied all commands up to a number. Returns the sessions to flush."""
         busy = self._busy[link.number]
         for session in (touched := list(busy)):
-            assert isinstance(session, PartitionedSession), "_session_class has made it"
+            assert isinstance(session, PartitionedSession), "session_class has made it"
             leg = session.legs[link.number]
             if leg.waits:
+                # Commands that wait in the state machine are not answered. Only a Logon passes
+                # them.
                 if leg.logon_has_passed and leg.opening is not None and leg.opening <= answered:
                     self._on_verdict(session, leg, now_ns)
                 continue
             if received_ns := leg.unanswered.answer(answered):
-                self._observe_latency_s((now_ns - received_ns) / NS_PER_SECOND)
+                self._entry.observe_latency_s((now_ns - received_ns) / NS_PER_SECOND)
             for join in list(session.joins):
                 if join.numbers.get(leg.number, answered + 1) <= answered:
                     if join.numbers[leg.number]:
@@ -441,8 +478,8 @@ class PartitionedOrderEntry(Merging):
 
     # ---- opening and closing ----
 
-    def _open(self, session: ClientSession, *, is_reset: bool, now_ns: int) -> None:
-        assert isinstance(session, PartitionedSession), "_session_class has made it"
+    def open(self, session: ClientSession, *, is_reset: bool, now_ns: int) -> None:
+        assert isinstance(session, PartitionedSession), "session_class has made it"
         assert session.fix.logon is not None, f"{session.fix.peer} is opening without a Logon"
         self._leave(session, now_ns)  # a Logon may reset the numbers of a running session
         session.logon_seq, session.is_opening = int(session.fix.logon.get(34) or 0), True
@@ -454,11 +491,11 @@ class PartitionedOrderEntry(Merging):
     def _open_leg(self, session: PartitionedSession, leg: Leg, *, is_reset: bool = False) -> None:
         """Submit OpenSession, unless the partition cannot take it now."""
         link, name = self.links[leg.number], session.settings.comp_id
-        is_full = link.client.pending >= self.settings.max_pending
+        is_full = link.client.pending >= self._entry.settings.max_pending
         if link.is_down or is_full or name not in link.owners:
             return
         leg.is_reset = is_reset or session.needs_reset(leg)
-        head = int(CommandKind.OPEN_SESSION), name, self.settings.gateway_id
+        head = int(CommandKind.OPEN_SESSION), name, self._entry.settings.gateway_id
         command = OpenSession(*head, session.cancels_on_disconnect, leg.is_reset)
         address = session.connection.peer if session.connection else ""
         leg.opening = self._submit(session, leg, (*command, address))
@@ -492,6 +529,8 @@ class PartitionedOrderEntry(Merging):
         if leg.number == HOME and session.store.numbering.reset_pending:
             session.store.append_numbering(session.store.numbering._replace(reset_pending=False))
         session.set_owes_cancel(leg, owes=False)
+        # The marks must be in the file before a request follows. Otherwise a crash would reset the
+        # partition's number again, and the request would run twice.
         session.store.flush()
         leg.is_open, leg.refusals = True, 0
         leg.covered = highest if leg.covered is None else leg.covered
@@ -505,18 +544,24 @@ class PartitionedOrderEntry(Merging):
         opened = {e: each for e, each in answers.items() if each[0] == EventKind.SESSION_OPENED}
         refused = [each for leg, each in answers.items() if leg not in opened]
         highest = max((SessionOpened(*e).last_msg_seq_num for e in opened.values()), default=0)
-        self._flush(session, now_ns)  # messages that are numbered before the Logon's answer
+        self._entry.flush(session, now_ns)  # messages that are numbered before the Logon's answer
+        # A further partition may not know a new session yet, so its refusal counts only if no
+        # partition has opened the session.
         if refused and (not opened or session.legs[HOME] in answers.keys() - opened):
             text = reject_text(SessionRefused(*refused[0]).reason, Facts(fix.peer))
-            self._act(session, fix.logout(text, now_ns), now_ns)
+            self._entry.act(session, fix.logout(text, now_ns), now_ns)
         elif not opened:
-            self._act(session, fix.turn_away(NOT_REACHED), now_ns)
+            self._entry.act(session, fix.turn_away(NOT_REACHED), now_ns)
         elif 0 < session.logon_seq <= highest:
             found = f"expecting {max(highest + 1, fix.next_in)} but received {session.logon_seq}"
-            self._act(session, fix.logout(f"MsgSeqNum(34) too low, {found}", now_ns), now_ns)
+            self._entry.act(session, fix.logout(f"MsgSeqNum(34) too low, {found}", now_ns), now_ns)
         else:
+            # The number 0 makes the session request all messages behind the store's own mark: one
+            # partition's highest number says nothing about the others.
             event = SessionOpened(int(EventKind.SESSION_OPENED), fix.peer, "", 0)
-            self._accept_logon(session, TimedEvent(self.last_event_seq, event, ""), now_ns)
+            self._entry.accept_logon(
+                session, TimedEvent(self._entry.last_event_seq, event, ""), now_ns
+            )
         for leg in session.legs if fix.state is SessionState.ACTIVE else ():
             if leg in opened:
                 self._start_leg(session, leg)
@@ -524,7 +569,7 @@ class PartitionedOrderEntry(Merging):
                 session.set_owes_cancel(leg, owes=True)
             if leg.is_down:
                 self._send_outage_news(session, leg, now_ns)
-        self._flush(session, now_ns)
+        self._entry.flush(session, now_ns)
 
     def _leave(self, session: PartitionedSession, now_ns: int) -> None:
         """Drop the parked requests. As after a crash, the next Logon requests them again."""
@@ -539,12 +584,11 @@ class PartitionedOrderEntry(Merging):
                     self._go_on(session, join, now_ns)
             leg.leave()
 
-    def _unbind(self, session: ClientSession, reason: str) -> None:
-        self._leave(cast(PartitionedSession, session), self.clock_ns())
-        super()._unbind(session, reason)
+    def leave(self, session: ClientSession) -> None:
+        self._leave(cast(PartitionedSession, session), self._entry.clock_ns())
 
-    def _close_in_cluster(self, session: ClientSession) -> None:
-        assert isinstance(session, PartitionedSession), "_session_class has made it"
+    def close_in_cluster(self, session: ClientSession) -> None:
+        assert isinstance(session, PartitionedSession), "session_class has made it"
         session.is_open_in_cluster = False
         for leg in session.legs:
             self._close_leg(session, leg)
@@ -552,7 +596,7 @@ class PartitionedOrderEntry(Merging):
     def _close_leg(self, session: PartitionedSession, leg: Leg) -> None:
         """The commands wait for a partition that is away. If the connection has asked for cancel on
         disconnect without reaching it, the session is opened there only to be closed."""
-        name, gateway_id = session.settings.comp_id, self.settings.gateway_id
+        name, gateway_id = session.settings.comp_id, self._entry.settings.gateway_id
         owes = session.owes_cancel(leg) and leg.canceling is None
         if owes:
             kind = int(CommandKind.OPEN_SESSION)
@@ -565,8 +609,8 @@ class PartitionedOrderEntry(Merging):
 
     # ---- partitions that are away ----
 
-    def _follow_cluster(self, now_ns: int) -> None:
-        super()._follow_cluster(now_ns)
+    def follow_cluster(self, now_ns: int) -> None:
+        self.merger.follow_outages()
         for link in self.links:
             if link.outage.expires_orders:
                 link.client.change_pending(expire_stale)
@@ -576,8 +620,8 @@ class PartitionedOrderEntry(Merging):
             else:
                 for leg in session.legs:
                     leg.is_down = self.links[leg.number].is_down
-        if self._stalled:
-            self._resume_stalled()
+        if self._entry.stalled:
+            self._entry.resume_stalled()
 
     def _follow_legs(self, session: PartitionedSession, now_ns: int) -> None:
         is_active = session.fix.state is SessionState.ACTIVE
@@ -600,7 +644,7 @@ class PartitionedOrderEntry(Merging):
         connection, was_opening = session.connection, session.is_opening
         if was_opening:
             self._decide_logon(session, now_ns)
-        self._flush(session, now_ns)
+        self._entry.flush(session, now_ns)
         if connection is not None and was_opening and not session.is_opening:
             connection.drain()
 
@@ -610,37 +654,40 @@ class PartitionedOrderEntry(Merging):
         if leg.is_down:
             headline = unavailable([leg.number])
             line = "Its unanswered orders will be processed or rejected when it is back"
-        self._send_news(session, headline, line, now_ns)
+        self._entry.send_news(session, headline, line, now_ns)
 
     def on_new_client(self, link: Link) -> None:
         """The fate of the unanswered commands is unknown, so their clients must resend them."""
-        if self.is_abandoned:
+        if self._entry.is_abandoned:
             return
-        now_ns = self.clock_ns()
+        now_ns = self._entry.clock_ns()
         for session in self.common_sessions:
             for leg in session.legs[link.number : link.number + 1]:
                 leg.is_open, leg.opening, leg.canceling, leg.verdict = False, None, None, None
                 leg.waits, leg.may_be_open = False, True
-                self._read_ahead.end(leg)
+                self._entry.read_ahead.end(leg)
                 self._give_up(session, leg, now_ns)
                 if leg.unanswered.count:
                     first_seq = leg.unanswered.first_seq
                     if session.connection is not None:
                         text = f"Partition {leg.number} may have lost requests; log on again"
-                        self._log_out(session, text, now_ns)
+                        self._entry.log_out(session, text, now_ns)
                     session.fix.next_in = min(session.fix.next_in, first_seq)
                     leg.unanswered = Unanswered()
                 if session.connection is None:
                     self._close_leg(session, leg)
-                self._flush(session, now_ns)
+                self._entry.flush(session, now_ns)
 
-    def session_facts(self) -> list[dict[str, Any]]:
-        rows = super().session_facts()
-        for row in rows:
-            session = cast(PartitionedSession, self.sessions[row["comp_id"]])
-            row["unanswered"] = session.pending
-            row["missing_partitions"] = [leg.number for leg in session.legs if leg.is_down]
-        return rows
+    def facts(self, session: ClientSession) -> dict[str, Any]:
+        assert isinstance(session, PartitionedSession), "session_class has made it"
+        missing = [leg.number for leg in session.legs if leg.is_down]
+        return {"unanswered": session.pending, "missing_partitions": missing}
+
+    def write_progress(self) -> None:
+        self.merger.write_progress()
+
+    def close(self) -> None:
+        self.merger.close()
 
 
 def _refusal(session: PartitionedSession, message: FixMessage, seq: int, now: str) -> Answer | None:

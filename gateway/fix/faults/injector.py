@@ -1,6 +1,6 @@
-"""The order entry of a test exchange: the usual one, with faults on command.
+"""The faults of a test exchange, between the sessions and their backend.
 
-A session without an open fault takes the paths of the base class, including the compiled ones. No
+A session without an open fault takes the paths of any exchange, including the compiled ones. No
 fault changes what is stored, so the guarantees of a session hold through all of them. Faults live
 in memory and end with the process.
 """
@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import asyncio
 import re
+from collections.abc import Mapping
 from typing import Any, Final
 
-from replicated_exchange.gateway.audience import Numbered
 from replicated_exchange.gateway.fix.application.reports import (
     EXECUTION_REPORT,
     ORDER_CANCEL_REJECT,
@@ -22,11 +22,10 @@ from replicated_exchange.gateway.fix.application.requests import (
     Outcome,
     business_reject,
     order_rejected,
-    translate,
 )
 from replicated_exchange.gateway.fix.application.terms import OTHER_REASON, Refusal
 from replicated_exchange.gateway.fix.client_session import ClientSession, Times
-from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.connection import Connection, Output
 from replicated_exchange.gateway.fix.faults.pending import Delayed, Entry, SessionFaults, State
 from replicated_exchange.gateway.fix.inbox import Inbox
 from replicated_exchange.gateway.fix.order_entry import OrderEntry
@@ -71,72 +70,64 @@ _CL_ORD_ID: Final = re.compile("\x0111=([^\x01]*)")
 _REASON_AND_TEXT: Final = re.compile("\x01102=.*", re.DOTALL)
 
 
-class FaultyConnection(Connection):
-    """A connection on which chosen messages are lost, garbled or doubled."""
+class _FaultyOutput(Output):
+    """Loses, garbles or doubles chosen messages."""
 
-    _endpoint: FaultyOrderEntry
+    def __init__(self, active: Mapping[str, SessionFaults]) -> None:
+        self._active = active
 
-    def _write(self, transport: asyncio.Transport, data: bytes, now_ns: int) -> None:
-        assert self.session is not None, "flush() has taken the data from it"
-        faults = self._endpoint.active.get(self.session.peer)
+    def write(self, transport: asyncio.Transport, peer: str, data: bytes, now_ns: int) -> None:
+        faults = self._active.get(peer)
         if faults is not None and faults.damaged:
             data = faults.on_the_wire(data, format_utc_timestamp(now_ns))
         transport.write(data)
 
 
-class FaultyOrderEntry(OrderEntry):
-    """All FIX sessions of one gateway of a test exchange."""
+class FaultInjector:
+    """The Faults of an OrderEntry, with any backend for trading."""
 
-    _core_reads = _core_writes = False
-
-    def _load(self) -> None:
+    def __init__(self, gateway: OrderEntry) -> None:
+        self._gateway, self._backend = gateway, gateway.backend
         self.takes_faults = False
         """False while the gateway reads the events from before its start, whose faults are over."""
         self.active: dict[str, SessionFaults] = {}
         """The faults of the sessions that take the slow path."""
         self._faults: dict[str, SessionFaults] = {}
-        super()._load()
 
-    def session_facts(self) -> list[dict[str, Any]]:
-        rows = super().session_facts()
-        for row in rows:
-            faults = self._faults.get(row["comp_id"])
-            row["faults"] = [] if faults is None else faults.facts()
-        return rows
+    def output(self) -> Output:
+        return _FaultyOutput(self.active)
+
+    def facts(self, session: ClientSession) -> dict[str, Any]:
+        faults = self._faults.get(session.settings.comp_id)
+        return {"faults": [] if faults is None else faults.facts()}
 
     # ---- the compiled core ----
 
-    def _take_frequent(self, connection: Connection, inbox: Inbox) -> bool:
+    def take_frequent(self, connection: Connection, inbox: Inbox) -> bool:
         if connection.session is not None and connection.session.peer in self.active:
             return False
-        return super()._take_frequent(connection, inbox)
-
-    def _report_frequent(
-        self, session: ClientSession, events: Numbered, place: int, time_ns: int, now_ns: int
-    ) -> int:
-        if session.settings.comp_id in self.active:
-            return place
-        return super()._report_frequent(session, events, place, time_ns, now_ns)
+        return self._backend.take_frequent(connection, inbox)
 
     # ---- commands of operators ----
 
-    def _on_event(
+    def on_event(
         self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
     ) -> None:
         name = session.settings.comp_id
         if event[0] == EventKind.FAULT_ORDERED and self.takes_faults and not is_past:
             faults = self.active[name] = self._faults.setdefault(name, SessionFaults(name))
+            self._gateway.withdraw_templates()
             entry = faults.add(seq, Fault(*event[2:]))
             if entry.state is State.PENDING:
                 self._start(session, faults, entry)
         elif event[0] == EventKind.ORDER_PROVOKED and name in self.active:
             _note_answer(self.active[name], OrderProvoked(*event))
         else:
-            super()._on_event(session, seq, event, times, is_past)
+            self._backend.on_event(session, seq, event, times, is_past)
 
     def _start(self, session: ClientSession, faults: SessionFaults, entry: Entry) -> None:
         """Produce a fault, unless it waits for a request or a report."""
-        fault, fix, now_ns = entry.fault, session.fix, self.clock_ns()
+        fault, fix, now_ns = entry.fault, session.fix, self._gateway.clock_ns()
         if fault.name == FaultName.CLEAR:
             cleared = [each for each in faults.open[:-1] if each.state is State.PENDING]
             for each in cleared:
@@ -145,12 +136,14 @@ class FaultyOrderEntry(OrderEntry):
             fix.is_silent = False
             self._release(session, faults, now_ns, of_all=True)
         elif fault.name in (FaultName.FILL, FaultName.CANCEL) and not fault.variant:
-            if self._queue.pending >= self.settings.max_pending:
+            # A fault that concerns an order comes from the partition of that order.
+            queue = self._backend.queue_of(entry.number)
+            if queue.pending >= self._gateway.settings.max_pending:
                 faults.end(entry, State.REFUSED, "the gateway's queue is full: try again")
                 return
             head = int(CommandKind.PROVOKE_ORDER), fix.peer, entry.number
             order = fault.subject, fault.amount, fault.name == FaultName.CANCEL
-            self._queue.submit(ProvokeOrder(*head, *order))
+            queue.submit(ProvokeOrder(*head, *order))
             entry.state = State.SUBMITTED
         elif _is_immediate(fault) and fix.state is not SessionState.ACTIVE:
             faults.end(entry, State.REFUSED, f"{fix.peer} is not logged on")
@@ -185,47 +178,50 @@ class FaultyOrderEntry(OrderEntry):
             ended = session.fix.logout(fault.text or _LOGGED_OUT, now_ns)
         else:
             ended = session.fix.turn_away("an operator has requested this fault")
-        self._act(session, ended, now_ns)
+        self._gateway.act(session, ended, now_ns)
 
     # ---- messages of the client ----
 
-    def _accept(self, connection: Connection, message: FixMessage, received_ns: int) -> bool:
+    def loses(self, connection: Connection, message: FixMessage) -> bool:
+        """Look at a message before its session does. Returns True if it counts as lost."""
         fix = connection.session
         faults = None if fix is None else self.active.get(fix.peer)
         if fix is None or faults is None or fix.state is not SessionState.ACTIVE:
-            return super()._accept(connection, message, received_ns)
-        now_ns = self.clock_ns()
+            return False
+        now_ns = self._gateway.clock_ns()
         if message.msg_type == LOGOUT:  # it waits for the answers to all requests
-            self._release(self.sessions[fix.peer], faults, now_ns, of_all=True)
+            self._release(self._gateway.sessions[fix.peer], faults, now_ns, of_all=True)
         entry = faults.first(FaultName.RESEND_REQUEST)
         if entry is None or message.msg_type not in _SUBJECTS or message.get(43) == "Y":
-            return super()._accept(connection, message, received_ns)
+            return False
         fix.heard(now_ns)
         if faults.count(entry, f"message {fix.next_in} is missing"):
             fix.send_test_request(now_ns)  # the answer reveals the gap
         return True
 
-    def _is_full(self, session: ClientSession | None = None) -> bool:
+    def is_full(self, session: ClientSession | None = None) -> bool:
         faults = None if session is None else self.active.get(session.settings.comp_id)
         is_delaying = faults is not None and len(faults.delayed) >= DELAYED_MAX
-        return is_delaying or super()._is_full(session)
+        return is_delaying or self._backend.is_full(session)
 
-    def _deliver(
+    def deliver(
         self, session: ClientSession, received: Received, now_ns: int, received_ns: int
     ) -> None:
         faults = self.active.get(session.settings.comp_id)
         if faults is None:
-            super()._deliver(session, received, now_ns, received_ns)
+            self._backend.deliver(session, received, now_ns, received_ns)
             return
         entry = faults.first(FaultName.DELAY) if received.message.msg_type in _SUBJECTS else None
         if entry is None and not faults.delayed:
             self._process(session, faults, received, now_ns, received_ns)
             return
+        # A message without a delay of its own also waits, so that requests keep their order.
         due_ns = now_ns
         if entry is not None:
             due_ns += entry.fault.amount * _NS_PER_MS
             faults.count(entry, f"message {received.seq} is delayed")
         faults.delayed.append(Delayed(due_ns, received, received_ns))
+        # A crash loses the delayed messages, so the store must not count them as processed.
         session.unprocessed_from = faults.delayed[0].received.seq
 
     def _release(
@@ -233,7 +229,7 @@ class FaultyOrderEntry(OrderEntry):
     ) -> None:
         """Process the delayed messages that are due, or all."""
         delayed = faults.delayed
-        while delayed and (of_all or (delayed[0].due_ns <= now_ns and not super()._is_full())):
+        while delayed and (of_all or (delayed[0].due_ns <= now_ns and not self._backend.is_full())):
             _, received, received_ns = delayed.popleft()
             session.unprocessed_from = delayed[0].received.seq if delayed else 0
             self._process(session, faults, received, now_ns, received_ns)
@@ -246,17 +242,22 @@ class FaultyOrderEntry(OrderEntry):
         now_ns: int,
         received_ns: int,
     ) -> None:
-        super()._deliver(session, received, now_ns, received_ns)
+        self._backend.deliver(session, received, now_ns, received_ns)
         entry = faults.first(FaultName.DISCONNECT)
         is_order = received.message.msg_type in (_ORDER, _LIST)
         if entry is not None and is_order and session.fix.state is SessionState.ACTIVE:
             faults.end(entry, State.DONE, f"the connection is ended after message {received.seq}")
             self._end_connection(session, entry.fault, now_ns)
 
-    def _translate(
-        self, session: ClientSession, message: FixMessage, seq: int, sending_time: str
+    def change_outcome(
+        self,
+        session: ClientSession,
+        message: FixMessage,
+        seq: int,
+        sending_time: str,
+        outcome: Outcome,
     ) -> Outcome:
-        outcome = translate(message, seq, sending_time, session.sender)
+        """The commands of a request, or the rejection or fill that an operator has ordered."""
         faults, subject = self.active.get(session.settings.comp_id), _SUBJECTS.get(message.msg_type)
         if faults is None or subject is None or isinstance(outcome, Answer):
             return outcome
@@ -274,15 +275,7 @@ class FaultyOrderEntry(OrderEntry):
             return (*outcome, ProvokeOrder(*head, first, entry.fault.amount, False))
         return outcome
 
-    def _open(self, session: ClientSession, *, is_reset: bool, now_ns: int) -> None:
-        self._end_with_the_numbers(session, now_ns)
-        super()._open(session, is_reset=is_reset, now_ns=now_ns)
-
-    def _unbind(self, session: ClientSession, reason: str) -> None:
-        self._end_with_the_numbers(session, self.clock_ns())
-        super()._unbind(session, reason)
-
-    def _end_with_the_numbers(self, session: ClientSession, now_ns: int) -> None:
+    def leave(self, session: ClientSession, now_ns: int) -> None:
         """End what refers to the present connection or to its MsgSeqNums."""
         if (faults := self.active.get(session.settings.comp_id)) is not None:
             self._release(session, faults, now_ns, of_all=True)
@@ -293,7 +286,7 @@ class FaultyOrderEntry(OrderEntry):
 
     # ---- messages to the client ----
 
-    def _send(
+    def send(
         self,
         session: ClientSession,
         msg_type: str,
@@ -305,7 +298,7 @@ class FaultyOrderEntry(OrderEntry):
         fix, faults = session.fix, self.active.get(session.settings.comp_id)
         if faults is not None and msg_type == ORDER_CANCEL_REJECT:
             body = _with_chosen_reason(session, faults, body)
-        super()._send(session, msg_type, body, sending_time, event_seq, answered_seq)
+        session.send(msg_type, body, sending_time, event_seq, answered_seq)
         is_report = msg_type in (EXECUTION_REPORT, ORDER_CANCEL_REJECT)
         if faults is None or not is_report or fix.state is not SessionState.ACTIVE:
             return
@@ -313,36 +306,31 @@ class FaultyOrderEntry(OrderEntry):
             return
         seq, fault = fix.next_out - 1, entry.fault
         if fault.name == FaultName.DUPLICATE and fault.variant:
-            super()._send(session, msg_type, f"97=Y\x01{body}", sending_time)
+            session.send(msg_type, f"97=Y\x01{body}", sending_time)
         else:
             faults.damaged[seq] = fault.name
         if (
             faults.count(entry, f"the fault was applied to message {seq}")
             and fault.name != FaultName.DUPLICATE
         ):
-            fix.send_heartbeat(self.clock_ns())  # it reveals the gap
+            fix.send_heartbeat(self._gateway.clock_ns())  # it reveals the gap
 
     # ---- time ----
 
-    @property
-    def is_idle(self) -> bool:
-        return not self.active and super().is_idle
-
     def on_time(self) -> None:
-        if self.active and not self.is_abandoned:
-            now_ns = self.clock_ns()
+        if self.active:
+            now_ns = self._gateway.clock_ns()
             for name, faults in list(self.active.items()):
-                self._on_time_of_faults(self.sessions[name], faults, now_ns)
+                self._on_time_of_faults(self._gateway.sessions[name], faults, now_ns)
                 if not faults.is_active:
                     del self.active[name]
-            self._resume_stalled()
-        super().on_time()
+            self._gateway.resume_stalled()
 
     def _on_time_of_faults(
         self, session: ClientSession, faults: SessionFaults, now_ns: int
     ) -> None:
         self._release(session, faults, now_ns)
-        is_answered = not (self._queue.pending or session.waits or session.held)
+        is_answered = not (self._gateway.queue.pending or session.waits or session.held)
         for entry in list(faults.open):
             if entry.fault.name == FaultName.SILENCE and entry.until_ns <= now_ns:
                 faults.end(entry, State.DONE, "heartbeats are sent again")
@@ -351,7 +339,7 @@ class FaultyOrderEntry(OrderEntry):
                 faults.end(entry, State.REFUSED, "the exchange was unavailable")
         if is_answered:
             faults.rejections.clear()
-        self._flush(session, now_ns)
+        self._gateway.flush(session, now_ns)
 
 
 def _is_immediate(fault: Fault) -> bool:
