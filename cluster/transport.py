@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from replicated_exchange import native
@@ -39,8 +39,8 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import PEER_STALL_FACTOR
 from replicated_exchange.cluster.resolver import Resolver
 from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
-from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.limited_log import LimitedLog
+from replicated_exchange.cluster.server.tasks import Tasks
 from replicated_exchange.cluster.server.tls import (
     Listener,
     PeerRefused,
@@ -120,7 +120,7 @@ class PeerNetwork:
         self._context = None if tls is None else client_context(tls)
         self._resolver = Resolver()
         self._warnings = PeerWarnings()
-        self._tasks: list[asyncio.Task[None]] = []
+        self._tasks = Tasks()
         self._dialling: set[int] = set()
         self._last_sent: tuple[object, bytes] = None, b""
         """A message and its frame: an entry goes to every follower."""
@@ -129,33 +129,27 @@ class PeerNetwork:
         """Listen, and dial the peers with a lower id until closed. Raises OSError when the port is
         taken."""
         await self.listener.start(self._bind)
-        self._spawn(self._watch(), "watch peers")
-        self._spawn(self._ask_if_removed(), "ask peers")
+        self._tasks.spawn(self._watch(), "watch peers")
+        self._tasks.spawn(self._ask_if_removed(), "ask peers")
         self._dial_new_peers()
-
-    def _spawn(self, work: Coroutine[None, None, None], name: str) -> None:
-        self._tasks.append(asyncio.get_running_loop().create_task(work, name=name))
-        self._tasks[-1].add_done_callback(report_failure)
 
     def follow(self, addresses: dict[int, Address]) -> None:
         """Take the nodes of a new membership. A removed node keeps its connection, on which it
         gets the entry that makes it stop."""
         self._addresses = addresses
         self._peers = tuple(peer for peer in sorted(addresses) if peer != self.node_id)
-        if self._tasks:
+        if self._tasks.has_started:
             self._dial_new_peers()
 
     def _dial_new_peers(self) -> None:
         for peer in self._peers:
             if peer < self.node_id and peer not in self._dialling:
                 self._dialling.add(peer)
-                self._spawn(self._dial(peer), f"dial node {peer}")
+                self._tasks.spawn(self._dial(peer), f"dial node {peer}")
 
     async def close(self) -> None:
         """Cut every connection."""
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._tasks.close()
         self.listener.close()
         for link in [*self._links.values(), *self._unknown, *self._dialled.values()]:
             link.abort()

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Final, NamedTuple, get_type_hints
 
-from prometheus_client import CollectorRegistry
+from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import (
     CounterMetricFamily,
     GaugeMetricFamily,
@@ -18,9 +18,12 @@ from prometheus_client.core import (
 from prometheus_client.registry import Collector
 
 from replicated_exchange import native
+from replicated_exchange.cluster import process_metrics
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import Timings
+from replicated_exchange.cluster.node.metrics import CONTENT_TYPE
 from replicated_exchange.cluster.server.disk_reserve import RESERVE
+from replicated_exchange.cluster.server.http_library import web
 
 _LATENCY_BUCKETS_S: Final = (
     0.0005, 0.001, 0.002, 0.003, 0.005, 0.0075, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10,
@@ -54,6 +57,11 @@ class GatewayMetrics(Collector):
         self._leaderless_total_s = 0.0
         self._has_leader = False
         self._leader_lost_s: float | None = None
+
+    async def serve(self, request: web.Request) -> web.Response:
+        """The page /metrics, which also has the metrics of the process."""
+        page = generate_latest(self.registry) + process_metrics.page()
+        return web.Response(body=page, headers={"Content-Type": CONTENT_TYPE})
 
     def observe_leader(self, has_leader: bool, now_s: float) -> None:
         """Time each period from the loss of a leader to the next one. The wait for the first

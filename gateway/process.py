@@ -12,18 +12,15 @@ from collections.abc import Awaitable, Callable
 from itertools import takewhile
 from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 
-from prometheus_client import generate_latest
-
-from replicated_exchange.cluster import process_metrics
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.node.metrics import CONTENT_TYPE
 from replicated_exchange.cluster.server.admission.password_checks import CheckThreads
 from replicated_exchange.cluster.server.admission.tls import client_listener
 from replicated_exchange.cluster.server.disk_reserve import RESERVE
 from replicated_exchange.cluster.server.failures import handle_failures
+from replicated_exchange.cluster.server.health import healthz, readiness
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer, in_turn
 from replicated_exchange.cluster.server.reader_share import ReaderShare
@@ -346,9 +343,9 @@ class GatewayProcess(ABC, Generic[Settings]):
         application.router.add_get(
             "/", _page("routes: /healthz /readyz /metrics /sessions /traces\n")
         )
-        application.router.add_get("/healthz", _page("ok\n"))
+        application.router.add_get("/healthz", healthz)
         application.router.add_get("/readyz", self._readyz)
-        application.router.add_get("/metrics", in_turn(share, self._serve_metrics))
+        application.router.add_get("/metrics", in_turn(share, self._metrics.serve))
         application.router.add_get("/sessions", in_turn(share, self._sessions))
         application.router.add_get("/traces", in_turn(share, self._traces))
         for path, page in self.further_pages().items():
@@ -369,12 +366,7 @@ class GatewayProcess(ABC, Generic[Settings]):
         return "" if is_ready else f"cluster {state}"
 
     async def _readyz(self, request: web.Request) -> web.Response:
-        reason = self._not_ready()
-        return web.Response(text=f"{reason or 'ready'}\n", status=503 if reason else 200)
-
-    async def _serve_metrics(self, request: web.Request) -> web.Response:
-        page = generate_latest(self._metrics.registry) + process_metrics.page()
-        return web.Response(body=page, headers={"Content-Type": CONTENT_TYPE})
+        return readiness(self._not_ready())
 
     async def _sessions(self, request: web.Request) -> web.Response:
         assert self._order_entry is not None, "start() comes first"

@@ -10,13 +10,13 @@ An inconsistent feed is a bug: the books stop, and `on_failure` receives a FeedE
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.tasks import Tasks
 from replicated_exchange.cluster.ticks import next_tick
 from replicated_exchange.marketdata.activity import LogActivity
 from replicated_exchange.marketdata.arrivals import Arrivals
@@ -75,7 +75,8 @@ class LiveBooks:
         self.followers: list[Follower] = []
         self.nodes = Nodes(cluster, settings.nodes, session)
         self._activity = LogActivity(cluster)
-        filler = GapFiller(self.nodes, self._spawn)
+        self._tasks = Tasks()
+        filler = GapFiller(self.nodes, self._tasks.spawn)
         self.receiver: FeedReceiver = FeedReceiver(
             settings.lines,
             on_messages=self._apply,
@@ -99,7 +100,6 @@ class LiveBooks:
         """A node's clock minus the monotonic one."""
         self._applied_ns = 0
         """When the last message was applied, by a node's clock."""
-        self._tasks: set[asyncio.Task[None]] = set()
         self._restatements = 0
         self._older_s = 0.0
         """When older messages may be fetched again."""
@@ -108,14 +108,12 @@ class LiveBooks:
         """Join the lines; the nodes may start later. Raises OSError."""
         await self.history.start()
         await self.receiver.start()
-        self._spawn(self._follow_nodes())
+        self._tasks.spawn(self._follow_nodes())
 
     async def close(self) -> None:
         """Leave the lines and the nodes, and close the files."""
         await self.receiver.close()
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._tasks.close()
         await self.history.close()
         await self._cluster.close()
         self.store.close()
@@ -164,7 +162,7 @@ class LiveBooks:
         """Fetch messages from before this process started, for the client's next request."""
         if self.has_books and system.monotonic() >= self._older_s:
             self._older_s = float("inf")  # one query at a time
-            self._spawn(self._fetch_older(first))
+            self._tasks.spawn(self._fetch_older(first))
 
     def _apply(self, first: int, messages: Sequence[bytes]) -> None:
         store = self.store
@@ -200,13 +198,13 @@ class LiveBooks:
         self.depth = depth
         self.store.begin_at(first)
         self.has_books = True
-        self._spawn(self.history.follow(depth))
+        self._tasks.spawn(self.history.follow(depth))
         self.receiver.continue_at(first)
-        self._spawn(self._follow_revisions())
-        self._spawn(self.indices.follow(self._activity))
-        self._spawn(self.indices.write_candles())
+        self._tasks.spawn(self._follow_revisions())
+        self._tasks.spawn(self.indices.follow(self._activity))
+        self._tasks.spawn(self.indices.write_candles())
         if kept_days := self._settings.intraday_candle_days:
-            self._spawn(expire_candles(self.history, self.nodes, kept_days))
+            self._tasks.spawn(expire_candles(self.history, self.nodes, kept_days))
         while True:
             silent_ns = self.receiver.silent_ns()
             is_silent = silent_ns is None or silent_ns > 2 * POSITION_INTERVAL_S * 1e9
@@ -262,9 +260,3 @@ class LiveBooks:
             self.store.remember(first, messages)
         now_s = system.monotonic()
         self._older_s = now_s + (now_s - begun_s) / BUSY_SHARE
-
-    def _spawn(self, work: Coroutine[None, None, None]) -> None:
-        task = asyncio.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        task.add_done_callback(report_failure)

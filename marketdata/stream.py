@@ -17,14 +17,14 @@ packet gives the reason in both cases.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from replicated_exchange.cluster.access import Names
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.tasks import Tasks
 from replicated_exchange.cluster.ticks import next_tick
 from replicated_exchange.marketdata.live_books import LiveBooks
 from replicated_exchange.marketdata.publisher import MAX_QUERY_MESSAGES
@@ -167,18 +167,17 @@ class ItchStream(SoupPort[Reader]):
         self._earliest_s = 0.0
         """When the live readers may be written to again."""
         self._flush_timer = Timer()
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = Tasks()
 
     def start(self) -> None:
         """Follow the books, and start the replays and the heartbeats."""
         self._books.followers.append(self)
         for work in (self._from_store.run(), self._from_nodes.run(), self._keep_time()):
-            self._spawn(work)
+            self._tasks.spawn(work)
 
     def close(self) -> None:
         self._flush_timer.cancel()
-        for task in self._tasks:
-            task.cancel()
+        self._tasks.cancel()
         super().close()
 
     def readers(self) -> dict[str, int]:
@@ -210,7 +209,7 @@ class ItchStream(SoupPort[Reader]):
     def _serve(self, connection: Reader, login: LoginRequest) -> None:
         asked_s = (login.heartbeat_timeout_ms or 0) / 1_000
         connection.silence_s = max(asked_s, 2 * HEARTBEAT_S) if asked_s else self._silence_s
-        self._spawn(self._answer(connection, login.sequence_number))
+        self._tasks.spawn(self._answer(connection, login.sequence_number))
 
     async def _answer(self, reader: Reader, wanted: int) -> None:
         """Answer a login. After a restart this process may be behind its former readers."""
@@ -386,9 +385,3 @@ class ItchStream(SoupPort[Reader]):
                     reader.heard_s = now_s
                 if reader.next_number and not reader.is_ended:
                     reader.on_time(now_s)
-
-    def _spawn(self, work: Coroutine[None, None, None]) -> None:
-        task = asyncio.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        task.add_done_callback(report_failure)

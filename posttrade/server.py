@@ -15,6 +15,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.node.metrics import CONTENT_TYPE
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.failures import handle_failures, report_failure
+from replicated_exchange.cluster.server.health import healthz, readiness
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer
 from replicated_exchange.cluster.settings import Address
@@ -170,7 +171,7 @@ class PostTradeServer:
         application = web.Application(middlewares=[answer_refusals])
         application.add_routes(
             [
-                web.get("/healthz", self._health),
+                web.get("/healthz", healthz),
                 web.get("/readyz", self._readiness),
                 web.get("/status", self._status),
                 web.get("/metrics", self._metrics),
@@ -201,15 +202,12 @@ class PostTradeServer:
             await self._gateway_port.close()
         await asyncio.gather(self._running.close(), self._http.close())
 
-    async def _health(self, request: web.Request) -> web.Response:
-        return web.Response(text="ok\n")
-
     async def _readiness(self, request: web.Request) -> web.Response:
         """A member's order may have met the bug for which a consumer waits, so that does not
         count."""
         waiting = (one for one in self.consumers if not one.problem.startswith(bugs.MARK))
-        problems = "".join(f"{each.name}: {each.problem}\n" for each in waiting if each.problem)
-        return web.Response(status=503 if problems else 200, text=problems or "ready\n")
+        problems = (f"{each.name}: {each.problem}" for each in waiting if each.problem)
+        return readiness("\n".join(problems))
 
     async def _status(self, request: web.Request) -> web.Response:
         return web.json_response(self._running.status())

@@ -20,6 +20,7 @@ from replicated_exchange.cluster.codec import (
 )
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
+from replicated_exchange.cluster.server.health import healthz, readiness
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer
 from replicated_exchange.cluster.server.limited_log import LimitedLog
@@ -70,7 +71,7 @@ class WitnessServer:
         self.listener = Listener("witness port", partial(_Connection, self), tls)
         self.connections: ConnectionSlots[_Connection] = ConnectionSlots(_CONNECTIONS_MAX)
         pages = web.Application()
-        pages.router.add_get("/healthz", self._health)
+        pages.router.add_get("/healthz", healthz)
         pages.router.add_get("/readyz", self._readiness)
         pages.router.add_get("/status", self._status)
         pages.router.add_get("/metrics", self._metrics)
@@ -154,14 +155,10 @@ class WitnessServer:
             "refusals": witness.refusals,
         }
 
-    async def _health(self, request: web.Request) -> web.Response:
-        return web.Response(text="ok\n")
-
     async def _readiness(self, request: web.Request) -> web.Response:
         if wait_s := self._witness.wait_s:
-            text = f"earlier leases may be valid for another {wait_s:.1f} s\n"
-            return web.Response(status=503, text=text)
-        return web.Response(text="ready\n")
+            return readiness(f"earlier leases may be valid for another {wait_s:.1f} s")
+        return readiness("")
 
     async def _status(self, request: web.Request) -> web.Response:
         return web.json_response(self._facts())

@@ -27,6 +27,7 @@ from replicated_exchange.cluster.server.admission.password_checks import (
 )
 from replicated_exchange.cluster.server.admission.tls import client_listener
 from replicated_exchange.cluster.server.failures import handle_failures, report_failure
+from replicated_exchange.cluster.server.health import healthz
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer
 from replicated_exchange.gateway.cut_off import CutOffMonitor
@@ -319,7 +320,7 @@ class OperationsSite:
         codes, has_tls = Codes(settings.factor_key), settings.tls is not None
         logins = Logins(authentication, settings.login, codes, _person, has_tls=has_tls)
         endpoints.register(application, [*routes_of(logins, Person), *self._routes()])
-        add_public(application, "/healthz", _healthz)
+        add_public(application, "/healthz", healthz)
         add_public(application, "/metrics", _metrics)
         add_public(application, "/readyz", self._readyz)
         Site(_PAGES).register(application)
@@ -432,10 +433,6 @@ def _node_id(source: Source, text: str) -> int:
         detail = f"there is no node {text[:20]}: the nodes are {', '.join(known)}"
         raise ApiError(Code.NOT_FOUND, detail)
     return int(text)
-
-
-async def _healthz(_: web.Request) -> web.Response:
-    return web.Response(text="ok\n")
 
 
 async def _metrics(_: web.Request) -> web.Response:

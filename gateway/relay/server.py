@@ -8,17 +8,15 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from prometheus_client import generate_latest
-
-from replicated_exchange.cluster import process_metrics
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import Superseded
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.node.metrics import CONTENT_TYPE
-from replicated_exchange.cluster.server.failures import handle_failures, report_failure
+from replicated_exchange.cluster.server.failures import handle_failures
+from replicated_exchange.cluster.server.health import healthz, readiness
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.cluster.server.tasks import Tasks
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.gateway.metrics import GatewayMetrics, Gauge
 from replicated_exchange.gateway.relay.carrier import Carrier, RelayCounters
@@ -56,7 +54,7 @@ class RelayServer:
         ]
         self._answers: deque[tuple[int, asyncio.Future[None]]] = deque()
         """At most one for each carrier."""
-        self._tasks: list[asyncio.Task[None]] = []
+        self._tasks = Tasks()
         self._stopped: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._metrics = GatewayMetrics("exchange_relay", self._has_leader)
         behind = Gauge(
@@ -69,10 +67,10 @@ class RelayServer:
         )
         self._metrics.register(counters, {"partitions_behind": behind, "behind_seconds": lag})
         application = web.Application()
-        application.router.add_get("/healthz", self._healthz)
+        application.router.add_get("/healthz", healthz)
         application.router.add_get("/readyz", self._readyz)
         application.router.add_get("/status", self._status)
-        application.router.add_get("/metrics", self._serve_metrics)
+        application.router.add_get("/metrics", self._metrics.serve)
         self._http = HttpServer(application, settings.http_names)
 
     async def start(self) -> None:
@@ -80,16 +78,13 @@ class RelayServer:
         await self._http.start(self.settings.http_bind)
         await self.cluster.start()
         for carrier in self.carriers:
-            self._tasks.append(task := asyncio.create_task(carrier.run()))
-            task.add_done_callback(report_failure)
+            self._tasks.spawn(carrier.run())
 
     async def run(self) -> None:
         await self._stopped
 
     async def close(self) -> None:
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._tasks.close()
         await self.cluster.close()
         await self._http.close()
 
@@ -112,14 +107,14 @@ class RelayServer:
         self._metrics.observe_leader(state is ConnectionState.READY, system.monotonic())
         for carrier in self.carriers:
             carrier.wake()
-        if state is ConnectionState.REFUSED and self._tasks:
+        if state is ConnectionState.REFUSED and self._tasks.has_started:
             is_replaced = self.cluster.refusal_code is Refusal.TAKEN_OVER
             self._stop(Superseded(self.cluster.refusal) if is_replaced else None)
 
     # --- HTTP ---
 
     def _has_leader(self) -> bool:
-        return bool(self._tasks) and self.cluster.state is ConnectionState.READY
+        return self._tasks.has_started and self.cluster.state is ConnectionState.READY
 
     async def _obstacle(self) -> str:
         """Another partition that is away is no fault of this process, unless its own partition
@@ -135,12 +130,8 @@ class RelayServer:
         comparing = facts["comparing"]
         return f"its partition {wait_text(facts['number'], comparing)}" if comparing else ""
 
-    async def _healthz(self, request: web.Request) -> web.Response:
-        return web.Response(text="ok\n")
-
     async def _readyz(self, request: web.Request) -> web.Response:
-        obstacle = await self._obstacle()
-        return web.Response(text=f"{obstacle or 'ready'}\n", status=503 if obstacle else 200)
+        return readiness(await self._obstacle())
 
     async def _status(self, request: web.Request) -> web.Response:
         sources = [
@@ -148,7 +139,3 @@ class RelayServer:
             for one in self.carriers
         ]
         return web.json_response({"partition": self.settings.partition, "sources": sources})
-
-    async def _serve_metrics(self, request: web.Request) -> web.Response:
-        page = generate_latest(self._metrics.registry) + process_metrics.page()
-        return web.Response(body=page, headers={"Content-Type": CONTENT_TYPE})

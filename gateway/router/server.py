@@ -3,23 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from typing import Any, Final
 
-from prometheus_client import generate_latest
-
-from replicated_exchange.cluster import process_metrics
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
-from replicated_exchange.cluster.node.metrics import CONTENT_TYPE
 from replicated_exchange.cluster.server.failures import (
     handle_failures,
-    report_failure,
     reports_disk_errors,
 )
+from replicated_exchange.cluster.server.health import healthz, readiness
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.cluster.server.tasks import Tasks
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.gateway.metrics import GatewayMetrics, Gauge
 from replicated_exchange.gateway.router.initiator import Initiator
@@ -96,16 +93,16 @@ class RouterServer:
         )
         self.router = Router(settings, self.cluster.submit)
         self.connections: list[_Connection] = []
-        self._tasks: list[asyncio.Task[None]] = []
+        self._tasks = Tasks()
         self._stopped: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._metrics = GatewayMetrics("exchange_router", self._is_ready)
         venues = self.router.venues.values()
         up = Gauge("Venues whose sessions are alive", lambda: sum(each.is_up for each in venues))
         self._metrics.register(self.router.counters, {"venues_up": up})
         application = web.Application()
-        application.router.add_get("/healthz", self._healthz)
+        application.router.add_get("/healthz", healthz)
         application.router.add_get("/readyz", self._readyz)
-        application.router.add_get("/metrics", self._serve_metrics)
+        application.router.add_get("/metrics", self._metrics.serve)
         self._http = HttpServer(application, settings.http_names)
 
     async def start(self) -> None:
@@ -122,8 +119,8 @@ class RouterServer:
         ):
             rows += page
         self.router.start(self.cluster.exchange_id, rows)
-        self._start_task(self._tick())
-        self._start_task(self._await_rules_with_depth())
+        self._tasks.spawn(self._tick())
+        self._tasks.spawn(self._await_rules_with_depth())
         for venue in self.router.venues.values():
             own = venue.settings
             for initiator, address in (
@@ -131,7 +128,7 @@ class RouterServer:
                 (venue.for_prices, own.market_data_address),
             ):
                 if address is not None:
-                    self._start_task(self._dial(venue, initiator, address))
+                    self._tasks.spawn(self._dial(venue, initiator, address))
         logger.info(
             "the router has %d venues and %d open child orders", len(self.router.venues), len(rows)
         )
@@ -153,18 +150,12 @@ class RouterServer:
                 return
             await asyncio.tasks.sleep(_LONGEST_PAUSE_S)
 
-    def _start_task(self, work: Coroutine[Any, Any, None]) -> None:
-        self._tasks.append(task := asyncio.create_task(work))
-        task.add_done_callback(report_failure)
-
     async def run(self) -> None:
         await self._stopped
 
     async def close(self) -> None:
         """Log out. The next router asks the venues for the reports that are not booked yet."""
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._tasks.close()
         for connection in self.connections:
             connection.initiator.end("the router stops", system.time_ns())
         self.flush()
@@ -189,7 +180,7 @@ class RouterServer:
     def flush(self) -> None:
         """Submit changed prices and reports, and write what the sessions have stored."""
         now_ns = system.time_ns()
-        if self._tasks and not self._stopped.done():
+        if self._tasks.has_started and not self._stopped.done():
             self.router.report(now_ns)
             for connection in list(self.connections):
                 connection.flush(now_ns)
@@ -202,7 +193,7 @@ class RouterServer:
     def _on_state(self, state: ConnectionState) -> None:
         logger.info("cluster: %s", state)
         self._metrics.observe_leader(state is ConnectionState.READY, system.monotonic())
-        if state is ConnectionState.REFUSED and self._tasks:
+        if state is ConnectionState.REFUSED and self._tasks.has_started:
             self._fail(RuntimeError(f"the cluster refuses the router: {self.cluster.refusal}"))
 
     async def _tick(self) -> None:
@@ -235,16 +226,7 @@ class RouterServer:
 
     def _is_ready(self) -> bool:
         """A venue that is away is no fault of this process."""
-        return bool(self._tasks) and self.cluster.state is ConnectionState.READY
-
-    async def _healthz(self, request: web.Request) -> web.Response:
-        return web.Response(text="ok\n")
+        return self._tasks.has_started and self.cluster.state is ConnectionState.READY
 
     async def _readyz(self, request: web.Request) -> web.Response:
-        if self._is_ready():
-            return web.Response(text="ready\n")
-        return web.Response(text=f"cluster {self.cluster.state}\n", status=503)
-
-    async def _serve_metrics(self, request: web.Request) -> web.Response:
-        page = generate_latest(self._metrics.registry) + process_metrics.page()
-        return web.Response(body=page, headers={"Content-Type": CONTENT_TYPE})
+        return readiness("" if self._is_ready() else f"cluster {self.cluster.state}")

@@ -10,7 +10,7 @@ longer have a message or a restore has undone one, it ends all sessions and read
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Coroutine, Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 from typing import Final
 
@@ -18,6 +18,7 @@ from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.tasks import Tasks
 from replicated_exchange.cluster.ticks import next_tick
 from replicated_exchange.marketdata.activity import LogActivity
 from replicated_exchange.marketdata.depth import FeedError
@@ -159,7 +160,8 @@ class _Run:
         self.hub: Subscriptions | None = None
         self.is_open = False
         self.broken: asyncio.Future[str] = asyncio.get_running_loop().create_future()
-        filler = GapFiller(nodes, self._spawn)
+        self._tasks = Tasks()
+        filler = GapFiller(nodes, self._tasks.spawn)
         self.receiver: FeedReceiver = FeedReceiver(
             lines,
             on_messages=self._apply,
@@ -174,7 +176,6 @@ class _Run:
         self._nodes = nodes
         self._names = InstrumentNames(partial(cluster.query, "node"), {})
         self._silent_after_s = silent_after_s
-        self._tasks: set[asyncio.Task[None]] = set()
         self._has_stale_pages = asyncio.Event()
         self._is_in_doubt = asyncio.Event()
         self._polled_s = system.monotonic()
@@ -198,15 +199,13 @@ class _Run:
             self._poll,
             self._watch,
         ):
-            self._spawn(follow(hub))
+            self._tasks.spawn(follow(hub))
 
     async def close(self) -> None:
         """Leave the lines. Idempotent."""
         self.is_open = False
         await self.receiver.close()
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._tasks.close()
 
     def _apply(self, first: int, messages: Sequence[bytes]) -> None:
         hub = self.hub
@@ -339,9 +338,3 @@ class _Run:
             elif self._cluster.is_level and moved_s == now_s:
                 hub.set_delay("")
             await next_tick(POLL_S)
-
-    def _spawn(self, work: Coroutine[None, None, None]) -> None:
-        task = asyncio.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        task.add_done_callback(report_failure)

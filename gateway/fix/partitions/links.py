@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final, Protocol
@@ -14,7 +14,7 @@ from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import Timings
-from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.tasks import Tasks
 from replicated_exchange.cluster.traces import ClientTrace
 from replicated_exchange.gateway.fix.session_layer.store import ProgressFile
 from replicated_exchange.gateway.order_entry import PastEvent
@@ -94,8 +94,8 @@ class Links:
         self._by_file, self._on_state = partition_of, on_state
         self._clients: dict[int, ClusterClient] = {}
         self.placement = Placement(self._clients)
-        self._tasks: set[asyncio.Task[None]] = set()
-        self._followers: dict[Link, asyncio.Task[None]] = {}
+        self._tasks = Tasks()
+        self._followers: set[Link] = set()
         self._wanted: Sequence[str] = ()
         self._samples = ClientTrace().samples
         for link in self._links:
@@ -127,7 +127,7 @@ class Links:
     async def start(self) -> None:
         """Raises ClientRefused. An empty folder needs home, which keeps the receipts."""
         for link in self._links:
-            self._spawn(self._connect(link.client))
+            self._tasks.spawn(self._connect(link.client))
         deadline_s = system.monotonic() + _START_S
         while not all(link.was_reached for link in self._links):
             if self.state is ConnectionState.REFUSED:
@@ -138,12 +138,10 @@ class Links:
                 logger.warning("the gateway starts without the partitions %s", missing)
                 break
             await asyncio.tasks.sleep(_POLL_S)
-        self._spawn(self.placement.follow())
+        self._tasks.spawn(self.placement.follow())
 
     async def close(self) -> None:
-        for task in (tasks := list(self._tasks)):
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await self._tasks.close()
         await asyncio.gather(*(link.client.close() for link in self._links))
 
     async def query(self, sink: str, request: Any) -> Any:
@@ -162,14 +160,15 @@ class Links:
         self._clients[HOME].follow(owners, max_pending)
         for link in self._links[1:]:
             if link not in self._followers:
-                self._followers[link] = self._spawn(self._follow_later(link))
+                self._followers.add(link)
+                self._tasks.spawn(self._follow_later(link))
 
     async def _follow_later(self, link: Link) -> None:
         while new := tuple(each for each in self._wanted if each not in link.owners):
             await self._read_past(link, new)
             link.owners |= dict.fromkeys(new)
             link.client.follow([*link.owners], self._reader.queue_capacity)
-        del self._followers[link]
+        self._followers.remove(link)
 
     async def _read_past(self, link: Link, owners: tuple[str, ...]) -> None:
         """Report the events of new sessions up to the link's last one. The node refuses the query
@@ -191,12 +190,6 @@ class Links:
             await asyncio.tasks.sleep(_AGAIN_S)
 
     # ---- the clients ----
-
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        self._tasks.add(task := asyncio.create_task(work))
-        task.add_done_callback(self._tasks.discard)
-        task.add_done_callback(report_failure)
-        return task
 
     def _make_client(self, link: Link) -> None:
         link.client = self._clients[link.number] = client = self._connectors[link.number](
@@ -232,7 +225,7 @@ class Links:
             else:
                 self._make_client(link)
                 self._reader.on_new_client(link)
-                self._spawn(self._replace(link, old, code))
+                self._tasks.spawn(self._replace(link, old, code))
         if overall is not self.state and self.state is not ConnectionState.REFUSED:
             self.state = overall
             self._on_state(overall)
