@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Final, Protocol
 
 from replicated_exchange.cluster.machine import system
@@ -19,7 +19,6 @@ from replicated_exchange.gateway.fix.session_layer.session import (
     Traffic,
 )
 from replicated_exchange.gateway.fix.session_layer.settings import FixVersion
-from replicated_exchange.gateway.fix.session_layer.store import StoredMessage
 from replicated_exchange.gateway.router.dialect import HeaderEncoder, Symbols, header_fields
 from replicated_exchange.gateway.router.settings import VenueSettings
 from replicated_exchange.protocols.fix import (
@@ -47,32 +46,6 @@ class Application(Protocol):
 
     def logged_on(self, now_ns: int) -> None: ...
     def received(self, message: FixMessage, now_ns: int) -> None: ...
-
-
-class NoStore:
-    """For a session whose numbers restart with each Logon. A resend is a gap fill."""
-
-    oldest_seq = 1
-
-    def __init__(self) -> None:
-        self.next_out = 1
-        self._early: dict[int, bytes] = {}  # the last messages, which may await the socket
-
-    def append_sent(
-        self, seq: int, frame: bytes, *, event_seq: int, answered_seq: int, is_admin: bool
-    ) -> None:
-        self.next_out, self._early[seq] = seq + 1, frame
-
-    def read_sent(self, first_seq: int, last_seq: int) -> Iterator[StoredMessage]:
-        yield StoredMessage(first_seq, True, b"")
-        yield StoredMessage(last_seq, True, b"")
-
-    def read_frames(self, first_seq: int, last_seq: int) -> bytes:
-        return b"".join(self._early.get(seq, b"") for seq in range(first_seq, last_seq + 1))
-
-    def forget(self) -> None:
-        """All messages have gone to the socket."""
-        self._early.clear()
 
 
 class Initiator:

@@ -9,8 +9,10 @@ from typing import Any, Final
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
+from replicated_exchange.gateway.fix.session_layer.no_store import NoStore
+from replicated_exchange.gateway.fix.session_layer.session import SessionState
 from replicated_exchange.gateway.router.children import Child, Counters, VenueChildren
-from replicated_exchange.gateway.router.initiator import INTERNAL_ERROR, Initiator, NoStore
+from replicated_exchange.gateway.router.initiator import INTERNAL_ERROR, Initiator
 from replicated_exchange.gateway.router.prices import VenuePrices
 from replicated_exchange.gateway.router.settings import RouterSettings, VenueSettings
 from replicated_exchange.gateway.router.subscriptions import ALL
@@ -67,14 +69,16 @@ class Venue:
             self.children.log_on(now_ns)
         else:
             self._unstored.next_out = 1
+            self._unstored.unwritten.clear()
             initiator.log_on(now_ns)
 
     def data_to_send(self, initiator: Initiator, now_ns: int) -> bytes:
         """The next bytes of a connection. All that they contain is on the disk."""
         self.children.store.flush()
         data = initiator.data_to_send(now_ns)
-        if initiator is not self.for_orders:
-            self._unstored.forget()
+        # Messages behind a Logon stay in the store until the venue has answered it.
+        if initiator is not self.for_orders and initiator.session.state is not SessionState.OPENING:
+            self._unstored.unwritten.clear()
         return data
 
     @contextmanager

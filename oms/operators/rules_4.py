@@ -120,8 +120,3 @@ def _adds_risk(state: ExchangeState, command: Command) -> bool:
         case CommandKind.SET_APPROVALS, int(approvals):
             return approvals < state.proposals.approvals
     return True
-
-
-def _is_higher(old: int, new: int) -> bool:
-    """Compare two limits; 0 means unlimited."""
-    return old > 0 and (new == 0 or new > old)

@@ -59,16 +59,6 @@ def settled_balances(state: State) -> dict[tuple[str, str], int]:
     return {(name, book.key.asset): amount for book in books for name, amount in book.rows()}
 
 
-def unsettled_balances(state: State) -> dict[tuple[str, str], int]:
-    """The difference between the balances as traded and `settled_balances`."""
-    kinds = Kind.DUE, Kind.OPEN, Kind.LOAN, Kind.CONVERSION, Kind.CLAIM, Kind.COLLATERAL
-    sums: Counter[tuple[str, str]] = Counter()
-    for book in state.ledger.books(*kinds, Kind.DIVIDEND_CLAIM, Kind.DIVIDEND_OF_RECORD):
-        for name, amount in book.balances.items():
-            sums[name, book.key.asset] += amount
-    return {key: amount for key, amount in sums.items() if amount}
-
-
 def accrued_penalties(state: State) -> list[tuple[str, int]]:
     """Rows of (account, amount) that are not yet collected. An account pays an amount below 0."""
     return state.ledger.book(Kind.PENALTY, CASH).rows()

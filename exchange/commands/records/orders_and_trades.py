@@ -34,7 +34,7 @@ from replicated_exchange.exchange.commands.partition_scope import current_scope
 from replicated_exchange.exchange.commands.records.events import event_reader
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.output import Table, report, say, time_text, wants_json, warn
-from replicated_exchange.gateway.http.amounts import average_text
+from replicated_exchange.gateway.price_texts import average_text
 from replicated_exchange.gateway.records.log_search import LogSearch
 from replicated_exchange.gateway.records.open_orders import open_orders
 from replicated_exchange.gateway.records.partition_searches import (

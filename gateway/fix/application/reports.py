@@ -20,7 +20,6 @@ StopPx(99) and ExpireTime(126), which FIX requires in every report of such an or
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import lru_cache
 from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
@@ -48,6 +47,7 @@ from replicated_exchange.gateway.fix.application.texts import (
     news,
     reject_text,
 )
+from replicated_exchange.gateway.price_texts import average_text, price_text
 from replicated_exchange.matching.types import OrderType
 from replicated_exchange.oms.events import (
     BEFORE_TERMS,
@@ -173,7 +173,6 @@ _UNDISCLOSED: Final = 7
 """Side(54) of a report without a side."""
 _NO_SYMBOL: Final = "[N/A]"
 """Symbol(55) of a report about all orders, or of an OUCH order with a blank Symbol."""
-_price_text = lru_cache(maxsize=65_536)(format_price)
 
 
 class _Occasion(NamedTuple):
@@ -183,20 +182,6 @@ class _Occasion(NamedTuple):
     transact_time: str
     dialect: Dialect
     notes: Notes
-
-
-def average_price(cum_value: int, cum_qty: int) -> str:
-    """AvgPx(6) with up to six decimals, rounded half up; 0 before the first execution.
-
-    `cum_value` is the sum of quantity times Price(4).
-    """
-    if cum_qty == 0:
-        return "0"
-    if cum_value % cum_qty == 0:
-        return _price_text(cum_value // cum_qty)
-    millionths = (cum_value * 200 + cum_qty) // (2 * cum_qty)
-    whole, fraction = divmod(millionths, 1_000_000)
-    return f"{whole}.{fraction:06d}".rstrip("0").rstrip(".")
 
 
 def _order_report(
@@ -213,17 +198,17 @@ def _order_report(
     kind, _, cl_ord_id, order_id, account, symbol, side, order_type, time_in_force = event[:9]
     quantity, price, cum_qty, leaves_qty, cum_value, ord_status = event[9:15]
     orig_text = f"41={orig}\x01" if orig else ""
-    price_text = f"44={_price_text(price)}\x01" if price > 0 else ""
+    price_field = f"44={price_text(price)}\x01" if price > 0 else ""
     if order_type == _PEGGED and kind not in _CARRY_THE_LIMIT:
-        price_text = dialect.optional(839, _price_text(price)) if price > 0 else ""
+        price_field = dialect.optional(839, price_text(price)) if price > 0 else ""
     status: object = _EXPIRED if ord_status == _STATUS_EXPIRED else ord_status
     type_text, time_text = dialect.type_and_time.get((order_type, time_in_force), _OMITTED)
-    average = average_price(cum_value, cum_qty) if cum_qty else "0"
+    average = average_text(cum_value, cum_qty) if cum_qty else "0"
     return (
         f"37={order_id or NO_ORDER_ID}\x0111={cl_ord_id}\x01{orig_text}17={exec_id}\x01"
         f"150={exec_type}\x0139={status}\x011={account}\x0155={symbol or _NO_SYMBOL}\x01"
         f"54={side or _UNDISCLOSED}\x01"
-        f"38={quantity}\x01{type_text}{price_text}{time_text}{lasting_terms_text(event)}{more}"
+        f"38={quantity}\x01{type_text}{price_field}{time_text}{lasting_terms_text(event)}{more}"
         f"{_list_id(event)}"
         f"151={leaves_qty}\x0114={cum_qty}\x016={average}\x0160={transact_time}\x01"
     )
@@ -282,12 +267,12 @@ def _accepted(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
 
 def _commission(fee: int) -> str:
     """The fee of one execution as an absolute amount, CommType(13) 3. A rebate is below 0."""
-    return f"12={'-' if fee < 0 else ''}{_price_text(abs(fee))}\x0113=3\x01" if fee else ""
+    return f"12={'-' if fee < 0 else ''}{price_text(abs(fee))}\x0113=3\x01" if fee else ""
 
 
 def _executed(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     last_qty, last_price, match_number, liquidity = event[_ORDER_FIELDS : _ORDER_FIELDS + 4]
-    more = f"32={last_qty}\x0131={_price_text(last_price)}\x01"
+    more = f"32={last_qty}\x0131={price_text(last_price)}\x01"
     if len(event) > _FEE:
         more += _commission(event[_FEE])
     if dialect.exec_trans_type:
@@ -304,7 +289,7 @@ def _executed(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
 def _executed_away(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     """A fill at the venue LastMkt(30). It has no match number."""
     fill = OrderExecutedAway(*event)
-    more = f"{_plain(dialect)}32={fill.last_qty}\x0131={_price_text(fill.last_price)}\x01"
+    more = f"{_plain(dialect)}32={fill.last_qty}\x0131={price_text(fill.last_price)}\x01"
     more += f"30={fill.venue}\x01{_commission(fill.fee)}{dialect.optional(851, _ROUTED_OUT)}"
     in_4_2 = "2" if fill.ord_status == OrdStatus.FILLED else "1"
     exec_type = in_4_2 if dialect.exec_trans_type else "F"
@@ -325,7 +310,7 @@ def _busted(event: Event, exec_id: int, transact_time: str, dialect: Dialect) ->
     report."""
     busted = ExecutionBusted(*event)
     more = f"19={busted.execution_seq}\x0132={busted.last_qty}\x01"
-    more += f"31={_price_text(busted.last_price)}\x01{_commission(busted.fee)}"
+    more += f"31={price_text(busted.last_price)}\x01{_commission(busted.fee)}"
     text = "The exchange has busted the trade; its quantity is not restored to the order"
     if busted.venue:
         more += f"30={busted.venue}\x01"
@@ -590,7 +575,7 @@ def _list_member(order: ListMember, dialect: Dialect) -> str:
     return (
         f"11={order.cl_ord_id}\x0114={order.cum_qty}\x0139={status}\x01{waits}"
         f"151={order.leaves_qty}\x0184={order.quantity - order.cum_qty - order.leaves_qty}\x01"
-        f"6={average_price(order.cum_value, order.cum_qty)}\x01"
+        f"6={average_text(order.cum_value, order.cum_qty)}\x01"
     )
 
 

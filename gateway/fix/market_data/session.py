@@ -5,17 +5,17 @@ from __future__ import annotations
 import socket
 import sys
 from asyncio import BaseTransport
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Final
 
 from replicated_exchange.gateway.fix.application.requests import business_reject
 from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.session_layer.no_store import NoStore
 from replicated_exchange.gateway.fix.session_layer.session import FixSession, Role, Traffic
 from replicated_exchange.gateway.fix.session_layer.settings import (
     FixGatewaySettings,
     FixSessionSettings,
 )
-from replicated_exchange.gateway.fix.session_layer.store import StoredMessage
 from replicated_exchange.protocols.fix import FixMessage, format_utc_timestamp
 from replicated_exchange.protocols.fix_application import Conversation
 
@@ -26,38 +26,6 @@ _NOTSENT_LOWAT: Final = getattr(
 UNSENT_BYTES: Final = 32 << 10
 """Unsent bytes in the kernel, and again in the process, above which a client has no room. Larger
 buffers would only hold older states of the books."""
-
-
-class NoStore:
-    """A MessageStore that keeps messages until they are written. A resend finds none, so the
-    session answers with one gap fill."""
-
-    def __init__(self) -> None:
-        self.next_out = 1
-        self.was_asked_again = False
-        self.unwritten: list[bytes] = []
-
-    @property
-    def oldest_seq(self) -> int:
-        return self.next_out
-
-    def append_sent(
-        self, seq: int, frame: bytes, *, event_seq: int, answered_seq: int, is_admin: bool
-    ) -> None:
-        self.unwritten.append(frame)
-        self.next_out = seq + 1
-
-    def read_sent(self, first_seq: int, last_seq: int) -> Iterator[StoredMessage]:
-        """The ends of the range, as messages that are never resent."""
-        self.was_asked_again = True
-        return (StoredMessage(seq, True, b"") for seq in (first_seq, last_seq))
-
-    def read_frames(self, first_seq: int, last_seq: int) -> bytes:
-        first_unwritten = self.next_out - len(self.unwritten)
-        assert first_seq >= first_unwritten, f"message {first_seq} was written already"
-        return b"".join(
-            self.unwritten[first_seq - first_unwritten : last_seq - first_unwritten + 1]
-        )
 
 
 class Login:

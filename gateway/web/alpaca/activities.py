@@ -8,8 +8,8 @@ from typing import Annotated, Final, Literal
 from msgspec import Meta, Struct
 
 from replicated_exchange.gateway.dates import Dates
-from replicated_exchange.gateway.http.amounts import price_text
 from replicated_exchange.gateway.http.endpoint import Access, Answer, Call, Route
+from replicated_exchange.gateway.price_texts import price_text
 from replicated_exchange.gateway.web.alpaca.ids import named_uuid, order_uuid, version_of
 from replicated_exchange.gateway.web.alpaca.models import STATUS_NAMES, side_name
 from replicated_exchange.gateway.web.alpaca.parameters import (

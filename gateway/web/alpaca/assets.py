@@ -9,9 +9,9 @@ from typing import Final, Literal
 from msgspec import Struct
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.gateway.http.amounts import price_text
 from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.price_texts import price_text
 from replicated_exchange.gateway.web.alpaca.facts import Facts
 from replicated_exchange.gateway.web.alpaca.ids import named_uuid
 from replicated_exchange.gateway.web.alpaca.parameters import Json, listed

@@ -8,7 +8,6 @@ from typing import Annotated, Any, Final, Literal
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from replicated_exchange.gateway.http.amounts import average_text, price_text
 from replicated_exchange.gateway.http.fields import (
     MISSING,
     AmountOrNull,
@@ -18,6 +17,7 @@ from replicated_exchange.gateway.http.fields import (
     price,
     quantity,
 )
+from replicated_exchange.gateway.price_texts import average_text, price_text
 from replicated_exchange.gateway.web.alpaca.assets import ASSET_CLASS
 from replicated_exchange.gateway.web.alpaca.ids import named_uuid, order_uuid
 from replicated_exchange.gateway.web.alpaca.parameters import Json, invalid

@@ -8,10 +8,10 @@ from typing import Final, NamedTuple
 
 from msgspec import Raw, Struct
 
-from replicated_exchange.gateway.http.amounts import average_text, price_text
 from replicated_exchange.gateway.http.endpoint import Access, Answer, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.http.fields import quantity
+from replicated_exchange.gateway.price_texts import average_text, price_text
 from replicated_exchange.gateway.web.alpaca.assets import ASSET_CLASS, EXCHANGE, is_marginable
 from replicated_exchange.gateway.web.alpaca.day_costs import DayCosts, DayPosition
 from replicated_exchange.gateway.web.alpaca.facts import Facts

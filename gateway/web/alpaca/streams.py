@@ -22,11 +22,12 @@ from replicated_exchange.cluster.server.http_library import aiohttp, web
 from replicated_exchange.cluster.server.websockets import INTERVAL_MS, Pacer, Throttle, new_socket
 from replicated_exchange.gateway.dates import Dates
 from replicated_exchange.gateway.http.access_log import NOTE, record_message, record_opening
-from replicated_exchange.gateway.http.amounts import NS_PER_S, price_text
+from replicated_exchange.gateway.http.amounts import NS_PER_S
 from replicated_exchange.gateway.http.authentication import LOGIN_ENDED, Authentication, Identity
 from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.http.readers import Reader, StreamLimit
+from replicated_exchange.gateway.price_texts import price_text
 from replicated_exchange.gateway.web.alpaca.ids import order_uuid
 from replicated_exchange.gateway.web.alpaca.market import quote_of, trade_of
 from replicated_exchange.gateway.web.alpaca.models import STATUS_NAMES, order_answer

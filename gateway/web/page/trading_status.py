@@ -10,9 +10,9 @@ from typing import Annotated, Any, Final, Literal, cast
 from msgspec import Meta, Struct
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.gateway.http.amounts import price_text
 from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.price_texts import price_text
 from replicated_exchange.gateway.web.market_data import MarketData
 from replicated_exchange.gateway.web.page.status import Questions
 from replicated_exchange.oms.local_time import time_text

@@ -8,9 +8,9 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.gateway.http.amounts import average_text, price_text
 from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.fields import time_parameter
+from replicated_exchange.gateway.price_texts import average_text, price_text
 from replicated_exchange.gateway.web.journal_queries import LAST, Span
 from replicated_exchange.gateway.web.lookup import Lookup
 from replicated_exchange.gateway.web.v1.calls import call_in

@@ -9,9 +9,9 @@ from msgspec import Meta, Struct
 
 from replicated_exchange.gateway.average_price import StatedPrice, stated_price
 from replicated_exchange.gateway.http import fields
-from replicated_exchange.gateway.http.amounts import average_text
 from replicated_exchange.gateway.http.endpoint import Access, Answer, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.price_texts import average_text
 from replicated_exchange.gateway.web.order_entry import Unanswered, WebOrderEntry, allocation_name
 from replicated_exchange.gateway.web.v1.models import SIDE_NAMES, ClientOrderId
 from replicated_exchange.oms.commands import AllocateShares, CommandKind

@@ -10,9 +10,9 @@ import msgspec
 from msgspec import Meta, Struct
 
 from replicated_exchange.cluster.server.http_library import web
-from replicated_exchange.gateway.http.amounts import average_text
 from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.price_texts import average_text
 from replicated_exchange.gateway.web.journal_queries import LAST
 from replicated_exchange.gateway.web.order_entry import WebOrderEntry
 from replicated_exchange.gateway.web.post_trade import PostTrade

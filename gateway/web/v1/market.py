@@ -8,8 +8,8 @@ from msgspec import Meta, Raw, Struct
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.dates import Dates
-from replicated_exchange.gateway.http.amounts import price_text
 from replicated_exchange.gateway.http.endpoint import Access, Call, Handler, Route
+from replicated_exchange.gateway.price_texts import price_text
 from replicated_exchange.gateway.web.instruments import Instruments
 from replicated_exchange.gateway.web.market_data import MarketData, path_of
 from replicated_exchange.gateway.web.v1.models import (

@@ -6,8 +6,8 @@ from typing import Annotated, Any, Final, Literal, get_args
 
 from msgspec import Meta, Struct
 
-from replicated_exchange.gateway.http.amounts import average_text, price_text
 from replicated_exchange.gateway.http.fields import MISSING, Amount, AmountOrNull, OffsetOrNull
+from replicated_exchange.gateway.price_texts import average_text, price_text
 from replicated_exchange.gateway.web.journal_queries import Fill
 from replicated_exchange.gateway.web.orders import END_NOT_KEPT, FILL_BUSTED, PENDING, Order
 from replicated_exchange.gateway.web.v1.calls import MarginCall

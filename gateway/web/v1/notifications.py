@@ -10,9 +10,9 @@ import msgspec
 from msgspec import Meta, Raw, Struct
 
 from replicated_exchange.gateway.http import fields
-from replicated_exchange.gateway.http.amounts import price_text
 from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.price_texts import price_text
 from replicated_exchange.gateway.web.instruments import Instruments
 from replicated_exchange.gateway.web.market_data import MarketData, path_of
 from replicated_exchange.gateway.web.post_trade import NotServed, PostTrade

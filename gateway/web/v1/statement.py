@@ -12,9 +12,10 @@ from msgspec import Struct
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.dates import Dates
-from replicated_exchange.gateway.http.amounts import parse_time, price_text
+from replicated_exchange.gateway.http.amounts import parse_time
 from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError
+from replicated_exchange.gateway.price_texts import price_text
 from replicated_exchange.gateway.web.journal_queries import Page, Reach, Span
 from replicated_exchange.gateway.web.lookup import Lookup
 from replicated_exchange.gateway.web.old_statement import closing_value, continued

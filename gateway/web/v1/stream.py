@@ -30,12 +30,12 @@ from replicated_exchange.cluster.server.websockets import (
     new_socket,
 )
 from replicated_exchange.gateway.http.access_log import record_message, record_opening
-from replicated_exchange.gateway.http.amounts import average_text, price_text
 from replicated_exchange.gateway.http.authentication import Authentication
 from replicated_exchange.gateway.http.decoding import invalid
 from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.http.readers import Reader, StreamLimit
+from replicated_exchange.gateway.price_texts import average_text, price_text
 from replicated_exchange.gateway.web import journal_queries
 from replicated_exchange.gateway.web.instruments import Instruments
 from replicated_exchange.gateway.web.lookup import Lookup

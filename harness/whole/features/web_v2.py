@@ -6,7 +6,7 @@ from decimal import Decimal
 from typing import Any
 from urllib.parse import quote
 
-from replicated_exchange.gateway.http.amounts import average_text
+from replicated_exchange.gateway.price_texts import average_text
 from replicated_exchange.harness.whole.client import Client, Rows
 from replicated_exchange.harness.whole.registry import clients, web_view
 from replicated_exchange.harness.whole.trader import Ticket

@@ -39,7 +39,7 @@ static bool is_drained(Ref connection, Ref decoder)
            !HAS(decoder, _search_from);
 }
 
-/* The conditions of OrderEntry._take_frequent, ClientSession.receive_frequent and
+/* The conditions of Trading.take_frequent, ClientSession.receive_frequent and
  * FixSession.allowance for `count` requests, without the rate limits. */
 static bool accepts(Ref entry, Ref session, Ref fix, wide count)
 {
@@ -84,7 +84,7 @@ static Ref receive_all(Ref session, Ref fix, Text frames, Py_ssize_t count, wide
     return commands;
 }
 
-/* The end of OrderEntry._take_frequent. */
+/* The end of Trading.take_frequent. */
 static void submit(Ref entry, Ref session, Ref commands, wide count, Ref received_ns)
 {
     Ref last_number = submit_traced(entry, commands, count, received_ns);

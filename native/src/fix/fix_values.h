@@ -28,7 +28,7 @@ uint8_t *write_number(uint8_t *at, uint64_t number);
 /* oms.price.format_price */
 uint8_t *write_price(uint8_t *at, uint64_t price);
 
-/* gateway.fix.application.reports.average_price for a quantity above 0 */
+/* gateway.price_texts.average_text for a quantity above 0 */
 uint8_t *write_average_price(uint8_t *at, uint64_t value, uint64_t quantity);
 
 /* protocols.fix.format_utc_timestamp */

@@ -13,9 +13,9 @@ from replicated_exchange.gateway.fix.application.open_requests import Notes
 from replicated_exchange.gateway.fix.application.reports import (
     REPORTED_KINDS,
     application_message,
-    average_price,
 )
 from replicated_exchange.gateway.fix.application.texts import CANCEL_TEXTS, Facts, reject_text
+from replicated_exchange.gateway.price_texts import average_text
 from replicated_exchange.oms.events import (
     CancelReason,
     EventKind,
@@ -232,11 +232,11 @@ def test_average_price_is_exact_to_six_decimals(fills):
     cum_value = sum(quantity * price for quantity, price in fills)
     exact = Decimal(cum_value) / cum_qty / 10_000
     expected = exact.quantize(Decimal("0.000001"), ROUND_HALF_UP)
-    assert Decimal(average_price(cum_value, cum_qty)) == expected
+    assert Decimal(average_text(cum_value, cum_qty)) == expected
 
 
 def test_average_price_before_the_first_fill_is_zero():
-    assert average_price(0, 0) == "0"
+    assert average_text(0, 0) == "0"
 
 
 @pytest.mark.parametrize(
