@@ -96,8 +96,9 @@ def register(cli: click.Group) -> None:
             raise click.UsageError("--whole has no time limit: limit it with --seeds instead")
         if whole:
             kind = {"slips": slips, "spares": spares, "sites": sites, "partitions": partitions}
+            options = "--whole" + "".join(f" --{name}" for name in kind if kind[name])
             return _simulate_whole(
-                range(seed, seed + seeds), rounds, jobs, mutations, kind, as_json
+                range(seed, seed + seeds), rounds, jobs, mutations, options, as_json
             )
         from replicated_exchange.harness.simulation.campaign import run_campaign, run_mutations
 
@@ -117,16 +118,15 @@ def _simulate_whole(
     rounds: int | None,
     jobs: int,
     mutations: bool,
-    kind: dict[str, bool],
+    options: str,
     as_json: bool,
 ) -> int:
     from replicated_exchange.harness.whole.campaign import run_campaign, run_mutations
     from replicated_exchange.harness.whole.run import ROUNDS
 
     if mutations:
-        found = run_mutations(seeds, jobs, say, slips=kind["slips"], partitions=kind["partitions"])
-        return _show_mutations(found, as_json)
-    facts = run_campaign(seeds, rounds or ROUNDS, jobs, say, **kind)
+        return _show_mutations(run_mutations(options, seeds, jobs, say), as_json)
+    facts = run_campaign(options, seeds, rounds or ROUNDS, jobs, say)
     if as_json:
         print_json(facts)
     else:

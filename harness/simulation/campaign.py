@@ -5,26 +5,15 @@ from __future__ import annotations
 import multiprocessing
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
 from typing import Any
 
+from replicated_exchange.harness.campaigns import Finding, Say, in_processes
 from replicated_exchange.harness.simulation.mutants import why_not
 from replicated_exchange.harness.simulation.mutations import MUTATIONS, notice
 from replicated_exchange.harness.simulation.run import Outcome, run_seed
 
 _VIOLATIONS_SHOWN = 20
 _SEEDS_AT_A_TIME = 8
-
-Say = Callable[[str], None]
-
-
-def outcomes(seeds: range, jobs: int) -> Iterator[Outcome]:
-    """Outcomes of the seeds, in order."""
-    if jobs <= 1:
-        yield from map(run_seed, seeds)
-        return
-    with multiprocessing.get_context("spawn").Pool(jobs) as pool:
-        yield from pool.imap(run_seed, seeds, chunksize=4)
 
 
 def run_campaign(seeds: range, jobs: int, say: Say) -> dict[str, Any]:
@@ -37,7 +26,7 @@ def run_campaign(seeds: range, jobs: int, say: Say) -> dict[str, Any]:
     violations: list[dict[str, Any]] = []
     done = steps = 0
     virtual_s = healing_s_max = 0.0
-    for outcome in outcomes(seeds, jobs):
+    for outcome in in_processes(run_seed, seeds, jobs, at_a_time=4):
         done += 1
         steps += outcome.steps
         virtual_s += outcome.virtual_s
@@ -95,18 +84,9 @@ def run_mutations(
                 found = noticed[0] if noticed else None
                 tried += len(wave)
             seed, violation = found or (None, "")
-            rows.append(
-                {
-                    "rule": mutation.rule,
-                    "without it": mutation.story,
-                    "noticed at seed": seed,
-                    "seeds tried": tried if seed is None else own.index(seed) + 1,
-                    "violation": violation[:100],
-                    "unneeded": mutation.unneeded,
-                }
-            )
-            noticed_at = f"NOT noticed in {tried} seeds" if seed is None else f"seed {seed}"
-            say(f"{mutation.rule}: {noticed_at} ({time.monotonic() - started_s:.0f} s)")
+            finding = Finding(seed, tried if seed is None else own.index(seed) + 1, violation)
+            rows.append(finding.row(mutation.rule, mutation.story, mutation.unneeded))
+            say(f"{mutation.rule}: {finding.text} ({time.monotonic() - started_s:.0f} s)")
     return rows
 
 

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 
 def counts_of(seed, rounds=2):
     outcome = run_seed(seed, rounds)
-    assert not outcome.failure, describe(outcome, rounds, partitions=True)
+    assert not outcome.failure, describe(outcome, rounds, "--whole --partitions")
     return Counter(outcome.counts)
 
 

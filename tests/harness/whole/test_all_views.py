@@ -64,5 +64,5 @@ def test_each_group_of_seeds_divides_the_actions_and_tries_each_option(first):
 @pytest.mark.slow
 def test_every_view_is_right_after_a_site_has_promoted_itself():
     outcome = run_seed(2, spares=True, sites=True)
-    assert not outcome.failure, describe(outcome, spares=True, sites=True)
+    assert not outcome.failure, describe(outcome, options="--whole --spares --sites")
     assert outcome.counts["automatic promotions"] == 1

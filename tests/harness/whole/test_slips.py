@@ -22,7 +22,7 @@ IN_EVERY_RUN = (2, 3, 6)
 )
 def test_no_promise_breaks(seed):
     outcome = run_seed(seed)
-    assert not outcome.failure, describe(outcome, slips=True)
+    assert not outcome.failure, describe(outcome, options="--whole --slips")
     assert outcome.counts["acknowledged orders"] > 10
 
 
