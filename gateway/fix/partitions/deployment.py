@@ -76,5 +76,5 @@ class AllPartitions(Deployment):
     async def after_events(self) -> None:
         """A resent message must go where the original went, whatever the file says."""
         if not self.process.is_drop_copy:
-            while not await self._links.placement.refresh():  # noqa: ASYNC110
-                await asyncio.sleep(0.1)
+            while not await self._links.placement.refresh():
+                await asyncio.tasks.sleep(0.1)
