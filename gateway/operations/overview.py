@@ -338,7 +338,7 @@ class Overview:
 
     async def _ask_audit(self) -> list[tuple[Audience, dict[str, Any]]]:
         """The newest action comes first."""
-        actions = [Action(*each) for each in await self._ask("audit")]
+        actions = [Action(*each) for each in await catalog.AUDIT.ask(self._ask)]
         known, keys = self._actions, [*map(repr, actions)]
         self._actions = {
             key: known.get(key) or _action(each) for key, each in zip(keys, actions, strict=True)

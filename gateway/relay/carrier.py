@@ -13,6 +13,8 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.oms.commands import Command, CommandKind, TakeMessages
 from replicated_exchange.oms.events import OF_THE_RELAY
+from replicated_exchange.oms.queries import catalog
+from replicated_exchange.oms.queries.query import Answer, Query, Values
 
 _LOOK_S: Final = 2.0
 """A restore wakes no relay, so it also looks by itself."""
@@ -85,7 +87,7 @@ class Carrier:
         self.problem = problem
 
     async def _follow(self, client: ClusterClient) -> None:
-        position: Any = None
+        position: tuple[int, int] | None = None
         submitted: Any = None  # the last page that had nothing but its head
         pause_s, ready_s = _AGAIN_S, system.monotonic()
         while client.state is not ConnectionState.REFUSED:
@@ -97,13 +99,15 @@ class Carrier:
                 return
             self._level_s = asked_s if self.is_level else self._level_s
             try:
-                position = position or await self._ask(self._own, "messages_read", self.source)
-                page = await self._ask(client, "messages", self._target, *position)
+                position = position or await self._ask(
+                    self._own, catalog.MESSAGES_READ, self.source
+                )
+                page = await self._ask(client, catalog.MESSAGES, self._target, *position)
                 if page[-1] or page != submitted:
                     before, position, self.is_level = position, None, False
                     await self._deliver(page)
                     submitted = None if page[-1] else page
-                    position = await self._ask(self._own, "messages_read", self.source)
+                    position = await self._ask(self._own, catalog.MESSAGES_READ, self.source)
                     if position != before or not page[-1]:
                         pause_s = _AGAIN_S
                         if TakeMessages(0, "", *page).is_last:  # under load it is never level
@@ -122,10 +126,12 @@ class Carrier:
             await wait_at_most(self._news, wait_s)
         raise ClientRefused(client.refusal)
 
-    async def _ask(self, client: ClusterClient, question: str, *values: int) -> Any:
+    async def _ask(
+        self, client: ClusterClient, query: Query[Answer | None, str, *Values], *values: *Values
+    ) -> Answer:
         if client.state is not ConnectionState.READY:
             raise TimeoutError(f"{'this partition' if client is self._own else 'it'} has no leader")
-        answer = await client.query("node", (question, OF_THE_RELAY, *values))
+        answer = await query.query(client.query, OF_THE_RELAY, *values)
         if answer is None:
             raise ValueError(
                 f"partitions {self._target} and {self.source} do not know each other yet: restart "

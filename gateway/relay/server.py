@@ -21,6 +21,7 @@ from replicated_exchange.cluster.settings import Address
 from replicated_exchange.gateway.metrics import GatewayMetrics, Gauge
 from replicated_exchange.gateway.relay.carrier import Carrier, RelayCounters
 from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.partitions import wait_text
 
 _FACTS_S: Final = 1.0
@@ -122,7 +123,7 @@ class RelayServer:
         if not self._has_leader():
             return f"cluster {self.cluster.state}"
         try:
-            facts = await self.cluster.query("node", ("partition",), timeout_s=_FACTS_S)
+            facts = await catalog.PARTITION.query(self.cluster.query, timeout_s=_FACTS_S)
         except (TimeoutError, ValueError):
             return "the leader does not answer"
         if len(facts["peers"]) < len(self.carriers):

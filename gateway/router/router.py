@@ -3,7 +3,7 @@ messages out."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
@@ -169,7 +169,7 @@ class Router:
         self._new: set[int] | None = set()
         """Until the start: the children of which events have told."""
 
-    def start(self, exchange_id: str, rows: Iterable[dict[str, Any]]) -> None:
+    def start(self, exchange_id: str, rows: Iterable[Mapping[str, Any]]) -> None:
         """`rows` are those of oms.operators.routing.children_page."""
         found: dict[str, list[Child]] = {name: [] for name in self.venues}
         fields = "child_id", "symbol", "side", "quantity", "price", "routed_ns", "is_recalled"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch
 from replicated_exchange.cluster.machine import system
@@ -23,7 +23,11 @@ from replicated_exchange.gateway.router.initiator import Initiator
 from replicated_exchange.gateway.router.router import Router, Venue
 from replicated_exchange.gateway.router.settings import RouterSettings
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.version import RULES
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 _TICK_S: Final = 0.1
 _CONNECT_S: Final = 5.0
@@ -113,9 +117,9 @@ class RouterServer:
         # Behind these answers no command of an earlier router can take effect.
         while self.cluster.pending and not self._stopped.done():
             await asyncio.tasks.sleep(_TICK_S / 10)
-        rows: list[dict[str, Any]] = []
-        while page := await self._ask(
-            "children", OF_THE_ROUTER, rows[-1]["child_id"] if rows else 0
+        rows: list[answers.Child] = []
+        while page := await catalog.CHILDREN.ask(
+            self._ask, OF_THE_ROUTER, rows[-1]["child_id"] if rows else 0
         ):
             rows += page
         self.router.start(self.cluster.exchange_id, rows)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -80,7 +81,7 @@ def _whole(config: Config, change: answers.Proposal) -> Any:
     )
 
 
-def _number_of(change: answers.Proposal) -> int:
+def _number_of(change: Mapping[str, Any]) -> int:
     return unique_number(change.get("partition", 0), change["number"])
 
 
