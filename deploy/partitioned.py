@@ -18,8 +18,8 @@ from deploy.configuration import PATH as USUAL_PATH
 from deploy.configuration import container_text, service_of, spares_targets
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, load
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.partitions import (
     PartitionSection,
     even_ranges,

@@ -34,8 +34,8 @@ from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.server.tls import TlsError, check_private, client_context, reason
 from replicated_exchange.cluster.settings import TlsSettings
 from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.settings import AUTHORITY, MEMBERS
 from replicated_exchange.marketdata.settings import LOOPBACK
 

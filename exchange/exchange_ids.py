@@ -29,8 +29,8 @@ from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.marker import find_marker
 from replicated_exchange.cluster.storage.segment import JournalError
 from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.settings import any_client_tls, node_addresses, tls_problem
 from replicated_exchange.exchange.data_files import ASIDE, STORE_FILE
 

@@ -53,8 +53,8 @@ def _explain(error: BaseException) -> int:
     from replicated_exchange.cluster.machine import system
     from replicated_exchange.cluster.tools.admin import NoQuorum, Unreachable
     from replicated_exchange.exchange.commands import options
+    from replicated_exchange.exchange.config.errors import ConfigError
     from replicated_exchange.exchange.config.exposure import Unsafe
-    from replicated_exchange.exchange.config.keys import ConfigError
     from replicated_exchange.exchange.output import program, say
     from replicated_exchange.posttrade.consumer import OutOfReach
 

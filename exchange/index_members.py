@@ -12,8 +12,9 @@ from typing import Annotated, Any, Final, NamedTuple
 import click
 
 from replicated_exchange.exchange.config.csv_file import Member, read_csv_members
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import read_table
-from replicated_exchange.exchange.config.keys import LABEL, SYMBOL, ConfigError, Kind
+from replicated_exchange.exchange.config.keys import LABEL, SYMBOL, Kind
 from replicated_exchange.exchange.output import warn
 from replicated_exchange.oms.price import BASIS_POINTS
 from replicated_exchange.oms.state.indices import HIGHEST_SHARES

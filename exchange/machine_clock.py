@@ -25,8 +25,8 @@ from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.ticks import until_tick_s
 from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.processes import running_pid
 

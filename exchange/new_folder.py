@@ -18,8 +18,9 @@ from replicated_exchange.cluster.server.admission.passwords import (
 from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
 from replicated_exchange.cluster.server.tls import client_name
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, parse, resolved
-from replicated_exchange.exchange.config.keys import ConfigError, toml_text
+from replicated_exchange.exchange.config.keys import toml_text
 from replicated_exchange.exchange.config.members import MarketDataSessionSection
 from replicated_exchange.exchange.config.partitions import new_tables
 from replicated_exchange.exchange.config.process_table import LISTENERS

@@ -16,8 +16,8 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.cluster.machine.folders import has_left
 from replicated_exchange.cluster.server.tls import is_node_name
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import NODE, WEB, Process
 
 PR_SET_PDEATHSIG = 1

@@ -13,8 +13,8 @@ from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.client_port.note_board import DIGESTS
 from replicated_exchange.cluster.notes import Notes, pack_note
+from replicated_exchange.exchange.config.errors import ConfigError, several
 from replicated_exchange.exchange.config.file import FILE_NAME, Config
-from replicated_exchange.exchange.config.keys import ConfigError, several
 from replicated_exchange.exchange.config.shared_keys import (
     Digests,
     differing_keys,

@@ -22,8 +22,8 @@ from replicated_exchange.cluster.snapshots.store import SnapshotStore
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.segment import JournalError
 from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.settings import feed_settings
 from replicated_exchange.exchange.node_queries import configuration
 from replicated_exchange.exchange.nodes import Nodes

@@ -18,8 +18,9 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.plain_text import no_formula
 from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
 from replicated_exchange.exchange.config.csv_file import Warn, read_csv_members
+from replicated_exchange.exchange.config.errors import ConfigError, several
 from replicated_exchange.exchange.config.file import read_table
-from replicated_exchange.exchange.config.keys import ConfigError, Kind, matching, several
+from replicated_exchange.exchange.config.keys import Kind, matching
 from replicated_exchange.exchange.config.text_file import read_text_file
 from replicated_exchange.gateway.http.api_keys import new_key
 from replicated_exchange.oms.operators.competition import LONGEST_TEAM_NAME, is_team_name

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from replicated_exchange.cluster.machine.cores import pin
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.config.tuning import Tuning, ranges_text
 

@@ -13,8 +13,8 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.cluster.tools.rescue import RescueError, Survivor, log_end, replayed
 from replicated_exchange.exchange.backups.contents import Unusable, open_file
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.data_files import Format, kind_of
 from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import counted, time_text

@@ -17,8 +17,8 @@ from replicated_exchange.cluster.sites.messages import Activity, Facts, Look
 from replicated_exchange.cluster.tools.rescue import Survivor
 from replicated_exchange.exchange.backups.holdings import answering_nodes, logs_by_length
 from replicated_exchange.exchange.backups.manifest import Manifest
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.data_files import ASIDE
 from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import counted, time_text

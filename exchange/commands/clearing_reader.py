@@ -13,8 +13,8 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.exchange.commands.nodes import concerned
 from replicated_exchange.exchange.commands.options import ExitWith, Failed, reraised
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import counted, warn
 from replicated_exchange.exchange.records.all_stores import naming

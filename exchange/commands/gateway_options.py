@@ -13,8 +13,8 @@ from urllib.parse import SplitResult, urlsplit
 import click
 
 from replicated_exchange.exchange.commands.options import FILE
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import WEB
 from replicated_exchange.exchange.output import warn
 

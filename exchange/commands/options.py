@@ -20,8 +20,8 @@ from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.command_tree import cli as cli  # noqa: PLC0414
 from replicated_exchange.exchange.commands import partition_scope
 from replicated_exchange.exchange.commands.parameters import Command, Option, wants_help
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, load
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.partitions import check_against_folder
 from replicated_exchange.exchange.config.text_file import first_line
 from replicated_exchange.exchange.machine_clock import guard_command

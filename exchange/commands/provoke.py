@@ -19,8 +19,8 @@ from replicated_exchange.exchange.commands.options import (
     config_verb,
 )
 from replicated_exchange.exchange.commands.parameters import selection_argument
+from replicated_exchange.exchange.config.errors import several
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import several
 from replicated_exchange.exchange.config.process_table import FIX
 from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json
 from replicated_exchange.exchange.node_queries import configuration

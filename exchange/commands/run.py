@@ -25,8 +25,8 @@ from replicated_exchange.exchange.commands.options import (
     config_option,
     verb,
 )
+from replicated_exchange.exchange.config.errors import several
 from replicated_exchange.exchange.config.file import FILE_NAME, Config
-from replicated_exchange.exchange.config.keys import several
 from replicated_exchange.exchange.config.process_table import NODE, OUCH, PROCESSES, ProcessKind
 from replicated_exchange.exchange.config.sections import Addresses
 from replicated_exchange.exchange.config.simulated_traders import users_at

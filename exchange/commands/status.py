@@ -19,8 +19,8 @@ from replicated_exchange.exchange.commands.options import (
     named_partition,
 )
 from replicated_exchange.exchange.config.differences import zone_warning
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, is_loopback
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.partitions import check_against_node
 from replicated_exchange.exchange.failed_nodes import IF_ALL_STOP, failure_lines
 from replicated_exchange.exchange.http_client import (

@@ -10,7 +10,8 @@ from msgspec import Meta
 
 from replicated_exchange.cluster.settings import Text
 from replicated_exchange.exchange.config import keys
-from replicated_exchange.exchange.config.keys import ConfigError, Kind, matching
+from replicated_exchange.exchange.config.errors import ConfigError
+from replicated_exchange.exchange.config.keys import Kind, matching
 
 BUCKET_URL: Final = Kind(
     matching(r"|s3://[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](/[A-Za-z0-9._-]+)*/?"),

@@ -10,14 +10,8 @@ from decimal import Decimal
 from typing import Annotated, Any, Final, TypeAlias
 
 from replicated_exchange.exchange.config.csv_dates import readings_of
-from replicated_exchange.exchange.config.keys import (
-    NAMES,
-    SYMBOL,
-    ConfigError,
-    Kind,
-    list_of,
-    toml_text,
-)
+from replicated_exchange.exchange.config.errors import ConfigError
+from replicated_exchange.exchange.config.keys import NAMES, SYMBOL, Kind, list_of, toml_text
 from replicated_exchange.exchange.config.trading_day import read_date
 from replicated_exchange.oms.commands.clearing import (
     ExpectLedger,

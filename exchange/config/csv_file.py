@@ -26,16 +26,15 @@ from replicated_exchange.exchange.config.csv_columns import (
     spelled,
 )
 from replicated_exchange.exchange.config.csv_numbers import Notation, Number, Unit, number_in
+from replicated_exchange.exchange.config.errors import ConfigError, several
 from replicated_exchange.exchange.config.keys import (
     AMOUNT,
     FLAG,
     PRICE,
-    ConfigError,
     Key,
     Kind,
     keys_of,
     matching,
-    several,
 )
 from replicated_exchange.exchange.config.text_file import read_text_file
 

@@ -12,7 +12,7 @@ from decimal import Decimal
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 
 _LONGEST: Final = 40
 _CODES: Final = "USD|EUR|GBP|CHF|CAD|AUD|JPY|CNY|HKD|SGD|INR|SEK|NOK|DKK|PLN|BRL|ZAR"

@@ -6,7 +6,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
-from replicated_exchange.exchange.config.keys import ConfigError, keys_of, several
+from replicated_exchange.exchange.config.errors import ConfigError, several
+from replicated_exchange.exchange.config.keys import keys_of
 from replicated_exchange.exchange.config.members import (
     DEFAULT_SYMBOLS,
     LARGEST_VALUE,

@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
+from replicated_exchange.exchange.config.errors import several
 from replicated_exchange.exchange.config.fair_access import other_rules, rule_text
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, reference_data
-from replicated_exchange.exchange.config.keys import several
 from replicated_exchange.exchange.config.protection import KEY_OF_RULE, protection_command
 from replicated_exchange.exchange.config.routing import routing_command
 from replicated_exchange.exchange.config.simulated_traders import SESSIONS

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.server.tls import is_open_to_others
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.errors import ConfigError, several
 from replicated_exchange.exchange.config.file import (
     ALL_WEB_SESSIONS,
     LISTS,
@@ -21,7 +22,7 @@ from replicated_exchange.exchange.config.file import (
     Config,
     is_loopback,
 )
-from replicated_exchange.exchange.config.keys import ConfigError, keys_of, several
+from replicated_exchange.exchange.config.keys import keys_of
 from replicated_exchange.exchange.config.process_table import (
     FIX_MARKET_DATA,
     MARKET_DATA,

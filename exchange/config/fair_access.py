@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.members import InstrumentSection
 from replicated_exchange.oms.state.fair_access import AccessRule
 

@@ -9,7 +9,8 @@ from typing import Annotated, Any, Final, TypeAlias
 
 from msgspec import Meta
 
-from replicated_exchange.exchange.config.keys import NAMES, ConfigError, Kind, matching
+from replicated_exchange.exchange.config.errors import ConfigError
+from replicated_exchange.exchange.config.keys import NAMES, Kind, matching
 from replicated_exchange.oms.accounts.fee_rates import (
     ACCOUNTS_TOGETHER,
     LIQUIDITIES,

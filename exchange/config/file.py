@@ -37,16 +37,11 @@ from replicated_exchange.exchange.config.defaults import (
     account_warnings,
     instrument_warnings,
 )
+from replicated_exchange.exchange.config.errors import ConfigError, several
 from replicated_exchange.exchange.config.fair_access import check_access_rules
 from replicated_exchange.exchange.config.fees import FeeSection, check_fees
 from replicated_exchange.exchange.config.kafka import Kafka, check_kafka
-from replicated_exchange.exchange.config.keys import (
-    HIGHEST_PORT,
-    ConfigError,
-    keys_of,
-    several,
-    toml_text,
-)
+from replicated_exchange.exchange.config.keys import HIGHEST_PORT, keys_of, toml_text
 from replicated_exchange.exchange.config.kyc import KycSection
 from replicated_exchange.exchange.config.login import Login, RateClassSection, check_login
 from replicated_exchange.exchange.config.notifications import Notifications, check_notifications

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, resolved
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.partitions import (
     PartitionSection,
     Ports,

@@ -9,7 +9,8 @@ from typing import Annotated, Any, Final
 from msgspec import Meta
 
 from replicated_exchange.exchange.config import keys
-from replicated_exchange.exchange.config.keys import ConfigError, Kind, list_of, matching
+from replicated_exchange.exchange.config.errors import ConfigError
+from replicated_exchange.exchange.config.keys import Kind, list_of, matching
 
 _MECHANISMS: Final = ("", "plain", "scram-sha-256", "scram-sha-512")
 

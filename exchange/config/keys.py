@@ -27,8 +27,7 @@ from msgspec import Meta
 from replicated_exchange.cluster.identity import ID_LENGTH_MAX
 from replicated_exchange.cluster.server.admission.passwords import PasswordHash
 from replicated_exchange.cluster.settings import BY_NAME, CASELESS, NO_KEY, SECRET, Address, Text
-from replicated_exchange.exchange.config.errors import ConfigError as ConfigError  # noqa: PLC0414
-from replicated_exchange.exchange.config.errors import several as several  # noqa: PLC0414
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.oms.price import HIGHEST_PRICE, format_price, parse_amount, parse_price
 from replicated_exchange.oms.state.reference_data import LONGEST_SYMBOL, is_symbol
 

@@ -12,9 +12,9 @@ from msgspec import Meta
 
 from replicated_exchange.cluster.server.known_hosts import is_protected
 from replicated_exchange.cluster.settings import Text
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.keys import (
     AMOUNT,
-    ConfigError,
     Kind,
     choice,
     list_of,

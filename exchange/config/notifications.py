@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from replicated_exchange.exchange.config.keys import ConfigError, Kind, list_of, matching
+from replicated_exchange.exchange.config.errors import ConfigError
+from replicated_exchange.exchange.config.keys import Kind, list_of, matching
 from replicated_exchange.posttrade.notifications.settings import MailSecurity, NotificationSettings
 
 

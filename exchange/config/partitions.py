@@ -16,7 +16,8 @@ from msgspec import Meta
 from replicated_exchange.cluster.identity import ID_LENGTH_MAX
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.exchange.config import keys
-from replicated_exchange.exchange.config.keys import ConfigError, Kind, keys_of, toml_text
+from replicated_exchange.exchange.config.errors import ConfigError
+from replicated_exchange.exchange.config.keys import Kind, keys_of, toml_text
 from replicated_exchange.exchange.config.process_table import PROCESSES, UNICAST_FEED
 from replicated_exchange.exchange.config.sections import Addresses
 from replicated_exchange.marketdata.settings import LOOPBACK

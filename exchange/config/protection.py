@@ -8,7 +8,7 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.members import InstrumentSection
 from replicated_exchange.oms.commands.kinds import CommandKind
 from replicated_exchange.oms.commands.market import SetProtection

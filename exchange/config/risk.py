@@ -12,13 +12,8 @@ from msgspec import Meta
 
 from replicated_exchange.cluster.settings import Text
 from replicated_exchange.exchange.config.csv_file import AVERAGE_PRICE
-from replicated_exchange.exchange.config.keys import (
-    AMOUNT,
-    PRICE_OR_ZERO,
-    SYMBOL,
-    ConfigError,
-    units_of,
-)
+from replicated_exchange.exchange.config.errors import ConfigError
+from replicated_exchange.exchange.config.keys import AMOUNT, PRICE_OR_ZERO, SYMBOL, units_of
 from replicated_exchange.exchange.config.members import AccountSection
 from replicated_exchange.gateway.settings import ACCOUNT
 from replicated_exchange.oms.accounts.margin import (

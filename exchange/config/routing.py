@@ -11,10 +11,10 @@ from typing import Annotated, Final
 from msgspec import Meta
 
 from replicated_exchange.cluster.settings import Text
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.keys import (
     NAMES,
     SYMBOL,
-    ConfigError,
     Kind,
     choice,
     list_of,

@@ -19,6 +19,7 @@ from replicated_exchange.cluster.server.tls import TlsError, client_name, shared
 from replicated_exchange.cluster.settings import Address, NodeSettings, SiteRules, TlsSettings
 from replicated_exchange.exchange.config import process_table as kinds
 from replicated_exchange.exchange.config.clearing import clearing_commands
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.fair_access import access_rules
 from replicated_exchange.exchange.config.fees import fees_command
 from replicated_exchange.exchange.config.file import (
@@ -30,7 +31,7 @@ from replicated_exchange.exchange.config.file import (
     with_learned,
 )
 from replicated_exchange.exchange.config.instrument_names import first_name_commands, names_in
-from replicated_exchange.exchange.config.keys import ConfigError, units_of
+from replicated_exchange.exchange.config.keys import units_of
 from replicated_exchange.exchange.config.kyc import first_kyc_commands
 from replicated_exchange.exchange.config.process_table import Process, ProcessKind
 from replicated_exchange.exchange.config.protection import protection_command

@@ -10,10 +10,10 @@ from msgspec import Meta
 
 from replicated_exchange.cluster.server.known_hosts import is_protected
 from replicated_exchange.cluster.settings import BY_NAME, Text
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.keys import (
     AMOUNT,
     HOST_NAMES,
-    ConfigError,
     Kind,
     choice,
     matching,

@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from replicated_exchange.cluster.settings import Address, SiteRules, Text
-from replicated_exchange.exchange.config.keys import ConfigError, Kind, list_of, matching, toml_text
+from replicated_exchange.exchange.config.errors import ConfigError
+from replicated_exchange.exchange.config.keys import Kind, list_of, matching, toml_text
 
 _EXAMPLE: Final = '["east", "east", "east", "west", "west", "west"]'
 _SITES: Final = Kind(

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import LISTS, TABLES, Config
-from replicated_exchange.exchange.config.keys import ConfigError, keys_of, toml_text
+from replicated_exchange.exchange.config.keys import keys_of, toml_text
 
 _HEADER: Final = """\
 # Configuration of one exchange: what an operator decides. `exchange config keys` and

@@ -11,14 +11,8 @@ from zoneinfo import ZoneInfo
 from msgspec import Meta
 
 from replicated_exchange.exchange.config import keys
-from replicated_exchange.exchange.config.keys import (
-    ConfigError,
-    Kind,
-    list_of,
-    matching,
-    read_time,
-    toml_text,
-)
+from replicated_exchange.exchange.config.errors import ConfigError
+from replicated_exchange.exchange.config.keys import Kind, list_of, matching, read_time, toml_text
 from replicated_exchange.exchange.service.trading_day import Phase
 from replicated_exchange.oms.events.codes import TradingState
 

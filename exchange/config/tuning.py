@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Annotated, Any, Final
 
-from replicated_exchange.exchange.config.keys import ConfigError, Kind, list_of, matching
+from replicated_exchange.exchange.config.errors import ConfigError
+from replicated_exchange.exchange.config.keys import Kind, list_of, matching
 from replicated_exchange.exchange.config.process_table import NODE, Process
 
 HIGHEST_CORE: Final = 8_191

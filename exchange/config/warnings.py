@@ -7,9 +7,9 @@ from collections.abc import Collection
 from typing import Final
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.config.errors import several
 from replicated_exchange.exchange.config.exposure import check_exposure
 from replicated_exchange.exchange.config.file import LISTS, Config, tcp_addresses
-from replicated_exchange.exchange.config.keys import several
 from replicated_exchange.exchange.config.routing import routing_warnings
 from replicated_exchange.exchange.config.settings import trading_days
 from replicated_exchange.gateway.login.settings import suits_passkeys

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 
 from replicated_exchange.cluster.access import OPERATOR
 from replicated_exchange.exchange.certificates import Found, certificates_of
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.exposure import findings
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.settings import tls_settings
 from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, skipped
 from replicated_exchange.exchange.doctor.machine import Machine

@@ -14,7 +14,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.cluster.tools.topology import LAG_S_MAX, problems, topology
 from replicated_exchange.exchange.config.differences import zone_warning
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.process_table import NODE
 from replicated_exchange.exchange.config.settings import has_https
 from replicated_exchange.exchange.doctor import sites, spares

@@ -16,8 +16,8 @@ from replicated_exchange.exchange.config.archive import (
     ArchiveSection,
     check_bucket_keys,
 )
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import POST_TRADE, Process
 from replicated_exchange.exchange.exchange_ids import configured_exchange, has_own_archive
 from replicated_exchange.exchange.nodes import Nodes

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.exchange_ids import configured_exchange
 from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.records.archive_location import open_archive

@@ -14,8 +14,9 @@ from typing import Annotated, Any, Final
 
 from replicated_exchange.exchange.config.csv_dates import IN_A_TEXT, readings_of
 from replicated_exchange.exchange.config.csv_file import COLUMN_OPTION, Warn, read_csv_members
+from replicated_exchange.exchange.config.errors import ConfigError, several
 from replicated_exchange.exchange.config.file import read_table
-from replicated_exchange.exchange.config.keys import LABEL, ConfigError, several
+from replicated_exchange.exchange.config.keys import LABEL
 from replicated_exchange.exchange.records.custodian_lines import Line, Names, read_lines
 from replicated_exchange.exchange.records.custodian_tables import (
     ASSETS,

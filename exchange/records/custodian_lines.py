@@ -19,7 +19,8 @@ from replicated_exchange.exchange.config.csv_numbers import (
     Unit,
     number_in,
 )
-from replicated_exchange.exchange.config.keys import LABEL, ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
+from replicated_exchange.exchange.config.keys import LABEL
 from replicated_exchange.exchange.config.text_file import UNREADABLE
 from replicated_exchange.exchange.records.custodian_tables import (
     ASSETS,

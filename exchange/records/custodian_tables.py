@@ -37,7 +37,7 @@ from replicated_exchange.exchange.config.csv_file import (
     row_problem,
     rows_in,
 )
-from replicated_exchange.exchange.config.keys import ConfigError, several
+from replicated_exchange.exchange.config.errors import ConfigError, several
 from replicated_exchange.exchange.config.text_file import read_text_file
 
 _FILE_EXAMPLE: Final = 'a first line "date,account,asset,quantity", then "2027-01-05,ACC1,AAPL,100"'

@@ -11,8 +11,8 @@ from replicated_exchange.cluster.access import OPERATOR
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.exchange.serving_records import of_serving

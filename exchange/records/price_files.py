@@ -13,8 +13,9 @@ from typing import Annotated, Final, TypeAlias
 
 from replicated_exchange.exchange.config.csv_dates import readings_of
 from replicated_exchange.exchange.config.csv_file import AVERAGE_PRICE, Warn, read_csv_members
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import read_table
-from replicated_exchange.exchange.config.keys import LABEL, ConfigError
+from replicated_exchange.exchange.config.keys import LABEL
 from replicated_exchange.oms.settlement_dates import as_number, date_text
 
 Prices: TypeAlias = dict[int, float]

@@ -13,7 +13,7 @@ from decimal import Decimal
 from typing import NamedTuple
 
 from replicated_exchange.exchange.config.csv_dates import readings_of
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 
 
 class Movement(NamedTuple):

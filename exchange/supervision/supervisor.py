@@ -20,8 +20,8 @@ from replicated_exchange.cluster.tools.admin import Unreachable
 from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.exchange import pairs
 from replicated_exchange.exchange.config.differences import DIFFERS, differences, zone_warning
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, is_loopback, with_learned
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import (
     FIX,
     NODE,

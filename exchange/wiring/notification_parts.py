@@ -11,8 +11,8 @@ from importlib.util import find_spec
 
 from replicated_exchange.cluster.machine.extras import missing_extra
 from replicated_exchange.cluster.server.tls import TlsError, load_authority
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.records.archive_location import event_source

@@ -33,9 +33,9 @@ from replicated_exchange.exchange import VERSION, log, processes, tuning
 from replicated_exchange.exchange.active_rules import OldProgram, RulesCheck
 from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.differences import DIFFERS, differences, zone_warning
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.exposure import check_exposure
 from replicated_exchange.exchange.config.file import FILE_NAME, Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.partitions import check_none_removed
 from replicated_exchange.exchange.config.process_table import (
     FIX,

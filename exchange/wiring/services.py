@@ -13,9 +13,9 @@ from typing import Any, Protocol, TypeAlias, TypeVar
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.interface import LeaderTask
 from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.exposure import Unsafe, check_exposure
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, with_learned
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.config.simulated_traders import users_at
 from replicated_exchange.exchange.exchange_ids import (

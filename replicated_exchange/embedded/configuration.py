@@ -15,6 +15,7 @@ from replicated_exchange.cluster.identity import new_cluster_id
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import (
     CSV_LISTS,
     FILE_NAME,
@@ -24,7 +25,6 @@ from replicated_exchange.exchange.config.file import (
     load,
     resolved,
 )
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.partitions import ports_of_partitions
 from replicated_exchange.exchange.config.text import default_text
 from replicated_exchange.exchange.config.text_file import read_text_file

@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 from replicated_exchange.cluster.server.tls import reason
 from replicated_exchange.exchange.config.csv_file import read_csv_members
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import LABEL, ConfigError
+from replicated_exchange.exchange.config.keys import LABEL
 from replicated_exchange.exchange.config.process_table import FIX, OUCH
 from replicated_exchange.exchange.config.text_file import read_text_file
 from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json

@@ -10,8 +10,8 @@ from support.all_commands import all_parameters, chosen
 
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.output import config_words
 
 

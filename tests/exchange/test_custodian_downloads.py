@@ -4,7 +4,7 @@ from decimal import Decimal
 
 import pytest
 
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.records.custodian_file import read_statement
 
 DAY = 2027_03_04

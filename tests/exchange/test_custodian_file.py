@@ -2,7 +2,7 @@
 
 import pytest
 
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.records.custodian_file import (
     read_account_names,
     read_asset_names,

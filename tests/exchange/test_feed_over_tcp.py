@@ -13,9 +13,9 @@ from click.testing import CliRunner
 from support.embedded import embedded_exchange
 
 from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.exposure import findings
 from replicated_exchange.exchange.config.file import Config, parse
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.settings import marketdata_settings
 from replicated_exchange.exchange.http_client import get_json, is_ready
 from replicated_exchange.harness.capture import capture_of

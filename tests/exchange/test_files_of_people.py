@@ -13,8 +13,8 @@ from replicated_exchange.cluster.server.admission.passwords import PasswordHash
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.commands.accounts.accounts import read_positions
 from replicated_exchange.exchange.commands.market.instruments import read_securities
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load, parse, reference_data
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.risk import ledger_command, margin_commands
 from replicated_exchange.exchange.config.text_file import first_line
 from replicated_exchange.exchange.config.warnings import exchange_warnings

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 import pytest
 
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.index_members import row_of_word, rows_of_file
 
 BOTH = [("AAPL", 5_000_000, 8_550), ("BRK.B", 1_200, 10_000)]

@@ -12,8 +12,8 @@ from edited_files import set_key
 from support.embedded import EmbeddedExchange, embedded_exchange
 
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import parse
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.settings import node_settings
 from replicated_exchange.exchange.config.text import default_text
 from replicated_exchange.harness.local import wait_for

@@ -28,8 +28,8 @@ from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.cluster.storage.journal import Journal
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, load, parse, reference_data
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.settings import node_settings, trading_days
 from replicated_exchange.exchange.config.warnings import exchange_warnings
 from replicated_exchange.exchange.new_folder import write_exchange_folder

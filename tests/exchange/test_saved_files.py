@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, load, parse
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.text import default_text
 from replicated_exchange.exchange.config.warnings import exchange_warnings
 

@@ -21,8 +21,8 @@ from replicated_exchange.cluster.machine import cores
 from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.cluster.machine.forks import Forks
 from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load, parse
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.tuning import Tuning, ranges_text, read_ranges
 from replicated_exchange.exchange.doctor.examination import examine
 from replicated_exchange.exchange.doctor.machine import Machine

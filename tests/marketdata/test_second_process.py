@@ -13,8 +13,8 @@ import pytest
 from multicast_lab import LOOPBACK, Lab, a_lab, a_server, until
 
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import resolved
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.settings import marketdata_settings
 from replicated_exchange.exchange.http_client import one_ready
 from replicated_exchange.gateway.http.errors import ApiError

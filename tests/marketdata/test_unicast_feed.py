@@ -21,8 +21,8 @@ from support.embedded import embedded_exchange
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.ports import free_port
 from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import resolved
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import FIX_MARKET_DATA
 from replicated_exchange.exchange.config.settings import (
     feed_settings,

@@ -17,7 +17,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.commands.options import ExitWith
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.settings import node_addresses
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.harness.local import WITH_POST_TRADE, new_local_exchange, wait_for

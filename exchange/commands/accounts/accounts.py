@@ -42,8 +42,9 @@ from replicated_exchange.exchange.commands.payments import (
 )
 from replicated_exchange.exchange.config.csv_file import read_csv_members
 from replicated_exchange.exchange.config.differences import OLD_IN_FILE
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, read_table
-from replicated_exchange.exchange.config.keys import ConfigError, keys_of
+from replicated_exchange.exchange.config.keys import keys_of
 from replicated_exchange.exchange.config.members import LARGEST_QUANTITY, AccountSection
 from replicated_exchange.exchange.config.risk import PositionRow
 from replicated_exchange.exchange.output import Table, counted, report, say, warn

@@ -35,8 +35,8 @@ from replicated_exchange.exchange.commands.options import (
     named_partition,
     reraised,
 )
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.output import (
     Table,
     counted,

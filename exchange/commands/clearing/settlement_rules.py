@@ -27,8 +27,8 @@ from replicated_exchange.exchange.config.clearing import (
     rules_in_parts,
 )
 from replicated_exchange.exchange.config.csv_file import read_csv_members
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, read_table
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.output import Table, listed, report, warn
 from replicated_exchange.oms.commands import (
     Command,

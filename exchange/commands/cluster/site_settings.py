@@ -22,8 +22,9 @@ from replicated_exchange.cluster.sites.messages import Facts, Look, Question, Se
 from replicated_exchange.cluster.tools.admin import NoQuorum, Unreachable
 from replicated_exchange.exchange.commands.nodes import operator_name, reason
 from replicated_exchange.exchange.commands.options import Failed, acting_verb, cli, config_verb
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import HIGHEST_PORT, ConfigError
+from replicated_exchange.exchange.config.keys import HIGHEST_PORT
 from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import joined, report, say, warn
 

@@ -49,8 +49,8 @@ from replicated_exchange.exchange.commands.options import (
     verb,
     yes_option,
 )
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import NODE
 from replicated_exchange.exchange.config.sites import check_here
 from replicated_exchange.exchange.nodes import Nodes

@@ -44,8 +44,8 @@ from replicated_exchange.exchange.commands.records.archive import (
     location_argument,
     opened,
 )
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import Table, counted, report, say, time_text, warn
 from replicated_exchange.exchange.records.alert_reader import AlertReader

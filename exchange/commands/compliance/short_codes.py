@@ -35,8 +35,9 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.commands.parameters import selection_argument
 from replicated_exchange.exchange.commands.records.report import Reading
 from replicated_exchange.exchange.config.csv_file import read_csv_members
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, read_table
-from replicated_exchange.exchange.config.keys import LABEL, ConfigError
+from replicated_exchange.exchange.config.keys import LABEL
 from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.output import Table, counted, listed, report, time_text, warn
 from replicated_exchange.oms.commands import CommandKind, NoteIdentities

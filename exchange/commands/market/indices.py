@@ -23,8 +23,8 @@ from replicated_exchange.exchange.commands.parameters import (
     plain_price,
     selection_argument,
 )
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.index_members import Row, row_of_word, rows_of_file
 from replicated_exchange.exchange.output import Table, counted, report
 from replicated_exchange.oms.commands import (

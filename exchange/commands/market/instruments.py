@@ -47,9 +47,9 @@ from replicated_exchange.exchange.config.differences import (
     OLD_IN_FILE,
     not_routed,
 )
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, read_table
 from replicated_exchange.exchange.config.instrument_names import names_in
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.members import LARGEST_QUANTITY, InstrumentSection
 from replicated_exchange.exchange.config.risk import SecurityRow
 from replicated_exchange.exchange.output import Table, counted, joined, report, warn

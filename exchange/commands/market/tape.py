@@ -25,8 +25,8 @@ from replicated_exchange.exchange.commands.options import (
     config_verb,
     read_password,
 )
+from replicated_exchange.exchange.config.errors import ConfigError, several
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError, several
 from replicated_exchange.exchange.config.settings import line_settings
 from replicated_exchange.exchange.http_client import (
     CONNECT_ERRORS,

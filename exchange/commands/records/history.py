@@ -30,8 +30,8 @@ from replicated_exchange.exchange.commands.options import (
     config_verb,
     reraised,
 )
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, unicast_addresses
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.settings import line_settings
 from replicated_exchange.exchange.output import Table, report, say, warn
 from replicated_exchange.exchange.records.posttrade_status import why_it_waits

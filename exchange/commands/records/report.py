@@ -36,8 +36,8 @@ from replicated_exchange.exchange.commands.options import (
     reraised,
 )
 from replicated_exchange.exchange.commands.records.events import event_reader
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.output import counted, say, tell, time_text, wants_json, warn
 from replicated_exchange.exchange.records.all_stores import naming
 from replicated_exchange.exchange.records.store_reader import StoreReader

@@ -19,8 +19,8 @@ from replicated_exchange.exchange.commands.options import (
     reraised,
 )
 from replicated_exchange.exchange.commands.partition_turns import in_each_partition
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.output import (
     Table,

@@ -14,8 +14,8 @@ from replicated_exchange.exchange.commands.options import (
     confirm,
     reraised,
 )
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.output import report, say
 
 _SILENCE_S: Final = 60.0

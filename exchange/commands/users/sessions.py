@@ -21,8 +21,8 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.commands.partition_scope import current_scope
 from replicated_exchange.exchange.config.differences import unknown_sessions
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import (
     DROP_COPY,
     FIX,

@@ -24,9 +24,9 @@ from replicated_exchange.cluster.sites.messages import Facts, Look
 from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.exchange.active_rules import RulesCheck
 from replicated_exchange.exchange.config import settings
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.exposure import check_exposure
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import (
     DROP_COPY,
     FIX,

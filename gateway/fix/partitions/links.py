@@ -19,7 +19,7 @@ from replicated_exchange.cluster.traces import ClientTrace
 from replicated_exchange.gateway.fix.session_layer.store import ProgressFile
 from replicated_exchange.gateway.order_entry import PastEvent
 from replicated_exchange.gateway.outage import OutageMonitor
-from replicated_exchange.gateway.placement import Placement
+from replicated_exchange.gateway.partition_cache import Placement
 from replicated_exchange.oms.commands import HOME
 
 _START_S: Final = 3.0

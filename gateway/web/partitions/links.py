@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar
 
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.gateway.http.errors import ApiError, Code
-from replicated_exchange.gateway.placement import Placement
+from replicated_exchange.gateway.partition_cache import Placement
 from replicated_exchange.gateway.web.accounts import Accounts
 from replicated_exchange.gateway.web.journal import Journal
 from replicated_exchange.gateway.web.lookup import Lookup

@@ -14,8 +14,8 @@ from site_nodes import AUTOMATIC, ISOLATED, LEASE_S, site_nodes
 from replicated_exchange.cluster.sites.automatic import AutomaticPromotion
 from replicated_exchange.cluster.sites.fence import WITNESS
 from replicated_exchange.cluster.sites.messages import Activity, Facts, Pledge
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.http_client import get_text
 from replicated_exchange.exchange.new_folder import write_exchange_folder
 

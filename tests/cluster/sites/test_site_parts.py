@@ -30,8 +30,8 @@ from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.certificates import make_certificates
 from replicated_exchange.exchange.commands import run
 from replicated_exchange.exchange.commands.options import ExitWith, cli
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load, parse
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.http_client import get_json
 from replicated_exchange.exchange.supervision.supervisor import Supervisor
 from replicated_exchange.gateway.fix.restores import (

@@ -10,9 +10,9 @@ from support.embedded import EmbeddedExchange, embedded_exchange, new_embedded_e
 
 from replicated_exchange.clients.ouch_client import OuchClient
 from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.growth import with_new_partition
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.exchange.new_folder import write_exchange_folder
 from replicated_exchange.oms.commands import CommandKind as Kind

@@ -8,9 +8,9 @@ from itertools import count
 import pytest
 from support.web_lab import web_lab
 
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.fair_access import access_rules, other_rules
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.settings import first_commands
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.oms.commands import CommandKind

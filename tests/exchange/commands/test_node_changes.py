@@ -21,8 +21,8 @@ from support.embedded import EmbeddedExchange, embedded_exchange, started
 from replicated_exchange.cluster.directory import FILE_NAME
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load, with_learned
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import NODE
 from replicated_exchange.exchange.config.settings import node_addresses
 from replicated_exchange.exchange.exchange_ids import learn_nodes

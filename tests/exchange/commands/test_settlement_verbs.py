@@ -4,8 +4,8 @@ import pytest
 
 from replicated_exchange.exchange.commands.clearing.settlement import doubt_about_run
 from replicated_exchange.exchange.config.clearing import HolidayRow, InstrumentRow
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import read_table
-from replicated_exchange.exchange.config.keys import ConfigError
 
 
 @pytest.mark.parametrize(

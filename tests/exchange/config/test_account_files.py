@@ -9,8 +9,8 @@ import pytest
 from replicated_exchange.exchange.commands.accounts.accounts import read_positions
 from replicated_exchange.exchange.commands.market.instruments import read_securities
 from replicated_exchange.exchange.config.csv_file import read_csv_members
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import read_table
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.members import AccountSection
 from replicated_exchange.oms.accounts.limits import AccountType
 

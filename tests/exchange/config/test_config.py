@@ -11,8 +11,9 @@ from unittest.mock import patch
 import pytest
 
 from replicated_exchange.cluster.settings import Address, Durability, TlsSettings
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import LISTS, TABLES, Config, load, parse
-from replicated_exchange.exchange.config.keys import ConfigError, keys_of
+from replicated_exchange.exchange.config.keys import keys_of
 from replicated_exchange.exchange.config.reference import part_on, reference_page
 from replicated_exchange.exchange.config.settings import (
     drop_copy_settings,

@@ -8,9 +8,9 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.exposure import check_exposure
 from replicated_exchange.exchange.config.file import Config, parse
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import DROP_COPY
 from replicated_exchange.exchange.config.settings import drop_copy_settings, fix_gateway_settings
 from replicated_exchange.gateway.fix.session_layer.schedule import SessionSchedule

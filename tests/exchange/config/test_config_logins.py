@@ -10,8 +10,8 @@ import pytest
 
 from replicated_exchange.cluster.server.admission.passwords import hash_password
 from replicated_exchange.cluster.server.admission.tls import ListenerTls
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, parse, resolved
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.settings import marketdata_settings, ouch_gateway_settings
 
 PLAIN = str(hash_password("secret"))

@@ -11,8 +11,8 @@ import pytest
 from click.testing import CliRunner
 
 from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, parse
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.settings import node_settings, trading_days
 from replicated_exchange.exchange.config.trading_day import early_closing, phases
 from replicated_exchange.exchange.config.warnings import exchange_warnings

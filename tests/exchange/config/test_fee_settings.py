@@ -8,8 +8,8 @@ import pytest
 from click.testing import CliRunner
 
 from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import parse
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.settings import node_settings
 from replicated_exchange.exchange.config.text import default_text
 from replicated_exchange.oms.queries.fees import fee_facts

@@ -14,9 +14,9 @@ from replicated_exchange.cluster.codec import OPERATE, ClientFrame, encode_batch
 from replicated_exchange.cluster.replica import Replica
 from replicated_exchange.cluster.upgrades import TooNew, Upgrades
 from replicated_exchange.exchange.config.differences import has_other_routing
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.exposure import findings
 from replicated_exchange.exchange.config.file import parse
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.routing import routing_command
 from replicated_exchange.exchange.config.settings import first_commands, first_grants
 from replicated_exchange.exchange.config.warnings import exchange_warnings

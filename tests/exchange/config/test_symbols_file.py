@@ -14,8 +14,8 @@ from click.testing import CliRunner, Result
 
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, load
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.members import InstrumentSection
 from replicated_exchange.exchange.config.settings import node_settings
 from replicated_exchange.oms.commands import Command

@@ -17,8 +17,8 @@ from support.web_lab import TWO_GATEWAYS, close_code, log_in, page, web_lab
 
 from replicated_exchange import AsyncTrader
 from replicated_exchange.cluster.server.http_library import aiohttp
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.process_table import WEB
 from replicated_exchange.exchange.http_client import readiness
 from replicated_exchange.exchange.supervision.lifecycle import own_pids

@@ -13,8 +13,8 @@ from replicated_exchange.cluster.server.admission.password_checks import (
     PasswordChecks,
 )
 from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import parse
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.text import default_text
 from replicated_exchange.gateway.login.codes import (
     Codes,

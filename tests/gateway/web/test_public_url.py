@@ -5,7 +5,8 @@ from support.embedded import entered
 from support.operations_lab import operations_lab
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.exchange.config.keys import PUBLIC_URL, ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
+from replicated_exchange.exchange.config.keys import PUBLIC_URL
 from replicated_exchange.exchange.supervision.announcements import as_sentences
 from replicated_exchange.gateway.login.provider import Provider
 

@@ -14,8 +14,8 @@ from support.web_lab import TWO_GATEWAYS
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.exchange.config.differences import differences
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import parse
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.exchange.config.settings import node_settings
 from replicated_exchange.exchange.config.warnings import warnings
 from replicated_exchange.gateway.http.errors import Code

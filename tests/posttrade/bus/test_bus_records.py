@@ -23,9 +23,9 @@ from bus_lab import (
 
 from replicated_exchange.cluster.codec import unpack
 from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.exposure import findings
 from replicated_exchange.exchange.config.file import parse
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.oms import events as e
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.events.table import Category, kinds_of

@@ -30,7 +30,7 @@ from support.stored_log import StoredLog, ns
 from replicated_exchange.exchange.backups.process_folders import to_be_reset
 from replicated_exchange.exchange.commands.options import ExitWith
 from replicated_exchange.exchange.config import file as configuration
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.matching.types import BUY, OrderType, TimeInForce
 from replicated_exchange.oms.commands import CommandKind

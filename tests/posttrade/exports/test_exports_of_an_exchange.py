@@ -10,7 +10,7 @@ from support.web_lab import WebLab
 
 from replicated_exchange.cluster.server.http_library import aiohttp
 from replicated_exchange.exchange.commands.options import ExitWith
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
 
 

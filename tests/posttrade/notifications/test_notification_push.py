@@ -15,8 +15,8 @@ from support.markdown import ROOT
 from support.push_service import CONTACT, PushService, bytes_of, text_of
 
 from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import parse
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.posttrade.gateway_port import Refusal
 from replicated_exchange.posttrade.notifications import messages, other_site, push

@@ -4,8 +4,8 @@ from ipaddress import ip_network
 
 import pytest
 
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import parse, resolved
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.posttrade.notifications.targets import (
     Forbidden,
     checked_mail_address,

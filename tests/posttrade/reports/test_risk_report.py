@@ -15,7 +15,7 @@ from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.commands.clearing import value_at_risk
 from replicated_exchange.exchange.commands.options import ExitWith
 from replicated_exchange.exchange.config import file as configuration
-from replicated_exchange.exchange.config.keys import ConfigError
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.records.price_files import read_prices
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind

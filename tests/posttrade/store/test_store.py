@@ -31,8 +31,8 @@ from support.store_check import assert_equal_stores, assert_equals_events
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import parse
-from replicated_exchange.exchange.config.keys import ConfigError
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.sources import Source
