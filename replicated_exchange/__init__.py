@@ -5,21 +5,19 @@ Each name is imported at its first use, so importing the package takes no time.
 
 TYPE_CHECKING = False  # type checkers take it as True, and `typing` need not be imported
 if TYPE_CHECKING:
-    from replicated_exchange.backtest import Strategy as Strategy
-    from replicated_exchange.backtest import StrategyError as StrategyError
-    from replicated_exchange.backtest import backtest as backtest
-    from replicated_exchange.clients.async_trader import AsyncTrader as AsyncTrader
-    from replicated_exchange.clients.errors import ExchangeError as ExchangeError
-    from replicated_exchange.clients.errors import OutcomeUnknown as OutcomeUnknown
-    from replicated_exchange.clients.errors import Rejected as Rejected
-    from replicated_exchange.clients.errors import Unavailable as Unavailable
-    from replicated_exchange.clients.errors import UpdatesLost as UpdatesLost
-    from replicated_exchange.clients.orders import Order as Order
-    from replicated_exchange.embedded.exchange import CommandFailed as CommandFailed
-    from replicated_exchange.embedded.exchange import Exchange as Exchange
-    from replicated_exchange.embedded.services import EmbeddedError as EmbeddedError
-    from replicated_exchange.live.trader import Trader as Trader
-    from replicated_exchange.live.trader import connect as connect
+    from replicated_exchange.backtest import Strategy, StrategyError, backtest
+    from replicated_exchange.clients.async_trader import AsyncTrader
+    from replicated_exchange.clients.errors import (
+        ExchangeError,
+        OutcomeUnknown,
+        Rejected,
+        Unavailable,
+        UpdatesLost,
+    )
+    from replicated_exchange.clients.orders import Order
+    from replicated_exchange.embedded.exchange import CommandFailed, Exchange
+    from replicated_exchange.embedded.services import EmbeddedError
+    from replicated_exchange.live.trader import Trader, connect
 
 _MODULES = {
     "AsyncTrader": "clients.async_trader",
@@ -38,10 +36,26 @@ _MODULES = {
     "backtest": "backtest",
     "connect": "live.trader",
 }
-__all__ = list(_MODULES)
+__all__ = [
+    "AsyncTrader",
+    "CommandFailed",
+    "EmbeddedError",
+    "Exchange",
+    "ExchangeError",
+    "Order",
+    "OutcomeUnknown",
+    "Rejected",
+    "Strategy",
+    "StrategyError",
+    "Trader",
+    "Unavailable",
+    "UpdatesLost",
+    "backtest",
+    "connect",
+]
 
 
-def __getattr__(name: str) -> object:
+def _load(name: str) -> object:
     from importlib import import_module
 
     if name not in _MODULES:
@@ -52,3 +66,7 @@ def __getattr__(name: str) -> object:
 
 def __dir__() -> list[str]:
     return [*globals(), *_MODULES.keys() - globals().keys()]
+
+
+if not TYPE_CHECKING:  # a type checker would accept any name
+    __getattr__ = _load

@@ -4,6 +4,7 @@ These are the public names (docs/reference/backtest.md).
 """
 
 import sys
+from importlib import import_module
 from types import ModuleType
 
 from replicated_exchange.backtest.desk import Order
@@ -29,6 +30,10 @@ class _CallablePackage(ModuleType):
     """`from replicated_exchange import backtest` finds this package, so it acts as the function."""
 
     __call__ = staticmethod(backtest)
+
+    def __reduce__(self) -> tuple[object, tuple[str]]:
+        """A pool of processes pickles the function that it is given."""
+        return import_module, (__name__,)
 
 
 sys.modules[__name__].__class__ = _CallablePackage

@@ -6,11 +6,13 @@ therefore be that of another thread, or one in virtual time that runs only durin
 
 from __future__ import annotations
 
+import inspect
 import os
 import ssl
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Sequence
 from functools import wraps
 from pathlib import Path
+from types import FunctionType
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
 from replicated_exchange.clients.async_trader import TIMEOUT_S, AsyncTrader
@@ -31,6 +33,10 @@ def _blocking(
     def call(self: Trader, /, *arguments: Arguments.args, **named: Arguments.kwargs) -> Value:
         return self._call(method(self._core, *arguments, **named))
 
+    # A mock with `spec=Trader` would follow __wrapped__, and become a coroutine. get_type_hints
+    # follows it too, but needs only the globals.
+    stand_in = FunctionType((lambda: None).__code__, method.__globals__)
+    vars(call).update(__signature__=inspect.signature(method), __wrapped__=stand_in)
     return call
 
 

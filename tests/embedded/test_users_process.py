@@ -1,11 +1,13 @@
 """The library neither changes nor depends on the state of its user's process."""
 
+import inspect
 import json
 import logging
 import pickle
 import re
 import subprocess
 import sys
+import typing
 from pathlib import Path
 from pkgutil import resolve_name
 from unittest import mock
@@ -15,7 +17,7 @@ from public_names import PUBLIC, defined_in
 from support.layout import ROOT
 
 import replicated_exchange
-from replicated_exchange import CommandFailed, Exchange
+from replicated_exchange import CommandFailed, Exchange, Trader
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.commands import Outcome
 from replicated_exchange.exchange import streams
@@ -116,3 +118,18 @@ def test_each_public_exception_survives_pickling():
         error.add_note("a note")
         copy = pickle.loads(pickle.dumps(error))  # noqa: S301
         assert (type(copy), str(copy), vars(copy)) == (kind, str(error), vars(error))
+
+
+def test_each_public_name_can_be_sent_to_a_pool_of_processes():
+    assert sorted(replicated_exchange.__all__) == sorted(replicated_exchange._MODULES)
+    for name in replicated_exchange.__all__:
+        value = getattr(replicated_exchange, name)
+        assert pickle.loads(pickle.dumps(value)) is value  # noqa: S301
+
+
+def test_tools_see_the_methods_of_a_trader_as_plain_ones_with_their_types():
+    """From Python 3.12 on, a mock unwraps each method of its spec."""
+    methods = [inspect.unwrap(each) for each in vars(Trader).values() if callable(each)]
+    assert not [each for each in methods if inspect.iscoroutinefunction(each)]
+    assert typing.get_type_hints(Trader.buy)["return"] is replicated_exchange.Order
+    assert "symbol" in inspect.signature(Trader.buy).parameters
