@@ -53,7 +53,10 @@ def fast_path_without(file_name: str, old: str, new: str) -> Any:
 @functools.cache
 def _compiled(source: str) -> str:
     """Return the path of the object file."""
-    path, headers = _new_file(".o"), (SOURCES, SOURCES / "node", sysconfig.get_path("include"))
+    path, headers = (
+        _new_file(".o"),
+        (SOURCES, SOURCES / "node", SOURCES / "base", sysconfig.get_path("include")),
+    )
     options = [
         "-std=gnu11",
         "-w",
