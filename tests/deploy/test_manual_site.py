@@ -56,7 +56,7 @@ def test_links_fit_the_site(root, written, shown):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("link", "fails"),
-    [("tests/README.md#start", False), ("gone.md", True), ("tests/README.md#gone", True)],
+    [("../README.md#start", False), ("gone.md", True), ("../README.md#gone", True)],
 )
 def test_the_build_fails_on_a_broken_link(root, link, fails):
     pytest.importorskip("zensical", reason="make docs installs it")
