@@ -31,7 +31,7 @@ ELSEWHERE = {
     "earlier sent FIX messages",
     "indexes of earlier FIX messages",
     "the password of the simulated traders",
-    "a common FIX gateway's position in each further partition",
+    "a common FIX gateway's cursor in each further partition",
 }
 """These need a large FIX store, the simulated traders, or partitions."""
 

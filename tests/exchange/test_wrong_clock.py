@@ -200,7 +200,7 @@ async def test_a_start_reports_a_long_stop_and_asks_only_a_person(tmp_path, monk
         ask, start = Mock(return_value=answer), Mock(side_effect=run.Failed("started"))
         stream = Mock(isatty=lambda: is_terminal)
         with monkeypatch.context() as patch:
-            patch.setattr(run, "sys", Mock(stdin=stream))
+            patch.setattr(run, "sys", Mock(stdin=stream, platform="linux"))
             patch.setattr(run, "_check_ports", Mock())
             patch.setattr(run, "_start_detached", start)
             patch.setattr(system.current(), "time_ns", exchange.loop.clock.time_ns)

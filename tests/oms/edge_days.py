@@ -55,7 +55,7 @@ TEXTS = ("", " ", "\x00", "\x01", "\u00e9\u4e2d\U0001f600", "0", "1:1", "9" * 20
 def bounds() -> list[int]:
     """The bounds of machine words, and each large constant of the rules."""
     found = {2**bits for bits in (7, 8, 15, 16, 31, 32, 53, 62, 63, 64)} | {99991231}
-    for module in pkgutil.walk_packages(oms.__path__, "oms."):
+    for module in pkgutil.walk_packages(oms.__path__, f"{oms.__name__}."):
         values = vars(importlib.import_module(module.name)).items()
         found |= {each for name, each in values if name.isupper() and type(each) is int}
     return sorted(each for each in found if 100 <= each <= 2**64)

@@ -79,7 +79,7 @@ def test_nothing_on_the_page_needs_an_exception_from_its_policy() -> None:
 def test_an_installed_package_serves_every_file(tmp_path: Path) -> None:
     """setuptools copies the files of a wheel, and a process that imports the copy serves them."""
     pytest.importorskip("setuptools")
-    command = [sys.executable, "-c", "from setuptools import setup; setup()", "-q", "build_py"]
+    command = [sys.executable, "setup.py", "-q", "build_py"]
     done = subprocess.run(
         [*command, "--build-lib", str(tmp_path)],
         cwd=FOLDER.parents[2],
@@ -91,7 +91,7 @@ def test_an_installed_package_serves_every_file(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stderr
     for path in (*FOLDER.rglob("*"), *OPERATIONS.rglob("*")):
         if path.is_file() and path.suffix in {".html", ".js", ".css", ".svg", ".png", ".txt"}:
-            copied = tmp_path / path.relative_to(FOLDER.parents[2])
+            copied = tmp_path / "replicated_exchange" / path.relative_to(FOLDER.parents[2])
             assert copied.read_bytes() == path.read_bytes()
     members = ["/", "/reference/", "/reference/swagger-ui-bundle.js", "/reference/swagger-ui.css"]
     members += [f"/{path.relative_to(FOLDER)}" for path in FOLDER.rglob("*.js")]
