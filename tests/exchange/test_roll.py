@@ -21,6 +21,7 @@ import pytest
 from click.testing import CliRunner
 from roll_lab import longest_gap_ms, measured, under_load, verb
 from support import next_release
+from support.layout import ROOT
 from support.next_release import NEXT_RULES
 from support.web_lab import WebLab
 
@@ -374,9 +375,7 @@ def test_each_release_takes_the_snapshots_of_the_other_and_all_go_back(tmp_path,
 
 def program_of(commit: str, tmp_path: Path) -> Path:
     """The `exchange` of a release from the repository, without its compiled core."""
-    source = subprocess.run(
-        ["git", "archive", commit], cwd=next_release.ROOT, capture_output=True, check=False
-    )
+    source = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
     if source.returncode:
         pytest.skip(f"this copy of the repository lacks commit {commit}")
     (folder := tmp_path / commit).mkdir()

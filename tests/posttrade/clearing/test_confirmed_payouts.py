@@ -421,6 +421,7 @@ def test_a_new_exchange_waits_for_its_post_trade_process():
         assert "payouts of proceeds wait for the ledger" in str(status(exchange))
         exchange.restart("posttrade")
         exchange.run("accounts withdraw ACC1 10000.00")
+        exchange.advance(seconds=1)  # the warnings of a node may be that old
         assert "wait for the ledger" not in str(status(exchange))
         assert not exchange.run("clearing set --ledger no")["has_ledger"]
 
