@@ -40,7 +40,7 @@ _WHERE = "import oms.version as v; print(v.RULES_VERSION, v.__file__)"
 
 def _has_new_names(python: str) -> bool:
     """The releases up to 0.4 install each layer under a top-level name."""
-    line = [python, "-P", "-c", "import replicated_exchange.oms"]
+    line = [python, "-I", "-c", "import replicated_exchange.oms"]
     return subprocess.run(line, capture_output=True, check=False).returncode == 0
 
 
