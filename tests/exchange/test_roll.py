@@ -26,6 +26,7 @@ from support.next_release import NEXT_RULES
 from support.web_lab import WebLab
 
 from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.node.http import CONDITION_S
 from replicated_exchange.cluster.tools.verify import verify
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.commands.cluster import upgrade
@@ -275,6 +276,7 @@ async def rules_of(exchange: LocalExchange) -> set[tuple[int, int]]:
     """(active, newest) of the nodes, whose states must be equal."""
     hashes = await verb(exchange, "hash")
     assert hashes["equal"], hashes
+    await asyncio.sleep(CONDITION_S)  # the rules on a node's page may be that old
     statuses = (await exchange.statuses()).values()
     return {(each["active_rules"], each["newest_rules"]) for each in statuses}
 
