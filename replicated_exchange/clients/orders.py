@@ -101,7 +101,19 @@ class Order:
         state += f", {self.filled} at {self.average_price}" if self.filled else ""
         return f"<Order {self.id}: {self.side} {self.quantity} {self.symbol} {terms}; {state}>"
 
+    def __getstate__(self) -> dict[str, object]:
+        """A pickle has the values, but not the trader, whose connection stays in this process."""
+        return {name: value for name, value in vars(self).items() if name != "_actions"}
+
+    def __copy__(self) -> Order:
+        """Unlike a pickle, a copy keeps its trader."""
+        copy = object.__new__(type(self))
+        vars(copy).update(vars(self))
+        return copy
+
     def _trader(self, method: str) -> Actions:
+        if not hasattr(self, "_actions"):
+            raise TypeError(f"this copy of an order has no trader: use `trader.{method}(order.id)`")
         if self._actions is None:
             raise TypeError(
                 f"this order belongs to an AsyncTrader: use `await trader.{method}(order)`"

@@ -1,5 +1,6 @@
 """The library neither changes nor depends on the state of its user's process."""
 
+import copy
 import inspect
 import json
 import logging
@@ -133,3 +134,16 @@ def test_tools_see_the_methods_of_a_trader_as_plain_ones_with_their_types():
     assert not [each for each in methods if inspect.iscoroutinefunction(each)]
     assert typing.get_type_hints(Trader.buy)["return"] is replicated_exchange.Order
     assert "symbol" in inspect.signature(Trader.buy).parameters
+
+
+def test_a_pickled_order_has_its_values_and_a_copy_also_its_trader():
+    with Exchange(start="2027-03-01T10:00") as exchange:
+        trader = exchange.trader("ACC1")
+        exchange.trader("ACC2").sell("AAPL", 4, "100.00")
+        order = trader.buy("AAPL", 10, "100.00")
+        sent = pickle.loads(pickle.dumps(order))  # noqa: S301
+        assert (sent.id, sent.remaining, sent.fills) == (order.id, 6, order.fills)
+        with pytest.raises(TypeError, match=r"trader.cancel\(order.id\)"):
+            sent.cancel()
+        assert trader.cancel(sent.id).status == "canceled"
+        assert copy.copy(trader.buy("AAPL", 1, "99.00")).cancel().status == "canceled"
