@@ -166,6 +166,7 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
     if (traders := read_status(config)) is not None:
         facts["traders"] = traders
         lines.append(status_line(traders))
+    facts["warnings"] = [line.split(": ", 1)[1] for line in lines if line.startswith("WARNING: ")]
     code = EXIT_OK if facts["quorum"] else EXIT_NO_QUORUM if answering else EXIT_UNREACHABLE
     return facts, (Table(title, map(_status_row, facts["nodes"])), *lines), code
 

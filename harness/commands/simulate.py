@@ -39,8 +39,11 @@ def register(cli: click.Group) -> None:
     @click.option("--spares", is_flag=True, help="With --whole: spares take over.")
     @click.option("--sites", is_flag=True, help="With --whole: a second site promotes itself.")
     @click.option("--partitions", is_flag=True, help="With --whole: two or three partitions.")
+    @click.option("--honest", is_flag=True, help="Simulate months of an honest market.")
     @click.option(
-        "--rounds", type=click.IntRange(1), help="With --whole: rounds of a seed.  [default: 2]"
+        "--rounds",
+        type=click.IntRange(1),
+        help="Rounds of a seed with --whole, months with --honest.  [default: 2]",
     )
     @json_option
     def simulate(
@@ -54,6 +57,7 @@ def register(cli: click.Group) -> None:
         spares: bool,
         sites: bool,
         partitions: bool,
+        honest: bool,
         rounds: int | None,
         as_json: bool,
     ) -> int:
@@ -75,9 +79,17 @@ def register(cli: click.Group) -> None:
         With --whole --partitions, cash moves between partitions, which are cut off, lost and
         restored. --mutations then puts mistakes into their rules.
 
+        With --honest, nothing fails and nobody cheats. Members trade through gaps, crashes and
+        rallies with the settings of `exchange init`, and must get what a broker would give them.
+
         A seed repeats exactly. Exit 1 when a seed finds a violation (or, with --mutations, when a
         missing rule goes unnoticed).
         """
+        if honest:
+            if any((mutations, seconds, whole, slips, spares, sites, partitions)):
+                raise click.UsageError("--honest takes only --seed, --seeds, --rounds and --jobs")
+            chosen = range(seed, seed + seeds)
+            return _simulate_whole(chosen, rounds, jobs, False, "--honest", as_json)
         if rounds and (mutations or not whole):
             raise click.UsageError(
                 "--rounds needs --whole, and cannot be combined with --mutations"

@@ -9,6 +9,7 @@ from importlib import import_module
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.harness.campaigns import Finding, Say, in_processes
+from replicated_exchange.harness.honest import run as honest
 from replicated_exchange.harness.whole.partitions import run as with_partitions
 from replicated_exchange.harness.whole.run import ROUNDS, Outcome, run_seed
 from replicated_exchange.harness.whole.slips import run as with_slips
@@ -28,6 +29,7 @@ SIMULATIONS: Final = {
     "--whole --spares --sites": Simulation(partial(run_seed, spares=True, sites=True)),
     "--whole --slips": Simulation(with_slips.run_seed, ".slips.mutations"),
     "--whole --partitions": Simulation(with_partitions.run_seed, ".partitions.mutations"),
+    "--honest": Simulation(honest.run_seed),
 }
 """By their options of `exchange dev simulate`."""
 

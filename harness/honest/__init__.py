@@ -1,0 +1,1 @@
+"""Months of a market whose members never cheat. See docs/internals/simulations.md."""

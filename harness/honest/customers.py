@@ -1,0 +1,225 @@
+"""The errands of customers with cash and margin accounts, and what they expect of each."""
+
+from __future__ import annotations
+
+import contextlib
+from datetime import datetime
+from decimal import Decimal
+from typing import Any
+
+from replicated_exchange.clients.errors import Rejected
+from replicated_exchange.clients.orders import Order
+from replicated_exchange.clients.values import Portfolio
+from replicated_exchange.embedded.exchange import CommandFailed
+from replicated_exchange.harness.honest.market import QUOTED, Market
+from replicated_exchange.harness.honest.world import BUSY, MARGIN, PRICES, Promise, cents
+
+
+class Customer:
+    def __init__(self, market: Market, name: str) -> None:
+        self.market, self.world, self.name = market, market.world, name
+        self.trader, self.chance = self.world.trader(name), self.world.chance
+        self._stops: dict[str, Order] = {}
+        """By symbol. Each is for the whole position."""
+
+    def run_errand(self) -> None:
+        errands = [self._buy_with_cash, self._switch, self._switch, self._protect, self._withdraw]
+        errands.append(self.chance.choice((self._deposit, self._bring_shares)))
+        if self.name in MARGIN:
+            errands += [self._use_buying_power] * 3
+        if self.name == MARGIN[-1]:
+            errands += [self._sell_short] * 3
+        if not (now := self.world.portfolio(self.name)).call:
+            self.chance.choice(errands)(now)
+
+    def swap(self, sold: str, bought: str) -> None:
+        """Spend the proceeds of a whole position at once."""
+        if shares := self.trader.position(sold):
+            self._close(sold, shares)
+        self._buy_with_cash(self.world.portfolio(self.name), bought)
+
+    # --- orders ---
+
+    def _send(
+        self, promise: Promise, symbol: str, shares: int, price: Decimal | str, **options: Any
+    ) -> Order | None:
+        """Buy, or with shares below 0 sell."""
+        if not shares:
+            return None
+        send = self.trader.buy if shares > 0 else self.trader.sell
+        text = f"{self.name} {shares:+} {symbol} at {price} {options or ''}"
+        self.world.note("orders of customers", text)
+        try:
+            order = send(symbol, abs(shares), price, **options)
+        except Rejected as error:
+            self.world.expect(promise, False, f"{text}: {error}; {self.trader.portfolio()}")
+            return None
+        self.world.expect(promise, order.is_open or order.status == "filled", f"{text}: {order}")
+        if order.filled:
+            self.market.note_trade(symbol)
+        return order
+
+    def _trade(self, promise: Promise, symbol: str, shares: int, **options: Any) -> Order | None:
+        """Take the dealer's quote, with or without a limit."""
+        if stop := self._stops.pop(symbol, None):
+            stop.cancel()
+        limit = self.market.offer(symbol) if shares > 0 else self.market.bids[symbol]
+        price = limit if self.chance.random() < 0.5 else "market"
+        order = self._send(promise, symbol, shares, price, **options)
+        if order and not self.world.within_minutes(lambda: not order.is_open):
+            self.world.expect(Promise.AGREED_PRICE, False, f"{order} does not trade")
+            order.cancel()
+        return order
+
+    def _symbol(self) -> str:
+        return self.chance.choice([*BUSY, *PRICES])
+
+    def _buy_with_cash(self, now: Portfolio, symbol: str = "") -> None:
+        symbol, exits = symbol or self._symbol(), {}
+        if now.cash <= 0 or any(each.quantity < 0 for each in now.positions.values()):
+            return
+        price = self.market.offer(symbol)
+        if symbol not in now.positions and self.chance.random() < 0.3:
+            stop_price = cents(price * Decimal("0.92"))
+            exits = {"stop_loss": stop_price, "take_profit": price * 50, "time_in_force": "gtc"}
+        order = self._trade(Promise.OWN_CASH, symbol, _shares(now.cash, price), **exits)
+        if order and order.filled and exits:
+            self.world.counts["brackets"] += 1
+            linked = map(self.trader.order, order.linked_ids)
+            self._stops[symbol] = next(each for each in linked if each.stop_price)
+
+    def _use_buying_power(self, now: Portfolio) -> None:
+        """All of it at the bid, and then at the offer all but the cost of the spread."""
+        symbol, power = self._symbol(), now.buying_power or Decimal()
+        bid, offer = self.market.bids[symbol], self.market.offer(symbol)
+        if symbol in now.positions and now.positions[symbol].quantity < 0:
+            return
+        if order := self._send(Promise.BUYING_POWER, symbol, _shares(power, offer), bid):
+            order.cancel()
+        self._trade(Promise.BUYING_POWER, symbol, _shares(power, offer + 2 * (offer - bid)))
+
+    def _sell_short(self, now: Portfolio) -> None:
+        symbol, power = self._symbol(), now.buying_power or Decimal()
+        price = self.market.offer(symbol)
+        may_borrow = power > max(now.cash, 4_000) and price > 15  # the minimums do not apply
+        if may_borrow and symbol not in now.positions:
+            self.world.counts["short sales"] += 1
+            self._trade(Promise.BUYING_POWER, symbol, -_shares(power * 9 / 10, price), short=True)
+
+    def _close(self, symbol: str, shares: int) -> None:
+        self._trade(Promise.ORDINARY, symbol, -shares)
+
+    def _switch(self, now: Portfolio) -> None:
+        sold = self.chance.choice(list(now.positions or PRICES))
+        self.swap(sold, self.chance.choice([each for each in PRICES if each != sold]))
+
+    # --- stops ---
+
+    def _protect(self, now: Portfolio) -> None:
+        for symbol, held in now.positions.items():
+            if symbol in self._stops:
+                continue
+            sign, percent = 1 if held.quantity > 0 else -1, self.chance.choice((9, 15, 45))
+            stop_price = cents(self.market.bids[symbol] * (100 - sign * percent) / 100)
+            kinds: list[tuple[Decimal | str, dict[str, Any]]] = [
+                ("market", {"stop_price": stop_price}),
+                ("market", {"trail_percent": percent}),
+                (cents(stop_price * (10 - sign * 2) / 10), {"stop_price": stop_price}),
+            ]
+            price, terms = self.chance.choice(kinds)
+            terms["time_in_force"] = "gtc"
+            if order := self._send(Promise.STOP, symbol, -held.quantity, price, **terms):
+                self._stops[symbol] = order
+
+    def check_stops(self, traded: dict[str, Decimal]) -> None:
+        """A stop stays as large as its position. Once a trade has reached it, it is filled, unless
+        the dealer's quote is beyond its limit."""
+        for symbol, known in [*self._stops.items()]:
+            stop = self.trader.order(known.id)
+            sign = 1 if stop.side == "sell" else -1
+            quote = self.market.bids[symbol] if sign > 0 else self.market.offer(symbol)
+            can_trade = stop.price is None or sign * (quote - stop.price) >= 0
+            stop_price, price = stop.stop_price, traded.get(symbol)
+            is_reached = stop_price and price and sign * (price - stop_price) <= 0
+            if is_reached and can_trade:
+                self._expect_fill(stop)
+            elif is_reached:  # an order that rests in front of the dealer would change the market
+                self.world.note("stops beyond their limit", str(stop))
+                self._stops.pop(symbol).cancel()
+                continue
+            held, protected = self.trader.position(symbol), stop.remaining * stop.is_open
+            text = f"{self.name} has {held} {symbol}, and {stop}, {stop.reason}"
+            if not self.world.expect(Promise.STOP, sign * held == protected, text) or not held:
+                self._stops.pop(symbol).cancel()
+
+    def _expect_fill(self, stop: Order) -> None:
+        self.world.note("triggered stops", f"{self.name} {stop}")
+        has_ended = self.world.within_minutes(lambda: not stop.is_open)
+        self.world.expect(Promise.STOP, has_ended, f"{self.name} still waits for {stop}")
+
+    def has_stop(self, symbol: str) -> bool:
+        return symbol in self._stops
+
+    # --- payments ---
+
+    def _pay(self, verb: str, amount: Decimal | int) -> None:
+        self.world.note(f"payments ({verb})", f"{self.name} {amount}")
+        reference = f"{verb}-{self.world.counts[f'payments ({verb})']}"
+        self.world.exchange.run("accounts", verb, self.name, amount, "--reference", reference)
+
+    def _deposit(self, now: Portfolio) -> None:
+        self._pay("deposit", self.chance.choice((500, 3_000, 12_000)))
+
+    def _bring_shares(self, now: Portfolio) -> None:
+        """They were bought long ago, for a tenth of their value."""
+        if (symbol := self._symbol()) in now.positions:
+            return
+        price, path = self.market.bids[symbol], self.world.exchange.folder / "shares.csv"
+        row = f"{self.name},{symbol},{_shares(Decimal(8_000), price)},{cents(price / 10)}"
+        self.world.note("deposits of shares", row)
+        path.write_text(f"account,symbol,quantity,price\n{row}\n")
+        self.world.exchange.run("accounts import-positions --force", path)
+
+    def _withdraw(self, now: Portfolio) -> None:
+        refusal = ""
+        if not (amount := cents(now.withdrawable)):
+            return
+        try:
+            self._pay("withdraw", amount)
+        except CommandFailed as error:
+            refusal = str(error)
+        self.world.expect(Promise.WITHDRAWABLE, not refusal, refusal)
+        if now.equity - amount < 3_000:
+            self._pay("deposit", 12_000)
+
+    # --- calls ---
+
+    def answer_call(self) -> None:
+        """Pay the amount that the call names, or leave it to the liquidation."""
+        world = self.world
+        if not world.portfolio(self.name).call or not (call := self._call()):
+            return
+        world.note("calls", call["message"])
+        world.expect(Promise.ORDINARY, self.name in MARGIN, call["message"])
+        if call["deadline"] and self.chance.random() < 0.7:
+            with contextlib.suppress(ValueError):  # the deadline has passed
+                world.exchange.jump_to(datetime.fromisoformat(call["deadline"]))
+            is_done = world.within_minutes(lambda: not (self._call() and self.trader.positions()))
+            world.expect(Promise.CALL_ENDS, is_done, f"{self.name} still has {self._call()}")
+            world.counts["liquidations"] += 1
+            if is_done and self._call():
+                text = f"the status does not warn that {self.name} owes money"
+                world.expect(Promise.REASON, "risk calls" in world.warnings(), text)
+        if call := self._call():
+            self._pay("deposit", -cents(-Decimal(call["amount"])) or 1)
+            has_ended = world.within_minutes(lambda: not self._call())
+            world.expect(Promise.CALL_ENDS, has_ended, f"{call} is paid, but {self._call()}")
+        if self.trader.portfolio().equity < 1_000:
+            self._pay("deposit", 12_000)
+
+    def _call(self) -> Any:
+        return self.trader.get("/v1/portfolio")["call"]
+
+
+def _shares(amount: Decimal, price: Decimal) -> int:
+    return min(int(amount // price), QUOTED // 10)

@@ -1,0 +1,111 @@
+"""One seed: the days of an honest market, from the first quote to the last settlement."""
+
+from __future__ import annotations
+
+import time
+import traceback
+from datetime import timedelta
+from decimal import Decimal
+from typing import Final
+
+from replicated_exchange.harness.honest.customers import Customer
+from replicated_exchange.harness.honest.market import Market
+from replicated_exchange.harness.honest.settlement import check_settlement, defaults
+from replicated_exchange.harness.honest.world import (
+    BUSY,
+    CUSTOMERS,
+    DEALER,
+    FUND,
+    PRICES,
+    Promise,
+    World,
+    cents,
+    has_schedule,
+    new_exchange,
+)
+from replicated_exchange.harness.whole.run import Outcome
+
+DAYS_OF_A_ROUND: Final = 30
+_LINES_SHOWN: Final = 30
+
+
+def run_seed(seed: int, rounds: int) -> Outcome:
+    """The failure has the first complaint about each promise."""
+    begun_s = time.process_time()
+    world = play(seed, rounds * DAYS_OF_A_ROUND)
+    first: dict[Promise, str] = {}
+    for promise, text in world.complaints:
+        first.setdefault(promise, f"it is not true that {promise}: {text}")
+    log, cpu_s = world.log[-_LINES_SHOWN:], time.process_time() - begun_s
+    return Outcome(seed, "\n".join(first.values()), log, dict(world.counts), {}, cpu_s)
+
+
+def play(seed: int, days: int) -> World:
+    with new_exchange(seed) as exchange:
+        world = World(exchange, seed)
+        try:
+            _play(world, days, has_schedule(seed))
+        except Exception:  # the seed fails, and a campaign goes on
+            world.expect(Promise.ORDINARY, False, traceback.format_exc())
+    return world
+
+
+def _play(world: World, days: int, is_scheduled: bool) -> None:
+    exchange, chance, market = world.exchange, world.chance, Market(world)
+    customers = [Customer(market, name) for name in CUSTOMERS]
+    first, stranger = exchange.now.date(), defaults(market)
+    for day in (first + timedelta(number) for number in range(days)):
+        if day.weekday() > 4 and (is_scheduled or chance.random() < 0.85):
+            continue
+        is_early = is_scheduled and chance.random() < 0.3
+        hour = 8 if is_early else chance.randint(10, 11 if is_scheduled else 20)
+        exchange.jump_to(f"{day}T{hour:02}:{chance.randrange(60):02}")
+        _trade_for_a_day(market, customers, before_the_opening=is_early)
+        next(stranger, None)
+        if chance.random() < 0.12:
+            _corporate_action(market, customers)
+    world.wait(4 * 86_400)
+    for account in (*CUSTOMERS, DEALER, FUND):
+        check_settlement(world, account, first)
+    exchange.run("clearing check")
+    for alert in exchange.run("compliance alerts list --limit 1000")["alerts"]:
+        world.note(f"alerts ({alert['rule']})", alert["summary"])
+
+
+def _trade_for_a_day(
+    market: Market, customers: list[Customer], *, before_the_opening: bool
+) -> None:
+    world, chance = market.world, market.world.chance
+    world.counts["trading days"] += 1
+    traded = market.move(before_the_opening=before_the_opening)
+    for customer in customers:
+        customer.check_stops(traded)
+    market.check_marks()
+    for customer in customers:
+        customer.answer_call()
+    if chance.random() < 0.15:  # their payments form a circle
+        one, other = BUSY if customers[0].trader.position(min(BUSY)) else reversed(BUSY)
+        customers[0].swap(one, other)
+        customers[1].swap(other, one)
+    for customer in chance.sample(customers, 3):
+        customer.run_errand()
+
+
+def _corporate_action(market: Market, customers: list[Customer]) -> None:
+    """It prefers an instrument with a stop."""
+    world, run = market.world, market.world.exchange.run
+    guarded = [symbol for symbol in PRICES if any(each.has_stop(symbol) for each in customers)]
+    symbol = world.chance.choice(guarded or [*PRICES])
+    ratios = ("1", "1.05", "1.5", "2")[: 4 if market.bids[symbol] > 40 else 2]
+    ratio = Decimal(world.chance.choice(ratios))
+    dividend = cents(market.bids[symbol] / 100) if ratio == 1 else Decimal()
+    command = f"dividend {symbol} {dividend}" if dividend else f"split {symbol} {ratio} 1"
+    world.note("corporate actions", command)
+    world.trader(DEALER).cancel_all(symbol)
+    run("market close", symbol)
+    run(f"instruments {command} --force")
+    run("market open", symbol)
+    market.adjust(symbol, ratio, dividend)
+    market.quote(symbol)
+    for customer in customers:
+        customer.check_stops({})
