@@ -129,7 +129,7 @@ def main() -> int:
             feed.take_seconds()
             feed.write(market.day(options.trades))
             booking = feed.take_seconds()
-            feed.write(iter([(int(EventKind.SETTLEMENT_ORDERED), "", SETTLEMENT_DATE)]))
+            feed.write(iter([(int(EventKind.SETTLEMENT_ORDERED), "", SETTLEMENT_DATE, True)]))
             settling = feed.take_seconds()
         peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
         with read_store(location) as database:

@@ -157,6 +157,9 @@ class Rules:
         """Revaluations, also the day's last, continue in later entries."""
         self.follows_settlement = since_5
         """The state keeps the settlement dates of the last days, and the day's first order."""
+        self.guarantees_settlement = since_7
+        """From the first such run on, each account settles with the central counterparty alone,
+        its money is netted over all instruments, and a margin account borrows despite a call."""
         self.pays_out_at_cost = since_6
         """A payout counts no position above its cost, and no proceeds of a short position. That
         also holds for a house account, and for the debts of a firm. Shares from a corporate action

@@ -42,11 +42,14 @@ def needs_confirmation(event: tuple[Any, ...]) -> bool:
 
 
 class SettlementOrdered(NamedTuple):
-    """Everything that is due on `date` or earlier settles now. A date may have several runs."""
+    """Everything that is due on `date` or earlier settles now. A date may have several runs.
+    From rules 7 on, `is_guaranteed` is true: the central counterparty pays and delivers in place of
+    an account that fails."""
 
     kind: int
     owner: str
     date: int
+    is_guaranteed: bool = False
 
 
 class SettlementCycleSet(NamedTuple):

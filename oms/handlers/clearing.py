@@ -122,7 +122,8 @@ def settle(state: ExchangeState, command: Command) -> list[Event]:
     state.recent_actions.settle(date)
     state.dividends.settle(date)
     settlement_receivables.note_run(state, date)
-    return [(int(EventKind.SETTLEMENT_ORDERED), "", date)]
+    guarantee = (True,) if state.rules.guarantees_settlement else ()
+    return [(int(EventKind.SETTLEMENT_ORDERED), "", date, *guarantee)]
 
 
 def _first_date(state: ExchangeState, symbol: str, date: int) -> int:

@@ -19,7 +19,7 @@ from replicated_exchange.oms.events import CorporateActionApplied
 from replicated_exchange.posttrade.clearing import dividends
 from replicated_exchange.posttrade.clearing.ledger import CASH, Book, Code, Kind, Ledger
 from replicated_exchange.posttrade.clearing.rounding import converted
-from replicated_exchange.posttrade.clearing.state import Action, Fail, Price, State
+from replicated_exchange.posttrade.clearing.state import COUNTERPARTY, Action, Fail, Price, State
 
 
 def _ratios(terms: ActionTerms) -> tuple[tuple[int, int], tuple[int, int]]:
@@ -59,7 +59,7 @@ def take_action(state: State, event_seq: int, event: CorporateActionApplied) -> 
         _convert(ledger, before, positions, symbol, kept, is_instead=True)
     for book, rows in before:
         if book.key.kind == Kind.OPEN:
-            _carry_fails(state, terms, [account for account, _ in rows])
+            _carry_fails(state, terms, [account for account, _ in rows if account != COUNTERPARTY])
     if terms.action == ActionKind.MERGER:
         for kind in (Kind.OPEN, Kind.CLAIM, Kind.COLLATERAL):
             old, new = (ledger.book(kind, CASH, each) for each in (symbol, into))

@@ -1,4 +1,4 @@
-"""The accounts that owe more than they can pay: for claims, purchases, collateral or an overdraft.
+"""The accounts that owe more than they can pay: for purchases, collateral or an overdraft.
 
 A run, a close-out or a collection makes an account a debtor. Its amount follows from the books, so
 each payment counts at once.
@@ -12,7 +12,8 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from replicated_exchange.oms.accounts.limits import AccountType
-from replicated_exchange.posttrade.clearing import claims, loans
+from replicated_exchange.posttrade.clearing import claims_old_rules, loans
+from replicated_exchange.posttrade.clearing.deliveries import awaited_cash
 from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
 from replicated_exchange.posttrade.clearing.state import Debtor, State
 
@@ -47,7 +48,10 @@ def _open_values(state: State, only: Collection[str] | None) -> Counter[str]:
         everybody = chain(money.balances, claimed.balances, shares.balances, missing)
         for name in set(everybody) if only is None else only:
             lacking = max(-shares.of(name) - held.of(name), 0) if symbol else 0
-            value = money.of(name) - lacking * state.price(symbol) - missing.get(name, 0)
+            value = money.of(name) - lacking * state.price(symbol)
+            if lacking and state.is_guaranteed:  # their gain comes only with their delivery
+                value = min(value, money.of(name) * held.of(name) // -shares.of(name))
+            value -= missing.get(name, 0)
             total[name] += min(value + claimed.of(name), max(value, 0))
     return total
 
@@ -90,6 +94,8 @@ def note_debtors(state: State, only: Collection[str] | None = None) -> None:
             state.debtors.drop(name)
         elif state.debtors.get(name) is None:
             expected = sum(book.of(name) for book in due)
+            if state.is_guaranteed:
+                expected = max(expected, awaited_cash(state, name))
             if _amount(state, name, values[name], expected):
                 state.debtors.put(Debtor(name, state.run.date))
 
@@ -100,8 +106,8 @@ def collect_from(state: State, account: str) -> None:
         return
     for book in state.ledger.books(Kind.CLAIM, Kind.LOAN):
         if book.of(account) < 0 and book.kind == Kind.CLAIM:
-            claims.collect(state, book.subject, account, -book.of(account))
-            claims.settle(state, book.subject)
+            claims_old_rules.collect(state, book.subject, account, -book.of(account))
+            claims_old_rules.settle(state, book.subject)
         elif book.of(account) < 0:
             loans.secure(state, book.subject)
     note_debtors(state, [account])

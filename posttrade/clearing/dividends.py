@@ -17,7 +17,8 @@ from replicated_exchange.oms.accounts.corporate_action_entitlements import (
 from replicated_exchange.oms.accounts.cost import share
 from replicated_exchange.oms.events import AccountBooked, BookingReason, DividendCorrected
 from replicated_exchange.oms.settlement_dates import dividend_note
-from replicated_exchange.posttrade.clearing.claims import post, waiting
+from replicated_exchange.posttrade.clearing.claims import pay as pay_claims
+from replicated_exchange.posttrade.clearing.claims import waiting
 from replicated_exchange.posttrade.clearing.ledger import CASH, Book, Code, Kind
 from replicated_exchange.posttrade.clearing.state import Dividend, Paying, Price, State
 
@@ -90,7 +91,7 @@ def pay(state: State, dividend: Dividend) -> None:
     claims, of_record = _books(state, dividend)
     for account, amount in of_record.rows():
         state.ledger.move_held(Code.DIVIDEND_PAID, account, of_record, amount)
-    post(state, Code.CLAIM_PAID, claims, dividend.symbol, claims.rows())
+    pay_claims(state, Code.CLAIM_PAID, claims)
     state.dividends.drop(dividend.event_seq)
     if state.paying.get(dividend.symbol) == (dividend.symbol, dividend.event_seq):
         state.paying.drop(dividend.symbol)

@@ -5,19 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final, NamedTuple
 
+from replicated_exchange.posttrade.clearing import deliveries, deliveries_old_rules
 from replicated_exchange.posttrade.clearing.actions import finish_conversions
 from replicated_exchange.posttrade.clearing.debts import DAYS_TO_PAY
-from replicated_exchange.posttrade.clearing.deliveries import (
-    abilities,
-    collect_marks,
-    deliver,
-    exchange,
-    mark,
-    matched,
-    queues,
-)
 from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
-from replicated_exchange.posttrade.clearing.rounding import scaled
 from replicated_exchange.posttrade.clearing.state import BoughtIn, Fail, Failed, State
 
 MILLION: Final = 1_000_000
@@ -28,7 +19,7 @@ LONG_CLOSE_OUT_DAYS: Final = 3
 
 class OpenFail(NamedTuple):
     """`quantity` is below 0 for shares to deliver. `lacking` are those of them that the account
-    cannot deliver or pay for; with 0 it only waits for others. A seller must have the shares, and a
+    cannot deliver or pay for; with 0 it only waits for a run. A seller must have the shares, and a
     buyer with a debt the money, by the opening of `close_out_date`. It is 0 for all others."""
 
     symbol: str
@@ -40,12 +31,20 @@ class OpenFail(NamedTuple):
     close_out_date: int
 
 
+def abilities(state: State, symbol: str, rows: list[tuple[str, int]]) -> list[int]:
+    """For rows of (account, open shares): how many each account can deliver or pay for."""
+    if state.is_guaranteed:
+        return deliveries.abilities(state, symbol, rows)
+    return deliveries_old_rules.abilities(state, symbol, rows)
+
+
 def carry_over(state: State, symbol: str, date: int) -> None:
     """Record the positions that a run leaves open, and charge those who are at fault. A fail is
-    charged once for each settlement day. The other side gets the penalties pro rata."""
+    charged once for each settlement day. The penalty goes to the central counterparty's lenders."""
     ledger, value = state.ledger, state.price(symbol) * state.penalty_ppm(symbol)
-    rows = ledger.book(Kind.OPEN, symbol, symbol).rows()
-    accrued, ccp = ledger.book(Kind.PENALTY, CASH), ledger.book(Kind.CCP, CASH)
+    rows = deliveries.open_shares(state, symbol)
+    accrued = ledger.book(Kind.PENALTY, CASH)
+    payee = ledger.book(Kind.BANK if state.is_guaranteed else Kind.CCP, CASH)
     charged = {-1: 0, 1: 0}
     days_since = {0: 1}
     for (account, quantity), able in zip(rows, abilities(state, symbol, rows), strict=True):
@@ -57,15 +56,13 @@ def carry_over(state: State, symbol: str, date: int) -> None:
         if fail.charged_on not in days_since:
             days_since[fail.charged_on] = state.calendar.days_between(fail.charged_on, date)
         penalty = (abs(quantity) - able) * value // MILLION * days_since[fail.charged_on]
-        ledger.move(Code.PENALTY, account, accrued, ccp, penalty)
+        ledger.move(Code.PENALTY, account, accrued, payee, penalty)
         charged[sign] += penalty
         state.fails.put(fail._replace(charged_on=date))
         facts = quantity, abs(quantity) - able, state.price(symbol), fail.since
         state.records["failed"].append(Failed(ledger.event_seq, symbol, account, date, *facts))
-    for sign, total in charged.items():
-        others = [(account, abs(quantity)) for account, quantity in rows if quantity * sign < 0]
-        for account, amount in scaled(others, total, sum(n for _, n in others)) if total else ():
-            ledger.move(Code.PENALTY, account, ccp, accrued, amount)
+    if not state.is_guaranteed:
+        deliveries_old_rules.share_penalties(state, rows, charged)
 
 
 def open_fails(state: State, only: tuple[str, str] | None = None) -> list[OpenFail]:
@@ -113,8 +110,7 @@ def restrictions(state: State, date: int) -> list[tuple[str, str]]:
 
 def buy_in(state: State, account: str, symbol: str, quantity: int, price: int) -> None:
     """Buy shares outside the exchange at the account's cost, and deliver them at once. The delivery
-    pays the mark, so the account bears the difference. Shares that no buyer can pay for go first in
-    the next run."""
+    pays the mark, so the account bears the difference."""
     ledger = state.ledger
     state.records["buy_ins"].append(BoughtIn(ledger.event_seq, account, symbol, quantity, price))
     finish_conversions(ledger, symbol)
@@ -123,21 +119,23 @@ def buy_in(state: State, account: str, symbol: str, quantity: int, price: int) -
     fail = state.fails.get(symbol, account)
     if fail is not None and fail.sign < 0:
         state.fails.put(fail._replace(is_bought_in=True))
-        mark(state, symbol)
-        deliver(state, symbol, only_seller=account)
-        collect_marks(state, symbol)
+        if state.is_guaranteed:
+            owed = -ledger.book(Kind.OPEN, symbol, symbol).of(account)
+            held = ledger.book(Kind.HELD, symbol).of(account)
+            deliveries.settle(state, symbol, {account: -min(owed, held)})
+        else:
+            deliveries_old_rules.deliver_bought_in(state, account, symbol)
 
 
 def sell_out(state: State, account: str, symbol: str, quantity: int, price: int) -> None:
-    """Sell outside the exchange the shares that a buyer cannot pay for. Its sellers deliver them at
-    once and get the proceeds. The buyer owes the rest of the mark, and so bears the loss."""
+    """Sell outside the exchange the shares that a buyer cannot pay for. The buyer gets the
+    proceeds and pays its purchase, so it bears the loss."""
     ledger = state.ledger
     finish_conversions(ledger, symbol)
-    mark(state, symbol)
-    claimed = ledger.book(Kind.CLAIM, CASH, symbol)
-    ledger.move(Code.SELL_OUT, account, ledger.book(Kind.BANK, CASH), claimed, quantity * price)
-    awaited = max(ledger.book(Kind.OPEN, symbol, symbol).of(account), 0)
-    moves = matched(queues(state, symbol, {})[0], [(account, min(quantity, awaited))])
-    exchange(state, symbol, moves, claimed)
+    if not state.is_guaranteed:
+        deliveries_old_rules.sell_out(state, account, symbol, quantity, price)
+        return
+    ledger.move_held(Code.SELL_OUT, account, ledger.book(Kind.BANK, CASH), quantity * price)
+    if (unpaid := ledger.book(Kind.OPEN, symbol, symbol).of(account)) > 0:
+        deliveries.settle(state, symbol, {account: min(quantity, unpaid)})
     ledger.move_held(Code.SELL_OUT, account, ledger.book(Kind.ISSUER, symbol), -quantity)
-    collect_marks(state, symbol)

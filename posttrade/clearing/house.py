@@ -24,9 +24,10 @@ from replicated_exchange.posttrade.clearing import (
     trades,
     venues,
 )
-from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
 from replicated_exchange.posttrade.clearing.state import (
     SKIPPED,
+    VERSION,
+    WITHOUT_GUARANTEE,
     Announcement,
     Called,
     Changes,
@@ -44,7 +45,6 @@ _SIDES: Final = (int(EventKind.ORDER_EXECUTED), int(EventKind.EXECUTION_BUSTED))
 _MATCH_NUMBER: Final = OrderExecuted._fields.index("match_number")
 _CALLS: Final = (int(EventKind.ACCOUNT_CALLED), int(EventKind.CALL_ENDED))
 _INPUTS: Final[dict[int, Callable[..., inputs.Input]]] = {
-    EventKind.SETTLEMENT_ORDERED: inputs.Settle,
     EventKind.SETTLEMENT_CYCLE_SET: inputs.SetCycle,
     EventKind.SETTLEMENT_HOLIDAYS_SET: inputs.SetHolidays,
     EventKind.SETTLEMENT_WEEKEND_SET: inputs.SetWeekend,
@@ -63,7 +63,7 @@ KINDS: Final = frozenset(map(int, _INPUTS)) | frozenset(
     for name in (
         *("ORDER_EXECUTED", "EXECUTION_BUSTED", "ACCOUNT_BOOKED", "CORPORATE_ACTION_APPLIED"),
         *("BALANCES_STATED", "STATEMENT_ENDED", "ACCOUNTS_DEFINED", "DIVIDEND_CORRECTED"),
-        "CLOSING_PRICES_STATED",
+        *("CLOSING_PRICES_STATED", "SETTLEMENT_ORDERED"),
         *("INSTRUMENT_ADDED", "INSTRUMENT_DAY_ENDED", "SHARES_ALLOCATED", "ORDER_EXECUTED_AWAY"),
         *("ACCOUNT_CALLED", "CALL_ENDED"),
     )
@@ -144,6 +144,10 @@ class ClearingHouse:
             self._apply(_INPUTS[kind](*named[2:]))
             return
         match kind:
+            case EventKind.SETTLEMENT_ORDERED:
+                if named.is_guaranteed:
+                    state.version = VERSION
+                self._apply(inputs.Settle(named.date))
             case EventKind.ACCOUNT_BOOKED:
                 state.is_started |= named.number == 1
                 if state.is_started:
@@ -163,7 +167,8 @@ class ClearingHouse:
             case EventKind.STATEMENT_ENDED:
                 counts = named.accounts, len(state.differences)
                 state.records["comparisons"].append(Comparison(event_seq, named.date, *counts))
-                state.keeps_claims |= named.names_calls
+                if named.names_calls:
+                    state.version = max(state.version, WITHOUT_GUARANTEE)
                 for account in named.called:
                     state.called.put(Called(account))
                 if named.occasion == Occasion.CLOSING:
@@ -251,8 +256,7 @@ class ClearingHouse:
                 fails.sell_out(state, account, symbol, quantity, price)
                 debts.note_debtors(state)
             case inputs.CollectPenalty(account, amount):
-                claims.collect_penalty(state, account, amount)
-                if ledger.book(Kind.CLAIM, CASH).of(account) < 0:
+                if claims.collect_penalty(state, account, amount):
                     debts.note_debtors(state, [account])
 
     def _close_days(self, added: Iterable[int], removed: Iterable[int]) -> None:

@@ -16,8 +16,8 @@ from replicated_exchange.oms.price import (
     format_price,
 )
 from replicated_exchange.oms.settlement_dates import LONGEST_CYCLE, date_text, is_date, plus_days
-from replicated_exchange.posttrade.clearing.deliveries import abilities, queues
-from replicated_exchange.posttrade.clearing.fails import open_fails, under_way
+from replicated_exchange.posttrade.clearing.deliveries_old_rules import queues
+from replicated_exchange.posttrade.clearing.fails import abilities, open_fails, under_way
 from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
 from replicated_exchange.posttrade.clearing.state import State
 
@@ -230,7 +230,8 @@ def objection_to(state: State, given: Input, force: bool = False) -> str:
             unpaid = sum(each.lacking for each in late if each.quantity > 0)
             if problem := refusal_of_sell_out(account, symbol, quantity, unpaid):
                 return problem
-            if quantity > (ready := sum(able for _, able in queues(state, symbol, {})[0])):
+            ready = sum(able for _, able in queues(state, symbol, {})[0])
+            if quantity > ready and not state.is_guaranteed:
                 facts = f"the sellers of {symbol} can deliver only {ready:,} shares"
                 return f"{facts}: sell out no more than that, or buy them in first"
         case CollectPenalty(account, amount):

@@ -398,14 +398,15 @@ class Ledger:
 
     def cash_of(self, account: str) -> int:
         """The cash as traded, settled or not, without penalties that are not yet collected."""
+        books = self.cash_books_of(account)
+        return sum(book.balances.get(account, 0) for book in books if book.kind != _PENALTY)
+
+    def cash_books_of(self, account: str) -> list[Book]:
+        """The books in which an account may have money."""
         if self._unposted:
             self._post_trades()
-        return sum(
-            book.balances.get(account, 0)
-            for symbol in ("", *self._symbols_of.get(account, ()))
-            for book in self._cash_books[symbol].values()
-            if book.kind != _PENALTY
-        )
+        symbols = "", *self._symbols_of.get(account, ())
+        return [book for symbol in symbols for book in self._cash_books[symbol].values()]
 
     def balances(self) -> Iterator[Balance]:
         if self._unposted:

@@ -9,15 +9,21 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from replicated_exchange.posttrade.clearing import claims, debts, dividends, loans, venues
+from replicated_exchange.posttrade.clearing import (
+    claims,
+    claims_old_rules,
+    debts,
+    deliveries,
+    deliveries_old_rules,
+    dividends,
+    loans,
+    venues,
+)
 from replicated_exchange.posttrade.clearing.actions import finish_conversions
-from replicated_exchange.posttrade.clearing.deliveries import collect_marks, deliver, mark
+from replicated_exchange.posttrade.clearing.deliveries_old_rules import MOST_PASSES
 from replicated_exchange.posttrade.clearing.fails import carry_over
 from replicated_exchange.posttrade.clearing.ledger import CASH, Book, Code, Kind
 from replicated_exchange.posttrade.clearing.state import Batch, Netted, Run, Stage, State
-
-MOST_PASSES: Final = 20
-"""Two buyers who pay each other with the same little cash would need one pass for each share."""
 
 
 def start(state: State, event_seq: int, date: int) -> None:
@@ -42,7 +48,7 @@ def steps(state: State) -> Iterator[None]:
             run = run._replace(stage=run.stage + 1, symbol="")
         if run.stage == Stage.DONE:
             state.ledger.link(run.date)
-            claims.settle(state, claims.OF_PENALTIES)
+            claims_old_rules.settle(state, claims_old_rules.OF_PENALTIES)
             venues.hand_over(state, run.date)
             debts.note_debtors(state)
         state.runs.put(run)
@@ -114,39 +120,40 @@ def _open_symbols(state: State, run: Run) -> Iterator[str]:
             yield symbol
 
 
-def _open_shares(state: State, symbol: str) -> dict[str, int]:
-    return state.ledger.book(Kind.OPEN, symbol, symbol).balances
-
-
 def _mark(state: State, run: Run) -> Iterator[Run]:
     for symbol in _open_symbols(state, run):
         loans.recall(state, symbol)
-        if state.keeps_claims:  # the deliveries mark
-            loans.secure(state, symbol)
-        else:
-            mark(state, symbol)
-        count = len(_open_shares(state, symbol))
+        count = len(deliveries.open_shares(state, symbol))
+        if state.is_guaranteed:
+            run = run._replace(delivered=run.delivered + deliveries.settle_sales(state, symbol))
+        elif not state.keeps_claims:
+            deliveries_old_rules.mark(state, symbol)
+        loans.secure(state, symbol)
         run = run._replace(symbol=symbol, obligations=run.obligations + count)
         yield run
 
 
 def _deliver(state: State, run: Run) -> Iterator[Run]:
-    """One pass. The proceeds of an instrument pay for the others in this pass or in the next."""
     for symbol in _open_symbols(state, run):
-        before = state.ledger.count
-        quantity = deliver(state, symbol)
-        has_moved = run.has_moved or state.ledger.count > before
-        run = run._replace(symbol=symbol, has_moved=has_moved, delivered=run.delivered + quantity)
+        if state.is_guaranteed:
+            loans.secure(state, symbol)
+            quantity = deliveries.settle_purchases(state, symbol)
+        else:  # these rules repeat the stage while anything moves
+            before = state.ledger.count
+            quantity = deliveries_old_rules.deliver(state, symbol)
+            run = run._replace(has_moved=run.has_moved or state.ledger.count > before)
+        run = run._replace(symbol=symbol, delivered=run.delivered + quantity)
         yield run
 
 
 def _fail(state: State, run: Run) -> Iterator[Run]:
     for symbol in _open_symbols(state, run):
-        collect_marks(state, symbol)
+        if not state.is_guaranteed:
+            deliveries_old_rules.collect_marks(state, symbol)
         carry_over(state, symbol, run.date)
-        shares = _open_shares(state, symbol).values()
-        failed = run.failed + sum(quantity for quantity in shares if quantity > 0)
-        run = run._replace(symbol=symbol, fails=run.fails + len(shares), failed=failed)
+        shares = [quantity for _, quantity in deliveries.open_shares(state, symbol)]
+        failed = max(sum(n for n in shares if n > 0), -sum(n for n in shares if n < 0))
+        run = run._replace(symbol=symbol, fails=run.fails + len(shares), failed=run.failed + failed)
         yield run
 
 

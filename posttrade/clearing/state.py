@@ -12,11 +12,16 @@ from replicated_exchange.oms.settlement_dates import SATURDAY_AND_SUNDAY, Calend
 from replicated_exchange.posttrade.clearing.ledger import Balance, Ledger, TransferRow
 from replicated_exchange.posttrade.clearing.rows import Key, Layout, Table, TableChanges
 
-VERSION: Final = 2
+VERSION: Final = 3
 """Of the rows and of the rules that have made them."""
 WITHOUT_CLAIMS: Final = 1
 """The version that pays creditors whatever their debtors have. A ledger keeps it until the first
 statement of balances under rules 6, so that the events of a release give the same rows."""
+WITHOUT_GUARANTEE: Final = 2
+"""The version in which creditors wait for their debtors, until the first run under rules 7."""
+COUNTERPARTY: Final = "clearing=ccp"
+"""The central counterparty's account, which is the other side of each fail. Its books of each asset
+sum to 0."""
 _MARGIN: Final = int(AccountType.MARGIN)
 DEFAULT_CYCLE: Final = 1
 DEFAULT_PENALTY_PPM: Final = 100
@@ -25,6 +30,11 @@ CORRECTIONS: Final = 0
 """In place of a trading day: busts of trades that are netted already. The next run takes them."""
 SKIPPED: Final = "SkipGap"
 """The name of the input that marks events which the ledger has passed over."""
+
+
+def is_internal(account: str) -> bool:
+    """Whether only the ledger has this account. That of a member cannot have an equals sign."""
+    return "=" in account
 
 
 class Progress(NamedTuple):
@@ -61,7 +71,7 @@ class ClearingMember(NamedTuple):
 
 
 class Called(NamedTuple):
-    """A margin account whose equity is below its margin."""
+    """A margin account whose equity is below its margin. Up to rules 6 it gets no loan."""
 
     account: str
 
@@ -335,8 +345,7 @@ class State:
                 f"{VERSION}: update the program, or compute the ledger again from the events"
             )
         progress = Progress(*(saved[0] if saved else (WITHOUT_CLAIMS, 0, 0, 0, False, 1, 0, 0)))
-        self.keeps_claims = progress.version > WITHOUT_CLAIMS
-        self._saved_version = progress.version
+        self.version = self._saved_version = progress.version
         self.ledger = Ledger(map(Balance._make, given.get("balances", ())))
         self.ledger.begin(progress.event_seq, progress.time_ns)
         self.ledger.count = progress.transfers
@@ -377,6 +386,14 @@ class State:
                 self.closed_days.put(ClosedDay(weekday))
         self.calendar = self.read_calendar()
 
+    @property
+    def keeps_claims(self) -> bool:
+        return self.version > WITHOUT_CLAIMS
+
+    @property
+    def is_guaranteed(self) -> bool:
+        return self.version > WITHOUT_GUARANTEE
+
     def read_calendar(self) -> Calendar:
         dates = {each.date for each in self.closed_days}
         weekend = {date for date in dates if date <= 7}
@@ -386,9 +403,10 @@ class State:
         return self.members.get(account) or ClearingMember(account)
 
     def may_borrow(self, account: str) -> bool:
-        """Whether the account borrows the cash and the shares that it lacks: its margin covers
-        them."""
-        return self.member(account).account_type == _MARGIN and self.called.get(account) is None
+        """Whether the account borrows the cash and the shares that it lacks."""
+        if self.member(account).account_type != _MARGIN:
+            return account == COUNTERPARTY
+        return self.is_guaranteed or self.called.get(account) is None
 
     def price(self, symbol: str) -> int:
         """The last close, adjusted for corporate actions; 0 for an unknown instrument."""
@@ -415,7 +433,7 @@ class State:
         tables = {name: table.take_changes() for name, table in self._tables.items()}
         position = self.ledger.event_seq, self.ledger.time_ns, self.ledger.count
         facts = self.is_started, self.day, self.last_match, self.last_run
-        version = VERSION if self.keeps_claims else WITHOUT_CLAIMS
+        version = self.version
         outdated: list[Key] = [(self._saved_version,)] if version != self._saved_version else []
         self._saved_version = version
         tables["progress"] = TableChanges([(version, *position, *facts)], outdated)

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from replicated_exchange.oms.price import asset_text
 from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
-from replicated_exchange.posttrade.clearing.state import CORRECTIONS, Batch, State
+from replicated_exchange.posttrade.clearing.state import CORRECTIONS, COUNTERPARTY, Batch, State
 
 _BALANCED: Final = (Kind.DUE, Kind.OPEN, Kind.LOAN, Kind.CCP)
 
@@ -56,7 +56,7 @@ def settled_balances(state: State) -> dict[tuple[str, str], int]:
     """What a custodian and a bank should report, by account and asset. Shares that are borrowed
     from outside are below 0."""
     books = state.ledger.books(Kind.HELD, Kind.BORROWED)
-    return {(name, book.key.asset): amount for book in books for name, amount in book.rows()}
+    return {(name, one.asset): n for one in books for name, n in one.rows() if name != COUNTERPARTY}
 
 
 def accrued_penalties(state: State) -> list[tuple[str, int]]:
@@ -86,6 +86,12 @@ def broken_invariants(state: State) -> list[str]:
     found += [
         f"the books of {asset or 'cash'} sum to {asset_text(asset, total)}, not to 0"
         for asset, total in sorted(totals.items())
+        if total
+    ]
+    own = {CASH: state.ledger.cash_of(COUNTERPARTY), **state.ledger.shares_of(COUNTERPARTY)}
+    found += [
+        f"the central counterparty's {asset or 'cash'} sums to {asset_text(asset, total)}, not to 0"
+        for asset, total in own.items()
         if total
     ]
     for symbol, account, sign, *_ in state.fails:

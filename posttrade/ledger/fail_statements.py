@@ -23,8 +23,7 @@ from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.trading.settlement_fails import FAILS_TOGETHER
 from replicated_exchange.posttrade.clearing.fails import OpenFail, absent_shares, open_fails
-from replicated_exchange.posttrade.clearing.state import State
-from replicated_exchange.posttrade.clearing.venues import is_venue
+from replicated_exchange.posttrade.clearing.state import State, is_internal
 from replicated_exchange.posttrade.follower import ConsumerRunner
 from replicated_exchange.posttrade.ledger.debt_statements import NOTHING, debt_statements, findings
 from replicated_exchange.posttrade.ledger.receivables import (
@@ -55,7 +54,7 @@ def rows_of(fails: Iterable[OpenFail], absent: Mapping[tuple[str, str], int]) ->
     return [
         (*key, *sellers.get(key, (0, 0, 0)), clamped(absent.get(key, 0)))
         for key in sorted(sellers.keys() | absent.keys())
-        if not is_venue(key[0])
+        if not is_internal(key[0])
     ]
 
 

@@ -15,7 +15,13 @@ from replicated_exchange.posttrade.clearing import inputs, views
 from replicated_exchange.posttrade.clearing.debts import BOOKS, open_debts
 from replicated_exchange.posttrade.clearing.fails import absent_shares, open_fails, under_way
 from replicated_exchange.posttrade.clearing.ledger import Kind
-from replicated_exchange.posttrade.clearing.state import CORRECTIONS, Run, Stage, State
+from replicated_exchange.posttrade.clearing.state import (
+    CORRECTIONS,
+    COUNTERPARTY,
+    Run,
+    Stage,
+    State,
+)
 from replicated_exchange.posttrade.ledger import gaps, reading, schema
 from replicated_exchange.posttrade.ledger.fail_statements import Row, rows_of
 from replicated_exchange.posttrade.store.database import Database
@@ -110,7 +116,7 @@ def status(database: Database) -> Iterator[dict[str, Any]]:
 
 def _check_names(state: State, account: str, symbol: str) -> None:
     """A misspelled name must not look like an account that owes nothing."""
-    if account and state.members.get(account) is None:
+    if account not in ("", COUNTERPARTY) and state.members.get(account) is None:
         raise ValueError(f"there is no account {account!r}: `exchange accounts list` shows them")
     if symbol and state.prices.get(symbol) is None:
         raise ValueError(f"there is no instrument {symbol!r}: see `exchange instruments list`")

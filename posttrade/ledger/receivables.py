@@ -15,8 +15,7 @@ from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
 from replicated_exchange.oms.state.receivables import BORROWED, OTHER
 from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
 from replicated_exchange.posttrade.clearing.loans import missing_collateral
-from replicated_exchange.posttrade.clearing.state import State
-from replicated_exchange.posttrade.clearing.venues import is_venue
+from replicated_exchange.posttrade.clearing.state import State, is_internal
 
 Row: TypeAlias = tuple[str, str, str, int]
 
@@ -47,7 +46,7 @@ def receivable_rows(state: State) -> list[Row]:
         found.update({(name, BORROWED, book.asset): min(n, 0) for name, n in book.balances.items()})
         missing = missing_collateral(state, book.asset)  # it is taken from the next deposit
         found.update({(name, OTHER, CASH): max(n, 0) for name, n in missing.items()})
-    return sorted((*key, clamped(n)) for key, n in found.items() if n and not is_venue(key[0]))
+    return sorted((*key, clamped(n)) for key, n in found.items() if n and not is_internal(key[0]))
 
 
 def receivable_statements(event_seq: int, rows: Sequence[Row]) -> Iterator[StateReceivables]:

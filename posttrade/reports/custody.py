@@ -13,7 +13,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
 from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
-from replicated_exchange.posttrade.clearing.venues import is_venue
+from replicated_exchange.posttrade.clearing.state import is_internal
 from replicated_exchange.posttrade.ledger import reading
 from replicated_exchange.posttrade.ledger.schema import MOVE
 from replicated_exchange.posttrade.reconciliation.breaks import Breaks, describer
@@ -130,7 +130,7 @@ def custody_holdings(
             )
     for key in sorted(sums[True].keys() | sums[False].keys()):
         booked = [amount for amount in bookings.get(key, Counter()).values() if amount]
-        if (sums[True][key] or sums[False][key] or booked) and not is_venue(key[0]):
+        if (sums[True][key] or sums[False][key] or booked) and not is_internal(key[0]):
             yield [*key, sums[True][key], sums[False][key], booked]
 
 
@@ -159,7 +159,7 @@ def custody_state(store: Store, other_notes: Sequence[Any] = ()) -> Iterator[dic
         "today": _today(store),
         "event_seq": store.state.event_seq,
         "symbols": [each.symbol for each in reading.rows_of(store.database, "prices")],
-        "accounts": [each.account for each in members if not is_venue(each.account)],
+        "accounts": [each.account for each in members if not is_internal(each.account)],
     }
 
 

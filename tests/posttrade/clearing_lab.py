@@ -23,11 +23,12 @@ from replicated_exchange.oms.commands import (
 from replicated_exchange.oms.events import EventKind, TradingState
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES, RULES_VERSION
 from replicated_exchange.posttrade.clearing import inputs, views
 from replicated_exchange.posttrade.clearing.fails import open_fails
 from replicated_exchange.posttrade.clearing.house import ClearingHouse
 from replicated_exchange.posttrade.clearing.ledger import CASH, Kind, Transfer
-from replicated_exchange.posttrade.clearing.state import LAYOUTS, RECORDS, State
+from replicated_exchange.posttrade.clearing.state import COUNTERPARTY, LAYOUTS, RECORDS, State
 from replicated_exchange.posttrade.ledger import schema
 from replicated_exchange.posttrade.ledger.debt_statements import LOAN, debt_statements, findings
 from replicated_exchange.posttrade.ledger.writer import LedgerWriter
@@ -70,9 +71,16 @@ class Lab:
     them and the accepted inputs."""
 
     def __init__(
-        self, accounts: dict, prices: dict, readers=(), is_counted=True, firms=None
+        self,
+        accounts: dict,
+        prices: dict,
+        readers=(),
+        is_counted=True,
+        firms=None,
+        version=RULES_VERSION,
     ) -> None:
         self.machine, self.house = ExchangeStateMachine(), ClearingHouse()
+        self.machine.state.rules = RULES[version]
         self.readers, self.log, self.times = readers, [], []
         self.now_ns = 1_700_000_000 * 10**9
         self._numbers, self._next_event = count(1), 1
@@ -130,6 +138,9 @@ class Lab:
             ReadBatch(n, at, [(n, each)], Position(0, 1, n), behind)
             for n, (at, each) in enumerate(zip(self.times, self.log, strict=True), 1)
         ]
+
+    def upgrade(self) -> None:
+        self.machine.state.rules = RULES[RULES_VERSION]
 
     def must(self, given) -> None:
         assert self.apply(given) == ""
@@ -233,11 +244,12 @@ class Lab:
             assert ours == self.as_traded(name), name
 
     def book(self, kind: Kind, asset: str = "ACME") -> dict:
-        """The balances of all books of a kind, by account."""
+        """The balances of all books of a kind, by account, without the central counterparty."""
         sums: dict = {}
         for each in self.house.state.ledger.books(kind):
             for name, amount in each.rows() if each.key.asset == asset else ():
                 sums[name] = sums.get(name, 0) + amount
+        sums.pop(COUNTERPARTY, None)
         return sums
 
 

@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from fractions import Fraction
 from math import ceil, floor
 
-MONEY = ""
+MONEY, CCP = "", "clearing=ccp"
 SPLIT, DIVIDEND, SPIN_OFF, MERGER, EXPIRY, RIGHTS = range(1, 7)
 
 
@@ -63,11 +63,11 @@ class Model:
         )
         self.due = defaultdict(lambda: defaultdict(Counter))  # by day and traded instrument
         self.penalties, self.fees, self.outside = Counter(), 0, Counter()
-        self.dividends, self.called = [], set()
+        self.dividends, self.called, self.types = [], set(), {}
         # These have a Counter of accounts for each instrument, and for "" that of no instrument.
         self.owed, self.collateral, self.waiting = (defaultdict(Counter) for _ in range(3))
         self.of_busts = defaultdict(Counter)  # by the trade's day and the instrument
-        self.debtors, self.last_run = {}, 0
+        self.debtors, self.last_run, self.is_guaranteed = {}, 0, False
         self.day, self.dates, self.prices = 1, {}, {}
         self.trades = {}  # day, and the shares that the trade has become
         self.actions_after = {}  # by trade
@@ -88,6 +88,7 @@ class Model:
     def on_AccountsDefined(self, event) -> None:
         for name, _, kind, *_ in event.accounts:
             (self.on_margin.add if kind == 2 else self.on_margin.discard)(name)
+            self.types[name] = kind
 
     def on_AccountCalled(self, event) -> None:
         if event.reason != 1:
@@ -99,6 +100,9 @@ class Model:
         if not event.owner:
             self.called.discard(event.account)
             self.let_pay(event.account)
+
+    def on_SettlementOrdered(self, event) -> None:
+        self.is_guaranteed = event.is_guaranteed
 
     def on_InstrumentAdded(self, event) -> None:
         self.prices.setdefault(event.symbol, event.reference_price)
@@ -201,7 +205,7 @@ class Model:
         for number, (_, shares) in self.trades.items():
             convert(shares, event)
             self.actions_after.setdefault(number, []).append(event)
-        failing = dict(self.open[symbol])
+        failing = {name: n for name, n in self.open[symbol].items() if name != CCP}
         signs = {each: Counter(self.open[each]) for each in ratios}
         for sums in (self.open, self.loans, *self.due.values()):
             old = sums.pop(symbol, Counter())
@@ -293,7 +297,7 @@ class Model:
         self.penalties[given.account] -= given.amount
         self.owed[""][given.account] += given.amount
         self.pay_claims("")
-        if self.owed[""][given.account] < 0:
+        if (self.settled[MONEY] if self.is_guaranteed else self.owed[""])[given.account] < 0:
             self.find_debtors([given.account])
 
     def on_SharesBoughtIn(self, given) -> None:
@@ -301,7 +305,9 @@ class Model:
         for asset, amount in ((symbol, given.quantity), (MONEY, -given.quantity * given.price)):
             self.settled[asset][name] += amount
             self.outside[asset] -= amount
-        if self.open[symbol][name] < 0:
+        if self.open[symbol][name] < 0 and self.is_guaranteed:
+            self.settle_alone(symbol, name, -self.able(symbol, name))
+        elif self.open[symbol][name] < 0:
             self.bought_in.add((symbol, name))
             self.mark(symbol)
             self.deliver(symbol, [name])
@@ -310,8 +316,12 @@ class Model:
 
     def on_SharesSoldOut(self, event) -> None:
         buyer, symbol, price = event.account, event.symbol, self.prices[event.symbol]
-        self.mark(symbol)
         rest = min(event.quantity, self.open[symbol][buyer])
+        if not self.is_guaranteed:
+            self.mark(symbol)
+        elif rest > 0:
+            self.settle_alone(symbol, buyer, rest)
+            rest = 0
         for seller in self.queue(symbol, -self.open[symbol]) if rest > 0 else ():
             rest -= (quantity := min(rest, self.able(symbol, seller)))
             for name, shares in ((seller, -quantity), (buyer, quantity)):
@@ -354,15 +364,7 @@ class Model:
                         if before * (before + quantity) <= 0:
                             self.forget(symbol, name)
         symbols = sorted(self.prices)
-        for symbol in symbols:
-            self.recall(symbol)
-            self.secure(symbol)
-        for _ in range(20):
-            before = self.balances()
-            for symbol in symbols:
-                self.deliver(symbol, list(self.open[symbol]))
-            if self.balances() == before:
-                break
+        (self.run if self.is_guaranteed else self.run_of_rules_6)(symbols)
         for symbol in symbols:
             self.pay_claims(symbol, at_fault=True)
             self.charge(symbol, date)
@@ -373,7 +375,9 @@ class Model:
     # ---- claims, loans and debts ----
 
     def borrows(self, name: str) -> bool:
-        return name in self.on_margin - self.called
+        return name == CCP or (
+            name in self.on_margin and (self.is_guaranteed or name not in self.called)
+        )
 
     def pay(self, symbol: str, name: str, amount: int) -> None:
         means = amount if self.borrows(name) else self.settled[MONEY][name] + self.credit[name]
@@ -391,6 +395,9 @@ class Model:
 
     def pay_claims(self, symbol: str, at_fault: bool = False) -> None:
         owed, cash = self.owed[symbol], self.settled[MONEY]
+        if self.is_guaranteed:
+            cash.update(self.owed.pop(symbol))
+            return
         for name, amount in owed.items():
             shares = abs(self.open[symbol][name])
             if not shares or (at_fault and self.able(symbol, name, amount) < shares):
@@ -433,7 +440,11 @@ class Model:
         means += min(self.owed[""][name], 0)
         for symbol, price in self.prices.items():
             lacking = max(-self.open[symbol][name] - max(self.settled[symbol][name], 0), 0)
-            value = self.open_money[symbol][name] - lacking * price - self.to_secure(symbol, name)
+            value = self.open_money[symbol][name] - lacking * price
+            if lacking and self.is_guaranteed:
+                ready = 1 + Fraction(lacking, self.open[symbol][name])
+                value = min(value, floor(self.open_money[symbol][name] * ready))
+            value -= self.to_secure(symbol, name)
             claim = self.owed[symbol][name]
             means += value + (claim if claim < 0 else min(claim, max(-value, 0)))
         return 0 if self.borrows(name) else max(-means, 0)
@@ -441,7 +452,7 @@ class Model:
     def find_debtors(self, names=None) -> None:
         for name in list(names or self.settled[MONEY]) if self.last_run else ():
             expected = sum(due[MONEY][name] for due in self.due.values())
-            if self.debt(name, max(expected, 0)):
+            if self.debt(name, max(expected, self.awaited(name) * self.is_guaranteed)):
                 self.debtors.setdefault(name, self.last_run)
             elif not self.debt(name):
                 self.debtors.pop(name, None)
@@ -461,6 +472,58 @@ class Model:
         return {name: each for name, each in found.items() if each[0]}
 
     # ---- the parts of a run ----
+
+    def run(self, symbols: list) -> None:
+        for symbol in list(self.owed):
+            self.pay_claims(symbol)
+        for symbol in symbols:
+            self.recall(symbol)
+            for name in self.types:
+                shares = self.open[symbol][name]
+                if shares > 0:
+                    shares *= self.open_money[symbol][name] >= 0
+                elif self.types[name] != 1 or self.position(name, symbol) < 0:
+                    shares = -self.able(symbol, name)
+                self.settle_alone(symbol, name, shares)
+            self.secure(symbol)
+        for symbol in symbols:
+            self.secure(symbol)
+            for name in set(+self.open[symbol]) - {CCP}:
+                self.settle_alone(symbol, name, self.able(symbol, name, self.awaited(name)))
+
+    def settle_alone(self, symbol: str, name: str, shares: int) -> None:
+        price, quantity = self.prices[symbol], self.open[symbol][name]
+        gain = self.open_money[symbol][name] + quantity * price
+        paid = min(gain, floor(gain * Fraction(shares, quantity))) if quantity else gain
+        for account, sign in ((name, 1), (CCP, -1)):
+            self.receive(symbol, account, sign * shares)
+            self.open_money[symbol][account] -= sign * paid
+            self.settled[MONEY][account] += sign * (paid - shares * price)
+
+    def position(self, name: str, symbol: str) -> int:
+        books = self.settled, self.open, self.loans, *self.due.values()
+        return sum(each[symbol][name] for each in books)
+
+    def awaited(self, name: str) -> int:
+        rows = [(symbol, due[MONEY][name]) for (_, symbol), due in self.due.items()]
+        rows += [(symbol, each[name]) for (_, symbol), each in self.of_busts.items()]
+        rows += [(symbol, each[name]) for symbol, each in self.waiting.items()]
+        for each in self.dividends:
+            symbol, recorded = each["terms"].symbol, (each["of record"] or {}).get(name, 0)
+            rows += [(symbol, recorded), (symbol, each["all"][name] - recorded)]
+        sure = (n for symbol, n in rows if n < 0 or not symbol or self.position(name, symbol) >= 0)
+        return max(sum(sure), 0)
+
+    def run_of_rules_6(self, symbols: list) -> None:
+        for symbol in symbols:
+            self.recall(symbol)
+            self.secure(symbol)
+        for _ in range(20):
+            before = self.balances()
+            for symbol in symbols:
+                self.deliver(symbol, list(self.open[symbol]))
+            if self.balances() == before:
+                break
 
     def record(self, is_due) -> None:
         for each in self.dividends:
@@ -484,6 +547,10 @@ class Model:
     def able(self, symbol: str, name: str, claim: int = 0) -> int:
         quantity = self.open[symbol][name]
         means = (self.settled[MONEY][name] + self.credit[name] + claim) // self.prices[symbol]
+        if self.is_guaranteed and quantity > 0:
+            each = Fraction(-self.open_money[symbol][name], quantity)
+            cash = self.settled[MONEY][name] + self.credit[name] + claim
+            means = cash // each if each > 0 else quantity
         most = means if quantity > 0 else self.settled[symbol][name]
         return abs(quantity) if self.borrows(name) else max(min(abs(quantity), most), 0)
 
@@ -549,7 +616,7 @@ class Model:
 
     def charge(self, symbol: str, date: int) -> None:
         rate = Fraction(self.rates.get(symbol, self.rates[""]), 10**6)
-        failing = {name: each for name, each in self.open[symbol].items() if each}
+        failing = {name: each for name, each in self.open[symbol].items() if each and name != CCP}
         for sign in (1, -1):
             total = 0
             for name in (name for name, each in failing.items() if each * sign > 0):
@@ -562,6 +629,9 @@ class Model:
                 self.charged[symbol, name] = date
                 self.penalties[name] -= penalty
                 total += penalty
+            if self.is_guaranteed:
+                self.outside[MONEY] += total
+                continue
             others = {name: abs(each) for name, each in failing.items() if each * sign < 0}
             parts = {name: Fraction(total * n, sum(others.values())) for name, n in others.items()}
             self.penalties.update(whole(parts))

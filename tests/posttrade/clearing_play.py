@@ -63,8 +63,11 @@ class Play:
         last = self.lab.machine.state.listings[symbol].auction_reference
         return max(round(last * self.random.uniform(0.97, 1.03) / 100), 1) * 100
 
-    def run(self) -> None:
-        for _ in range(DAYS):
+    def run(self, upgrade_on: int = 0) -> None:
+        """A lab of older rules gets the current ones on the day `upgrade_on`."""
+        for day in range(DAYS):
+            if day == upgrade_on:
+                self.lab.upgrade()
             self.day()
             self.date = plus_days(self.date, 3 if as_date(self.date).isoweekday() == 5 else 1)
 

@@ -284,7 +284,7 @@ def describe_call(owner, account, reason, equity, maintenance, amount, _since, d
 
 
 ACCOUNT_DESCRIPTIONS = {
-    EventKind.SETTLEMENT_ORDERED: lambda _, date: f"{date} is settled",
+    EventKind.SETTLEMENT_ORDERED: lambda _, date, *__: f"{date} is settled",
     EventKind.SETTLEMENT_CYCLE_SET: lambda _, symbol, date, days: (
         f"{symbol or 'all'}: T+{days} from {date} on"
     ),

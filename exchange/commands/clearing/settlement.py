@@ -290,7 +290,7 @@ def buy_in(config: Config, force: bool, reference: str, **terms: Any) -> None:
 def sell_out(config: Config, force: bool, reference: str, **terms: Any) -> None:
     """Book the sale of shares for a buyer that does not pay.
 
-    Its sellers deliver the shares at once and get the proceeds. The account bears the loss.
+    The central counterparty has kept the shares. The account bears the loss of their sale.
     `exchange clearing fails` shows how many it cannot pay for, and how many it has sold itself.
     """
     from replicated_exchange.posttrade.clearing import inputs

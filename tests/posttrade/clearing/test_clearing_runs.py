@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter
+from functools import partial
 from itertools import groupby
 from random import Random
 
@@ -66,8 +67,9 @@ def test_ledger_state_machine_and_model_agree(monkeypatch):
         print("seed", seed)
         # With a small budget, actions and statements of balances take many log entries.
         monkeypatch.setattr(work, "UNITS_TOGETHER", whole_budget if seed % 2 else 40)
-        play, database = Play(seed), Database()
-        play.run()
+        old_days = (10, 0, 0, 5)[seed % 4]
+        play, database = Play(seed, partial(Lab, version=6) if old_days else Lab), Database()
+        play.run(upgrade_on=old_days)
         database.save(play.lab.house)
         sums = check_linked_groups(database.transfers.values())
         saved = {key: row[-1] for key, row in database.tables["balances"].items()}
