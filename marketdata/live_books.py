@@ -95,9 +95,9 @@ class LiveBooks:
         self._settings = settings
         self._cluster = cluster
         self._on_failure = on_failure
-        self._clock_ns = system.current().monotonic_ns
-        self._clock_offset_ns = system.time_ns() - system.monotonic_ns()
-        """A node's clock minus the monotonic one."""
+        self._clock_ns = system.current().time_ns
+        self._clock_offset_ns = 0
+        """A node's clock minus ours. The monotonic clock would miss the sleep of a machine."""
         self._applied_ns = 0
         """When the last message was applied, by a node's clock."""
         self._restatements = 0
@@ -251,7 +251,7 @@ class LiveBooks:
         answer = await self.nodes.dates(max(1, last))
         if answer is None:
             return system.time_ns()
-        self._clock_offset_ns = answer.now_ns - system.monotonic_ns()
+        self._clock_offset_ns = answer.now_ns - system.time_ns()
         return depth.timestamp + (FeedDates(answer.dates).day_of(last) or 0) * NS_PER_DAY
 
     async def _fetch_older(self, first: int) -> None:
