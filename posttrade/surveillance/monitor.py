@@ -562,6 +562,8 @@ class Monitor:
         ended = e.InstrumentDayEnded(*event[:11])
         instrument = self._instrument(ended.symbol)
         instrument.is_calling = False
+        if instrument.is_trading:  # a date ends at midnight, and trading goes on
+            instrument.stopped_ns = self.memory.time_ns
         self._judge.end_day(instrument, ended.last_price)
 
     def _action_applied(self, event_seq: int, event: Event) -> None:
