@@ -152,7 +152,7 @@ def add_traders(
         waiting = proposals_in(act(config, (*add, funds)))
         if accounts and not waiting:
             say(f"added the house accounts {listed(accounts)}, each with {format_cents(CASH)}")
-            if config.trading_day.enabled and config.has_store and config.risk.enabled:
+            if config.has_store and config.risk.enabled:
                 waiting += _give_shares(config, held, accounts, say)
     if config.tls.roles:
         waiting += _grant(config, [one for _, one in gateways])
@@ -172,7 +172,7 @@ def add_traders(
 def _give_shares(
     config: Config, held: ReplicatedConfiguration, accounts: list[str], say: Callable[[str], None]
 ) -> list[int]:
-    """A schedule settles each day. Traders without shares would fail, and then be restricted."""
+    """The exchange settles each day, so traders without shares would fail to deliver."""
     instruments = held.instruments[:_STOCKED_MAX]
     rows = [
         (name, each.symbol, SHARES, SHARES * each.reference_price)
