@@ -84,6 +84,9 @@ TAKES_RECEIVABLES: Query[bool] = Query("takes_receivables", Where.CHOSEN)
 MARKET: Query[answers.Market] = Query("market", Where.EACH, sums.MARKET)
 HOURS: Query[tuple[bool, bool, int, int, int, Fields | None]] = Query("hours", Where.CHOSEN)
 CALENDAR: Query[tuple[int, int, Sequence[Sequence[Any]]]] = Query("calendar", Where.HOME)
+SETTLEMENT_DAYS: Query[tuple[Sequence[int], Sequence[int], Sequence[tuple[int, int]]]] = Query(
+    "settlement_days", Where.HOME
+)
 TRADING_DAY: Query[tuple[int, Sequence[tuple[str, str]]], *Names] = Query(
     "trading_day", Where.CHOSEN
 )

@@ -5,6 +5,7 @@ An answer travels as plain tuples; the classes here name their fields at both en
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -12,6 +13,7 @@ from replicated_exchange.oms.accounts.limits import Scope
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.calendar import TradeDateFacts
 from replicated_exchange.oms.events.codes import TradingState
+from replicated_exchange.oms.settlement_dates import DEFAULT_CYCLE, Calendar
 
 if TYPE_CHECKING:  # only a node needs the state, which takes long to load
     from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -70,6 +72,20 @@ class Hours(NamedTuple):
     weekly: tuple[Any, ...] | None
 
 
+class SettlementDays(NamedTuple):
+    """The settlement calendar, and the cycle of the instruments without one of their own, as
+    ascending rows of (first trade date, days). Dates are YYYYMMDD."""
+
+    holidays: Sequence[int]
+    weekend: Sequence[int]
+    cycles: Sequence[tuple[int, int]]
+
+    def date_of(self, trade_date: int) -> int:
+        """The settlement date of a trade."""
+        cycles = (days for first, days in reversed(self.cycles) if first <= trade_date)
+        return Calendar(self.holidays, self.weekend).after(trade_date, next(cycles, DEFAULT_CYCLE))
+
+
 def listings_page(state: ExchangeState, first: int) -> list[ListingFacts]:
     """A page of instruments from index `first`, in listing order. A short page is the last."""
     listings = islice(state.listings.values(), first, first + LISTINGS_PER_ANSWER)
@@ -105,6 +121,12 @@ def hours(weekly: WeeklyHours | None, state: ExchangeState) -> Hours:
         close_ns=day.begins_ns[-1] if day.is_scheduled else 0,
         weekly=weekly,
     )
+
+
+def settlement_days(state: ExchangeState) -> SettlementDays:
+    holidays, weekend = state.clearing.calendar
+    cycles = state.clearing.cycles.get("", {})
+    return SettlementDays(sorted(holidays), sorted(weekend), sorted(cycles.items()))
 
 
 def trade_date_facts(state: ExchangeState) -> TradeDateFacts:

@@ -55,6 +55,7 @@ from replicated_exchange.oms.queries.public_facts import (
     hours,
     listings_page,
     named_listings,
+    settlement_days,
     stock_locates,
     trade_date_facts,
 )
@@ -93,6 +94,7 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = dict(
     [
         catalog.MARKET.answered_by(market_status),
         catalog.HOURS.answered_by(partial(hours, None)),
+        catalog.SETTLEMENT_DAYS.answered_by(settlement_days),
         catalog.CALENDAR.answered_by(trade_date_facts),
         catalog.TAKES_RECEIVABLES.answered_by(takes_receivables),
         catalog.LISTINGS.answered_by(listings_page),

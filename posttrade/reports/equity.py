@@ -57,6 +57,23 @@ class _Marks:
                 break
         return max(found)[1] if found else None
 
+    def closing_price(self, symbol: str, time_ns: int) -> int:
+        """The last one before a time, or 0."""
+        sql = (
+            "SELECT price FROM closing_prices WHERE symbol = ? AND time_ns < ? "
+            "ORDER BY event_seq DESC LIMIT 1"
+        )
+        is_kept = self._store.database.has_table("closing_prices")
+        return self._store.number(sql, symbol, time_ns) if is_kept else 0
+
+    def first(self, symbol: str, reference_price: int | None, time_ns: int) -> int:
+        """The mark of an instrument that has neither traded nor closed yet, or 0. A corporate
+        action changes the reference price, so the day's first trade then takes its place."""
+        if reference_price and symbol not in self._actions:
+            return reference_price
+        sql = f"SELECT t.price FROM {self._moving(self._store.day_of(time_ns))}"
+        return self._store.number(f"{sql} ORDER BY t.match_number LIMIT 1", symbol)
+
     def _last_trade(
         self, symbol: str, day: int, from_ns: int, to_ns: int
     ) -> tuple[int, int] | None:
@@ -87,10 +104,12 @@ class _Marks:
 
 
 class _Valuation:
-    """Values one account. `present` has the marks of its present positions."""
+    """Values one account. `present` is that of `equity_history`."""
 
-    def __init__(self, store: Store, name: str, present: Mapping[str, int], marks: _Marks) -> None:
-        self._store, self._name, self._present, self._marks = store, name, present, marks
+    def __init__(self, store: Store, name: str, present: Mapping[str, Any], marks: _Marks) -> None:
+        self._store, self._name, self._marks = store, name, marks
+        self._present: Mapping[str, int] = present["marks"]
+        self._references: Mapping[str, int] = present.get("reference_prices", {})
         self.account = Account(store, name)
         self._stated = self.account.stated()
         self._times = [*map(self._true_at, self._stated)]
@@ -158,8 +177,14 @@ class _Valuation:
         until_ns = following.time_ns if following else NEVER_NS
         if later and self._marks.latest(symbol, time_ns, until_ns) is None:
             return later  # nothing has moved it since
-        earlier = self._marks.latest(symbol, max(close_ns - _LOOK_BACK_NS, 0), close_ns)
-        return earlier or self._own_price(symbol, close_ns, time_ns) or later or 0
+        return (
+            self._marks.closing_price(symbol, time_ns)
+            or self._marks.latest(symbol, max(close_ns - _LOOK_BACK_NS, 0), close_ns)
+            or self._marks.first(symbol, self._references.get(symbol), time_ns)
+            or self._own_price(symbol, close_ns, time_ns)
+            or later
+            or 0
+        )
 
     def _stated_mark(self, stated: Stated, symbol: str) -> int:
         return next((row[3] for row in self.account.positions(stated) if row[0] == symbol), 0)
@@ -187,12 +212,14 @@ def equity_history(
     """One item, with a value for each of the ascending `times`, which are whole minutes.
 
     `present` has the `event_seq`, `time_ns`, `equity` and `marks` of a report of the account, and
-    stands for all later times. `equity` is None before the store's first balances. `capital` is the
+    stands for all later times. It may have the `reference_prices` of the same instruments.
+
+    `equity` is None before the store's first balances. `capital` is the
     value of the cash and the shares that have entered the account since the previous time, and
     `peaks` the highest value that this sum has had meanwhile. `first_capital` is its first part.
     `cash_flows` are rows of (index of a time, BookingReason, whether shares moved, amount).
     """
-    valuation = _Valuation(store, account, present["marks"], _Marks(store, by_minute=is_intraday))
+    valuation = _Valuation(store, account, present, _Marks(store, by_minute=is_intraday))
     origin = valuation.account.origin()
     if origin is None:
         zeros = [0] * len(times)

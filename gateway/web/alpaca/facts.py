@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any
 
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.web.alpaca.ids import named_uuid
 from replicated_exchange.gateway.web.instruments import Instruments
 from replicated_exchange.oms.queries import catalog
-from replicated_exchange.oms.queries.public_facts import LISTINGS_PER_ANSWER, Hours, ListingFacts
+from replicated_exchange.oms.queries.public_facts import (
+    LISTINGS_PER_ANSWER,
+    Hours,
+    ListingFacts,
+    SettlementDays,
+)
 
 _UUID_LENGTH = 36
 
@@ -29,6 +34,13 @@ class Facts:
     async def hours(self) -> Hours:
         """Whether and when the market trades."""
         return Hours(*await catalog.HOURS.ask(self._read))
+
+    async def settlement_days(self) -> SettlementDays:
+        return SettlementDays(*await catalog.SETTLEMENT_DAYS.ask(self._read))
+
+    async def reference_prices(self, symbols: Collection[str]) -> dict[str, int]:
+        listed = await self._instruments.all()
+        return {each.symbol: each.reference_price for each in listed if each.symbol in symbols}
 
     async def all_listings(self) -> list[ListingFacts]:
         """All instruments, in listing order."""

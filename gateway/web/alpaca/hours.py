@@ -15,7 +15,8 @@ from replicated_exchange.gateway.web.alpaca.facts import Facts
 from replicated_exchange.gateway.web.alpaca.parameters import Json, date_at, date_of, invalid
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.local_time import local_time_ns, time_text
-from replicated_exchange.oms.queries.public_facts import Hours, WeeklyHours
+from replicated_exchange.oms.queries.public_facts import Hours, SettlementDays, WeeklyHours
+from replicated_exchange.oms.settlement_dates import as_date, as_number
 
 CALENDAR_DAYS_MAX: Final = 3_660
 _YEAR_DAYS: Final = 365
@@ -24,7 +25,7 @@ _ALWAYS: Final = WeeklyHours(tuple(range(7)), (), 0, 23 * 3_600 + 59 * 60, ())
 
 
 class CalendarQuery(Struct, kw_only=True):
-    """Which days are listed. A trade settles at once, so both types of date are the same."""
+    """Which days are listed. `date_type` says which date of a day must lie in the period."""
 
     start: str = ""
     end: str = ""
@@ -72,7 +73,15 @@ class HoursHandlers:
     async def calendar(self, call: Call) -> list[Json]:
         """GET /v2/calendar."""
         first, last = _period(call.query, date_at(system.time_ns(), self._dates.calendar))
-        return [_row(day) for day in trading_days(await self._facts.hours(), first, last)]
+        hours, settlement = await self._facts.hours(), await self._facts.settlement_days()
+        by_settlement = call.query.date_type == "SETTLEMENT"
+        days = trading_days(hours, max(first - _YEAR_DAYS * by_settlement, 1), last)
+        dated = [(day, _settlement_date(settlement, day.date)) for day in days]
+        return [
+            _row(day, due)
+            for day, due in dated
+            if not by_settlement or first <= due.toordinal() <= last
+        ]
 
 
 def trading_days(hours: Hours, first: int, last: int) -> Iterator[Day]:
@@ -124,7 +133,14 @@ def _period(query: CalendarQuery, today: date) -> tuple[int, int]:
     return first, last
 
 
-def _row(day: Day) -> Json:
+def _settlement_date(settlement: SettlementDays, day: date) -> date:
+    try:
+        return as_date(settlement.date_of(as_number(day)))
+    except OverflowError:
+        return date.max
+
+
+def _row(day: Day, settlement_date: date) -> Json:
     """The exchange has no extended hours, so a session is the trading day."""
     opens, closes = (
         f"{each // 3_600:02}:{each // 60 % 60:02}" for each in (day.open_s, day.close_s)
@@ -135,5 +151,5 @@ def _row(day: Day) -> Json:
         "close": closes,
         "session_open": opens.replace(":", ""),
         "session_close": closes.replace(":", ""),
-        "settlement_date": str(day.date),
+        "settlement_date": str(settlement_date),
     }

@@ -92,6 +92,7 @@ class PortfolioHistoryHandlers:
         for seq, report in reports if windows else ():
             marks = {symbol: mark for symbol, _, _, _, mark, *_ in report.positions}
             present = {"event_seq": seq, "time_ns": now_ns, "equity": report.equity, "marks": marks}
+            present["reference_prices"] = await self._facts.reference_prices(marks)
             how = {"is_intraday": period.timeframe != "1D", "wants_cash_flows": bool(types)}
             found = await self._ask(
                 "equity_history", report, seq, times=times, present=present, **how
