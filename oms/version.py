@@ -88,6 +88,8 @@ class Rules:
         """Each movement of cash or shares that is not a trade has an event, and so have reference
         data and closing balances. Shares that open sales hold cannot be taken out, and the type of
         an account must fit its balances."""
+        self.shows_the_ended_day = since_7
+        """The daily P&L of a day stays until the next one starts."""
         self.guards_payments = since_6
         """The state keeps recent payments and the sums over all accounts, which have a bound. A
         correction has its note, and can be reversed."""

@@ -48,7 +48,7 @@ def cents(amount: Decimal | float) -> Decimal:
 
 def new_exchange(seed: int) -> Exchange:
     """It has the settings of `exchange init`. Each even seed turns the schedule on. The customers
-    are firms of their own or have one broker, and with each fifth seed all accounts share a firm."""
+    are firms of their own or have one broker, and with each fifth seed all share one firm."""
     accounts: dict[str, dict[str, Any]] = {
         DEALER: {"type": "house", "cash": 500_000_000},
         FUND: {"type": "house", "cash": 50_000_000},

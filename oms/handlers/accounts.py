@@ -41,6 +41,7 @@ from replicated_exchange.oms.trading.account_descriptions import (
     report_positions,
 )
 from replicated_exchange.oms.trading.bookings import book, book_reversibly
+from replicated_exchange.oms.trading.daily_results import daily_result
 from replicated_exchange.oms.trading.holds import is_held_again
 from replicated_exchange.oms.trading.kill_switch import put_ordered_status
 from replicated_exchange.oms.trading.limit_day_loss import follow_loss_limit
@@ -420,7 +421,8 @@ def _account_report(
     # Exposure limits also compute an account's need, but only this account type must cover it.
     margin = need_of(account, state.rules) if account.account_type == AccountType.MARGIN else 0
     available = available_to_buy(state, account)
-    money = account.cash, available, account.equity, account.equity_before, margin
+    before = account.equity - daily_result(state, account)
+    money = account.cash, available, account.equity, before, margin
     sums = map(clamped, (*money, account.bought_value, account.sold_value))
     rows = []
     for symbol, each in sorted(account.positions.items()):

@@ -30,6 +30,7 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.read_steps import Steps, Stepwise, found_in, mapped
 from replicated_exchange.oms.state.reference_data import Account, Instrument
 from replicated_exchange.oms.trading.account_checks import available_to_buy
+from replicated_exchange.oms.trading.daily_results import daily_result
 from replicated_exchange.oms.trading.payouts import are_payouts_blocked
 
 if TYPE_CHECKING:
@@ -223,7 +224,7 @@ def _sums(state: ExchangeState, account: AccountState) -> answers.AccountSums:
         "cash": account.cash,
         "available": available_to_buy(state, account),
         "equity": account.equity,
-        "day_result": account.equity - account.equity_before,
+        "day_result": daily_result(state, account),
         "margin": account.need,
         "maintenance": account.maintenance,
         "has_call": account.is_called,

@@ -63,10 +63,11 @@ def _totals(state: ExchangeState, firm: str, after: str) -> dict[str, Any]:
     idle_cash = sum(each.cash for each in map(state.customers.idle, some) if each is not None)
     if state.partitions.peers:  # so that the sum over all partitions has the cash in transit
         idle_cash -= sum(map(state.partitions.moved, some))
+    ended = sum(state.closes.results[name] for name in some)
     return {
         "cash": clamped(idle_cash + sum(each.cash for each in accounts)),
         "equity": clamped(idle_cash + sum(each.equity for each in accounts)),
-        "day_result": clamped(sum(each.equity - each.equity_before for each in accounts)),
+        "day_result": clamped(ended + sum(each.equity - each.equity_before for each in accounts)),
         "calls": sum(each.is_called for each in accounts),
         "next": some[-1] if some and first + len(some) < len(names) else "",
     }

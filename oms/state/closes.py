@@ -1,4 +1,4 @@
-"""The recent ends of trading days, as far as a bust must correct them."""
+"""The recent ends of trading days, as far as a bust must correct them, and the day's results."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from replicated_exchange.oms.state.trading_state import Listing
 CLOSES_KEPT: Final = 3
 """Between two days, a bust reaches two closes, and needs the prices of the one before."""
 
-_CLOSE, _PRICES, _SHARES, _ENDED = range(4)
+_CLOSE, _PRICES, _SHARES, _ENDED, _RESULT = range(5)
 
 
 class Prices(NamedTuple):
@@ -30,7 +30,7 @@ class Close(NamedTuple):
 
 
 class Closes:
-    __slots__ = ("ended", "recent", "shares")
+    __slots__ = ("ended", "recent", "results", "shares")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start without a close, or restore from the result of `rows`."""
@@ -38,6 +38,8 @@ class Closes:
         self.shares: dict[str, Counter[str]] = {}
         """By symbol and account: the shares that `equity_before` counts at the latest close."""
         self.ended: list[str] = []  # the instruments that an action has ended since
+        self.results = Counter[str]()
+        """By account: the result of the day that has ended, until the next one starts."""
         for kind, key, *values in rows:
             if kind == _CLOSE:
                 self.recent.append(Close(key, {}))
@@ -45,6 +47,8 @@ class Closes:
                 self.recent[-1].prices[key] = Prices(*values)
             elif kind == _SHARES:
                 self.add_shares(key, values[0], int(values[1]))  # a text, as it may exceed 64 bits
+            elif kind == _RESULT:
+                self.results[key] = int(values[0])
             else:
                 self.ended.append(key)
 
@@ -55,6 +59,7 @@ class Closes:
         for symbol, held in sorted(self.shares.items()):
             yield from ((_SHARES, symbol, name, str(n)) for name, n in sorted(held.items()) if n)
         yield from ((_ENDED, symbol) for symbol in self.ended)
+        yield from ((_RESULT, name, str(n)) for name, n in sorted(self.results.items()) if n)
 
     @property
     def last_number(self) -> int:

@@ -23,6 +23,7 @@ from replicated_exchange.oms.state.corporate_actions import AppliedAction
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading import settlement_receivables
 from replicated_exchange.oms.trading.bookings import book
+from replicated_exchange.oms.trading.daily_results import correct_close
 from replicated_exchange.oms.trading.settlement_cash import note_bust, note_entitlement
 
 
@@ -262,7 +263,8 @@ def reverse_trade(
 def _take_out_of_close(state: ExchangeState, account: AccountState, moved: Counter[str]) -> None:
     """Change the base of the day's result by these shares, and by the cash under "". The gain or
     loss that a trade had made until the close belongs to an earlier day."""
-    account.equity_before += moved.pop("")
+    change = moved.pop("")
     for symbol, quantity in moved.items():
-        account.equity_before += quantity * state.closes.mark_of(state.listings[symbol])
+        change += quantity * state.closes.mark_of(state.listings[symbol])
         state.closes.add_shares(symbol, account.name, quantity)
+    correct_close(state, account, change)

@@ -128,6 +128,7 @@ def book_start(
         return events, False
     competition.teams[name].capital = clamped(account.equity)
     account.equity_before = account.equity  # a loss of the last round must not reach a limit
+    del state.closes.results[account.name]
     account.count_result()
     account.review()
     return events, True

@@ -13,6 +13,7 @@ from typing import Final
 from replicated_exchange.oms.accounts.ledger import AccountState
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading.daily_results import correct_close
 from replicated_exchange.oms.trading.margin_revaluation import CALL_UNITS, position_units
 from replicated_exchange.oms.trading.work import Piece, begin_job, spend, step_of
 
@@ -62,7 +63,7 @@ def _restate(state: ExchangeState, account: AccountState, closes: Mapping[str, i
     units, has_changed = len(closes) // ACCOUNTS_PER_UNIT, False
     for symbol, change in closes.items():
         if quantity := state.closes.held_in(symbol)[account.name]:
-            account.equity_before += quantity * change
+            correct_close(state, account, quantity * change)
             account.review()
             units += CALL_UNITS // 2
     for position in account.positions.values():

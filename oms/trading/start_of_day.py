@@ -96,6 +96,7 @@ def begin_books(state: ExchangeState) -> None:
     else:
         state.trades.forget()
     settlement_cash.begin_day(state)
+    state.closes.results.clear()
     if state.rules.keeps_position_history:
         state.recent_actions.start_day(state.books_before, state.trades.last_numbers[0])
         state.dividends.forget_moves(state.recent_actions.symbols())

@@ -45,6 +45,7 @@ class NaiveAccounts:
         self.split_limits: dict = {}  # by account, symbol, and "long" or "short"
         self.cash_moves: list[tuple] = []  # (account, amount) besides trades
         self.equities: dict = {}  # of accounts, at the end of the day before
+        self.results: dict = {}  # of the last day, which accounts see during the night
         self.evenings: list = []  # (last match number, [last price, mark] by symbol) of closes
         self.overnight: Counter = Counter()  # the shares in `equities`, by account and symbol
         self.ended: set = set()  # instruments, since the last close
@@ -93,10 +94,11 @@ class NaiveAccounts:
                         continue
                     change = self.without_endings(account)
                     change.subtract(had[account])
-                    self.equities[account] += change.pop("")
+                    worth = change.pop("")
                     for symbol, more in change.items():
-                        self.equities[account] += more * self.closing_mark(symbol)
+                        worth += more * self.closing_mark(symbol)
                         self.overnight[account, symbol] += more
+                    self.correct_evening(account, worth)
                 if event[0] == 2 and first:
                     self.use_locates(first, event)
                 first = event if event[0] == 2 and not first else None
@@ -453,8 +455,14 @@ class NaiveAccounts:
         if self.revalue is not None:
             self.after_marks(is_close=not at_least)
 
+    def correct_evening(self, account, change):
+        self.equities[account] += change
+        if change:
+            self.results.pop(account, None)
+
     def note_equities(self):
         if self.revalue is not None:
+            self.results = {name: self.equity(name) - was for name, was in self.equities.items()}
             self.equities = {account: self.equity(account) for account in self.accounts}
 
     def borrows(self, account):
@@ -651,7 +659,8 @@ class NaiveAccounts:
             if any(row[:3] + row[4:]):
                 rows.append((symbol, *row))
         values = [self.today(me, buys) for buys in (True, False)]
-        money = (cash, self.available(account), self.equity(account), self.equities[account])
+        before = self.equities[account] - self.night * self.results.get(account, 0)
+        money = (cash, self.available(account), self.equity(account), before)
         sums = (*money, margin, *values, self.accepted_today(me))
         return [(80, *who, kind, status, True, *sums, 0, tuple(rows), *self.credit_facts(account))]
 

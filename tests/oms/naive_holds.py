@@ -306,7 +306,9 @@ class NaiveHolds:
                 self.closes[symbol] = mark
                 instrument.update(mark=self.mark_price(instrument), marked_at=self.now)
                 for account in self.accounts:
-                    self.equities[account] += self.overnight[account, symbol] * (mark - old_mark)
+                    self.correct_evening(
+                        account, self.overnight[account, symbol] * (mark - old_mark)
+                    )
 
     def closing_mark(self, symbol):
         last, counts = self.evenings[-1][1].get(symbol, (0, 0)) if self.evenings else (0, 0)

@@ -12,6 +12,7 @@ from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import TradingState
 from replicated_exchange.oms.state import work
 from replicated_exchange.oms.trading.credit import withdrawable
+from replicated_exchange.oms.trading.daily_results import daily_result
 
 
 class Desk(Actions):
@@ -201,3 +202,20 @@ def test_the_close_notes_positions_in_pieces_and_follows_a_delivery_between_them
     assert not broker.state.work.waiting
     held = {"A": 100, "X": -100}
     assert broker.state.closes.shares["AAPL"] == held | {account: held[account] + 7}
+
+
+@pytest.mark.parametrize(("close", "result"), [("105.00", "300"), ("98.00", "-400")])
+def test_the_daily_result_is_shown_until_the_next_day_starts(desk, close, result):
+    desk.others_trade(close)
+    desk.close()
+    desk.restart()
+    assert daily_result(desk.state, desk.state.ledger.accounts["A"]) == money(result)
+    desk.open()
+    assert daily_result(desk.state, desk.state.ledger.accounts["A"]) == 0
+
+
+def test_the_daily_result_of_the_night_has_no_gain_from_a_busted_close(desk):
+    trade = desk.others_trade("150.00")
+    desk.close()
+    desk.bust(trade)
+    assert daily_result(desk.state, desk.state.ledger.accounts["A"]) == 0
