@@ -78,6 +78,8 @@ class Rules:
         its firm cannot change the outcome meanwhile."""
         self.stop_losses_wait = since_6
         """A triggered stop-loss that cannot trade waits outside the book instead of ending."""
+        self.closing_stops_are_exits = since_7
+        """A stop order outside a list is a stop-loss too, if it only closes a position."""
         self.names_the_refused_order = since_6
         """The rejection of a list says which of its orders has failed a check."""
 
@@ -192,6 +194,10 @@ class Rules:
         """Circuit breakers compare the index without rounding."""
         self.indices_ignore_cheap_trades = since_6
         """Indices and circuit breakers use only the trades that move marks."""
+        self.bands_pause = since_7
+        """Lasting interest beyond the band starts an auction, and only that takes a waiting
+        stop-loss further. A call is extended once, the closing collar widens, and orders without a
+        limit do not trade with stub quotes."""
         self.restricts_short_sales = since_4
         """A SetProtection may have the decline that restricts short sales."""
         self.changes_market_in_pieces = since_5

@@ -37,7 +37,7 @@ from replicated_exchange.oms.state.names import NAMES_NO_ORDER, number_name
 from replicated_exchange.oms.state.order_state import Order, SpecialOrder, make_special
 from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.terms import Terms, as_terms
-from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading import band_pauses, reports
 from replicated_exchange.oms.trading.account_checks import (
     refusal_of_entry_by_account,
     refusal_of_mark,
@@ -134,7 +134,7 @@ def enter_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
     session.names.bind(cl_ord_id, order)
     if ends_with_the_day:
         order.time_in_force = DAY
-    if isinstance(order, SpecialOrder):
+    if isinstance(order, SpecialOrder) or band_pauses.insists(state, listing, order):
         return SpecialTrading(state, listing).accept(order, memo, POST_ONLY if dies else 0)
     return match_new_order(state, order, session, listing, memo)
 

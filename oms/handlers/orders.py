@@ -36,7 +36,7 @@ from replicated_exchange.oms.state.order_state import (
 from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.state.trading_state import Listing
 from replicated_exchange.oms.terms import as_terms
-from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading import band_pauses, reports
 from replicated_exchange.oms.trading.account_checks import (
     refusal_of_entry_by_account,
     refusal_of_session,
@@ -110,20 +110,22 @@ def enter_order(state: ExchangeState, command: Command) -> list[Event]:
     )
     if memo is not None and memo[:1] == AUTO_ROUTED_MARK:
         order.group_id = AUTO_ROUTED_GROUP
-    refusal, has_terms = None, False
+    refusal, is_special = None, False
     if terms is None and is_plain_order(listing, account, side, order_type, tif, quantity, price):
         if session.guard is not None:
             refusal = refusal_of_entry_by_account(state, session.guard, order, listing)
     else:
-        has_terms = terms is not None or is_special_kind(order_type, tif)
-        if has_terms:
+        is_special = terms is not None or is_special_kind(order_type, tif)
+        if is_special:
             order = make_special(order, () if terms is None else terms, account.firm)
         refusal = refusal_of_entry(state, order, listing, session)
+        if refusal is None and not is_special:
+            is_special = band_pauses.insists(state, listing, order)
     if refusal is not None:
         return rejected(state, command, refusal)
     state.last_order_reference_number = number
     shard[cl_ord_id] = order
-    if has_terms:
+    if is_special:
         return SpecialTrading(state, listing).accept(order, memo)
     return match_new_order(state, order, session, listing, memo)
 
@@ -168,6 +170,7 @@ def refusal_of_order(
     """The checks of a new order before those of its account."""
     account, now_ns = session.account, state.last_time_ns
     refusal = first_refusal(checks_for(CHECKS, state, order), order, listing, account)
+    refusal = refusal and band_pauses.reconsider(state, listing, order, refusal)
     refusal = refusal or refusal_of_worst_value(order, listing, account, state.rules)
     if isinstance(order, SpecialOrder):
         refusal = refusal or refusal_of_terms(order, listing, now_ns, state.rules)

@@ -26,12 +26,13 @@ from replicated_exchange.oms.state.order_state import (
     LinkedOrder,
     Order,
     SpecialOrder,
+    is_exit,
     limit_of,
     make_special,
     terms_of,
 )
 from replicated_exchange.oms.terms import NO_TERMS, Terms, as_terms
-from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading import band_pauses, reports
 from replicated_exchange.oms.trading.account_checks import (
     refusal_of_replace_by_account,
     refusal_of_session,
@@ -166,15 +167,17 @@ def refusal_of_replace(
     changed.cum_qty, changed.cum_value = order.cum_qty, order.cum_value
     changed.leaves_qty = max(0, quantity - order.cum_qty)
     now_ns, reduces = state.last_time_ns, only_reduces(order, quantity, price, terms)
-    refusal = None
+    refusal, is_linked = None, type(order) is LinkedOrder  # which cannot be enlarged
     if not passes:
         changes_kind = (order_type, tif) != (order.order_type, order.time_in_force)
         checks = CHECKS if changes_kind else REDUCE_CHECKS if reduces else REPLACE_CHECKS
-        if checks is REPLACE_CHECKS and is_tied(state, order):  # it cannot be enlarged
+        if checks is REPLACE_CHECKS and is_linked and is_tied(state, order):
             checks = EXIT_CHECKS
         refusal = first_refusal(
             checks_for(checks, state, changed, order), changed, listing, account
         )
+        if refusal is not None and not is_exit(order):
+            refusal = band_pauses.reconsider(state, listing, changed, refusal)
         if checks is CHECKS or checks is REPLACE_CHECKS:
             refusal = refusal or refusal_of_worst_value(changed, listing, account, state.rules)
         if (terms is not None or changes_kind) and isinstance(changed, SpecialOrder):
@@ -189,7 +192,7 @@ def refusal_of_replace(
         refusal = refusal or refusal_of_arrival(changed, listing, now_ns, state.rules, order)
     if refusal is not None or guard is None:
         return refusal
-    is_free = needs_no_cover(state, order)
+    is_free = is_linked and needs_no_cover(state, order)
     return refusal_of_replace_by_account(state, guard, order, changed, listing, is_free)
 
 
@@ -215,6 +218,8 @@ def replace_open_order(
     """
     listing = state.listings[order.symbol]
     is_plain = terms is None and not isinstance(order, SpecialOrder) and listing.is_plain
+    if not listing.band_low <= price <= listing.band_high and state.rules.bands_pause:
+        is_plain = is_plain and not listing.is_out_of_band(order.side, price)  # it starts a call
     is_plain = is_plain and not meets_many(
         state, listing, order.side, quantity - order.cum_qty, price
     )

@@ -70,7 +70,7 @@ def _indication(state: ExchangeState, listing: Listing) -> Event | None:
     """A large exchange shows the result that it has published last, as finding it takes long."""
     if not is_small(state):
         return state.auctions.indicated.get(listing.symbol) if listing.indicated_ns else None
-    return at_once(read_indication(listing))
+    return at_once(read_indication(state, listing))
 
 
 def _instrument(state: ExchangeState, listing: Listing) -> answers.InstrumentStatus:

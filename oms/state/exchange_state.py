@@ -42,6 +42,7 @@ from replicated_exchange.oms.state.approvals import Proposals
 from replicated_exchange.oms.state.arrears import Arrears
 from replicated_exchange.oms.state.auctions import Auctions
 from replicated_exchange.oms.state.audit_trees import AuditTrees
+from replicated_exchange.oms.state.band_interest import BandInterest
 from replicated_exchange.oms.state.big_dict import BigDict
 from replicated_exchange.oms.state.bookings import Bookings
 from replicated_exchange.oms.state.cancels import Cancels
@@ -161,6 +162,7 @@ class ExchangeState:
     audit_trees: AuditTrees = field(default_factory=AuditTrees)
     short_disks: ShortDisks = field(default_factory=ShortDisks)
     quarantine: Quarantine = field(default_factory=Quarantine)
+    band_interest: BandInterest = field(default_factory=BandInterest)
     stop_edges: StopEdges = field(default_factory=StopEdges)
     ended: set[str] = field(default_factory=set)
     """The symbols that are delisted, merged or expired. All are halted for everybody."""

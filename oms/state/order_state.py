@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import Any, Final
+from typing import Any, Final, TypeGuard
 
 from replicated_exchange.matching.stop_orders import Trail
 from replicated_exchange.matching.types import (
@@ -373,9 +373,8 @@ class LinkedOrder(SpecialOrder):
     def hold(self, quantity: int, price: int) -> None:
         before = self.held_qty
         super().hold(0 if self.holds_nothing else quantity, price)
-        if self.position is not None and self.held_qty != before and self.link.role != _ENTRY:
-            key = self.order_id, self.owner
-            self.position.count_exit(self.side == BUY, key, before, self.held_qty)
+        if self.link.role != _ENTRY:
+            _count_exit(self, before, self.held_qty)
 
     def special_values(self) -> tuple[Any, ...]:
         name = self.link.list_id.encode("utf-8", "surrogatepass")
@@ -385,6 +384,36 @@ class LinkedOrder(SpecialOrder):
         *others, ((name, *numbers), self.holds_nothing) = values
         self.link = Link(name.decode("utf-8", "surrogatepass"), *numbers)
         super().set_special_values(others, firm)
+
+
+class ClosingStop(SpecialOrder):
+    """A stop order outside a list that counts among the exits of its position. An open order enters
+    and leaves this class in place (`set_closing`), so other orders pay nothing for it."""
+
+    __slots__ = ()
+
+    @property
+    def is_plain_at_rest(self) -> bool:
+        return False
+
+    def hold(self, quantity: int, price: int) -> None:
+        before = self.held_qty
+        super().hold(quantity, price)
+        _count_exit(self, before, self.held_qty)
+
+    def special_values(self) -> tuple[Any, ...]:
+        return *super().special_values(), None
+
+
+def set_closing(order: SpecialOrder, is_closing: bool) -> None:
+    """Turn a SpecialOrder into a ClosingStop, or back."""
+    order.__class__ = ClosingStop if is_closing else SpecialOrder
+    _count_exit(order, *((0, order.held_qty) if is_closing else (order.held_qty, 0)))
+
+
+def _count_exit(order: Order, before: int, after: int) -> None:
+    if order.position is not None and after != before:
+        order.position.count_exit(order.side == BUY, (order.order_id, order.owner), before, after)
 
 
 class DelayedOrders(OrderedDict[int, Order]):
@@ -407,9 +436,15 @@ def is_liquidation(order: Order) -> bool:
     return order.group_id == LIQUIDATION_GROUP and order.cl_ord_id.startswith(LIQUIDATION_PREFIX)
 
 
+def is_exit(order: Order | None) -> TypeGuard[SpecialOrder]:
+    if isinstance(order, LinkedOrder):
+        return order.link.role != _ENTRY
+    return type(order) is ClosingStop
+
+
 def is_triggered_stop_loss(order: Order) -> bool:
     if not isinstance(order, LinkedOrder):
-        return False
+        return type(order) is ClosingStop and order.is_triggered
     return order.link.role == LinkRole.STOP_LOSS and order.is_triggered
 
 

@@ -15,7 +15,7 @@ class Reach(NamedTuple):
 
 class StopEdges:
     """Both fields are keyed by symbol and by whether the orders buy. `prices` has the edge of the
-    price band that holds until the next tick."""
+    price band at which they have started to wait. Only rules 6 have `reaches`."""
 
     __slots__ = ("prices", "reaches")
 

@@ -53,6 +53,8 @@ COLLECTING: Final = frozenset(
 AUCTIONS: Final = COLLECTING - {int(TradingState.PRE_OPEN)}
 """The collecting states in which the indicative auction result is published."""
 
+_STUB_FACTOR: Final = 5
+
 HIGHEST_VALUE: Final = 2**63 - 1
 """The cap on a day's traded value, because events and snapshots cannot carry 2**64. It equals about
 18,000 of the largest trades that an account may make."""
@@ -499,6 +501,13 @@ class Listing:
         call."""
         width = self.instrument.price_band_bps * (1 + self.extensions)
         return price_band(self.auction_reference, width)
+
+    @property
+    def stub_bounds(self) -> tuple[int, int]:
+        """A bid below the first price, or an offer above the second, is a stub quote. An order
+        without a limit does not agree to it."""
+        price = self.auction_reference
+        return -(-price // _STUB_FACTOR), price * _STUB_FACTOR
 
     @property
     def has_luld(self) -> bool:

@@ -15,11 +15,13 @@ from itertools import chain, groupby, islice
 from operator import itemgetter
 from typing import Final, TypeAlias, TypeVar
 
-from replicated_exchange.matching.auction import AuctionResult, search_auction_price
+from replicated_exchange.matching.auction import AuctionResult, Interest, search_auction_price
 from replicated_exchange.matching.order_book import OrderBook
 from replicated_exchange.matching.order_pool import OrderPool
 from replicated_exchange.matching.types import BUY, PEGGED, SELL
+from replicated_exchange.oms.events import TradingState
 from replicated_exchange.oms.state.auctions import AuctionSide
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order
 from replicated_exchange.oms.state.trading_state import Listing
 from replicated_exchange.oms.trading.market_change_stages import Reader, drain
@@ -49,9 +51,14 @@ def at_once(reader: Reader[T]) -> T:
         return result
 
 
-def read_result(listing: Listing, is_bounded: bool = False) -> Reader[AuctionResult]:
+def read_result(
+    state: ExchangeState, listing: Listing, is_bounded: bool = False
+) -> Reader[AuctionResult]:
     """The indicative result; with `is_bounded`, within the collar. It reads the pegged and
-    minimum-quantity orders, and the totals of the price levels as far as they cross."""
+    minimum-quantity orders, and the totals of the price levels as far as they cross.
+
+    Orders without a limit take the price to a stub quote only as far as a limit of their side does.
+    """
     left_out: Counter[tuple[bool, int]] = Counter()
     for order in chain(listing.pegs, listing.minimum_quantity):
         is_peg_in_pool = order.is_pegged and order in listing.books.hidden
@@ -64,8 +71,24 @@ def read_result(listing: Listing, is_bounded: bool = False) -> Reader[AuctionRes
             yield price, quantity - left_out.get((side == BUY, price), 0)
 
     bounds = listing.auction_collar if is_bounded else None
-    terms = listing.auction_reference, listing.tick_size, bounds
-    search = search_auction_price(interest(BUY), interest(SELL), *terms)
+    result = yield from _search(listing, interest(BUY), interest(SELL), bounds)
+    low, high = listing.stub_bounds
+    is_closing = listing.trading_state == TradingState.CLOSING_AUCTION  # its collar bounds it
+    if not result.price or low <= result.price <= high or is_closing or not state.rules.bands_pause:
+        return result
+    offer = next((price for price, shares in interest(SELL) if price and shares), low)
+    bid = next((price for price, shares in interest(BUY) if price and shares), high)
+    bounds = min(low, offer), max(high, bid)
+    return (yield from _search(listing, interest(BUY), interest(SELL), bounds))
+
+
+def _search(
+    listing: Listing,
+    buys: Iterator[Interest],
+    sales: Iterator[Interest],
+    bounds: tuple[int, int] | None,
+) -> Reader[AuctionResult]:
+    search = search_auction_price(buys, sales, listing.auction_reference, listing.tick_size, bounds)
     try:
         while True:
             next(search)

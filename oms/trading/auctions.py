@@ -14,10 +14,17 @@ from functools import partial
 from typing import Final
 
 from replicated_exchange.matching.auction import AuctionResult
-from replicated_exchange.matching.types import BUY, FOR_AUCTIONS, SELL, WITHOUT_LIMIT, TimeInForce
+from replicated_exchange.matching.types import (
+    BUY,
+    SELL,
+    WAITING,
+    WITHOUT_LIMIT,
+    TimeInForce,
+)
 from replicated_exchange.oms.events import CancelReason, Event, EventKind, Liquidity, TradingState
 from replicated_exchange.oms.state.auctions import Auction, AuctionSide
-from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder
+from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder, is_exit
 from replicated_exchange.oms.state.trading_state import COLLECTING, TRADING, Listing
 from replicated_exchange.oms.trading import reports, stop_losses
 from replicated_exchange.oms.trading.auction_orders import (
@@ -26,7 +33,8 @@ from replicated_exchange.oms.trading.auction_orders import (
     read_result,
     read_side,
 )
-from replicated_exchange.oms.trading.exit_sizes import Closings, has_exits, is_exit
+from replicated_exchange.oms.trading.band_pauses import closing_extensions
+from replicated_exchange.oms.trading.exit_sizes import Closings, has_exits
 from replicated_exchange.oms.trading.holds import hold_for_auction, is_held_again
 from replicated_exchange.oms.trading.market_change_stages import (
     Reader,
@@ -85,17 +93,11 @@ def is_beyond_collar(listing: Listing, price: int) -> bool:
     return price > 0 and not lowest <= price <= highest
 
 
-def collar(listing: Listing) -> Event:
-    """AuctionCollarSet: the price range of the next auction."""
-    fields = listing.auction_reference, *listing.auction_collar, listing.extensions
-    return reports.instrument_event(EventKind.AUCTION_COLLAR_SET, listing, *fields)
-
-
-def read_indication(listing: Listing) -> Reader[Event]:
+def read_indication(state: ExchangeState, listing: Listing) -> Reader[Event]:
     """AuctionIndicated: the current indicative result."""
     auction = listing.trading_state
     is_bounded = auction == TradingState.CLOSING_AUCTION
-    price, *quantities = yield from read_result(listing, is_bounded)
+    price, *quantities = yield from read_result(state, listing, is_bounded)
     fields = *quantities, price, listing.auction_reference, auction
     yield _REPORT_UNITS
     return reports.instrument_event(EventKind.AUCTION_INDICATED, listing, *fields)
@@ -103,7 +105,11 @@ def read_indication(listing: Listing) -> Reader[Event]:
 
 @stage_of(StageKind.INDICATE)
 def _indicate(turn: StageRun, read: int) -> Stages:
-    read, indicated = turn.read(read, partial(read_indication, turn.listing))
+    state, listing = turn.state, turn.listing
+    if not read and (extensions := closing_extensions(state, listing)) > listing.extensions:
+        listing.extensions = extensions
+        turn.events.append(reports.auction_collar(listing))
+    read, indicated = turn.read(read, partial(read_indication, state, listing))
     if indicated is None:
         return (stage(StageKind.INDICATE, read),)
     turn.events.append(indicated)
@@ -128,7 +134,7 @@ def uncross(state_after: int) -> Stage:
 
 @stage_of(StageKind.FIND_PRICE)
 def _find_price(turn: StageRun, closes: bool, attempt: int, read: int) -> Stages:
-    read, auction = turn.read(read, partial(_read_auction, turn.listing, closes))
+    read, auction = turn.read(read, partial(_read_auction, turn.state, turn.listing, closes))
     if auction is None:
         return (stage(StageKind.FIND_PRICE, closes, attempt, read),)
     turn.state.auctions.running[turn.symbol] = auction
@@ -137,11 +143,11 @@ def _find_price(turn: StageRun, closes: bool, attempt: int, read: int) -> Stages
     return (_check_of(auction, 0), stage(StageKind.JUDGE_COVER, closes, attempt))
 
 
-def _read_auction(listing: Listing, closes: bool) -> Reader[Auction]:
-    result: AuctionResult = yield from read_result(listing)
+def _read_auction(state: ExchangeState, listing: Listing, closes: bool) -> Reader[Auction]:
+    result: AuctionResult = yield from read_result(state, listing)
     is_beyond = closes and is_beyond_collar(listing, result.price)
     if is_beyond:
-        result = yield from read_result(listing, is_bounded=True)
+        result = yield from read_result(state, listing, is_bounded=True)
     return (yield from _read_sides(listing, Auction(result.price, result.paired_qty, is_beyond)))
 
 
@@ -243,10 +249,10 @@ def _cap_exits(turn: StageRun, closes: bool, attempt: int, read: int) -> Stages:
 
 def _read_capped(
     auction: Auction, queues: Sequence[deque[Order]]
-) -> Reader[list[tuple[LinkedOrder, int]]]:
+) -> Reader[list[tuple[SpecialOrder, int]]]:
     """The first exits that would trade more than is left of their positions, with what is left.
     That includes the shares that their accounts have got on the other side by then."""
-    capped: list[tuple[LinkedOrder, int]] = []
+    capped: list[tuple[SpecialOrder, int]] = []
     for place in (0, 1):
         closings, traded_qty = Closings(), 0
         others = _allocations(auction, 1 - place, queues)
@@ -465,7 +471,7 @@ def _release(turn: StageRun, trading: SpecialTrading, order: Order) -> None:
     auction at its collar, the others keep waiting. A stop-loss always does."""
     if stop_losses.may_wait(order, turn.state.rules):
         trading.set_aside(order)
-    elif order.order_type in WITHOUT_LIMIT or order.time_in_force in FOR_AUCTIONS:
+    elif order.order_type in WITHOUT_LIMIT or order.time_in_force not in WAITING:
         trading.cancel(order, CancelReason.AUCTION_OVER)
     elif not _auction_of(turn).is_beyond:
         trading.listing.collected.remove(order)

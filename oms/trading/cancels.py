@@ -25,7 +25,7 @@ from replicated_exchange.oms.trading.cancel_search import (
     next_part_of_rules_4,
 )
 from replicated_exchange.oms.trading.end_of_day import end_trading_day
-from replicated_exchange.oms.trading.exit_sizes import is_tied
+from replicated_exchange.oms.trading.exit_sizes import is_tied, tie_stop
 from replicated_exchange.oms.trading.linked_orders import count_with_lists, keeps_exits
 from replicated_exchange.oms.trading.special_trading import SpecialTrading
 from replicated_exchange.oms.trading.work import CANCEL_UNITS, finish_instrument, spend
@@ -223,7 +223,8 @@ def _take_turn(state: ExchangeState, room: int, units: int) -> tuple[list[Event]
     state.cancels.count(state.last_time_ns, len(part.orders), part.units)
     orders, spares_exits = part.orders, bool(cancel.sides)
     if cancel.reason == CancelReason.MARGIN_CALL:  # the exits follow a liquidation
-        orders, spares_exits = [each for each in orders if not is_tied(state, each)], True
+        orders = [each for each in orders if not (is_tied(state, each) or tie_stop(state, each))]
+        spares_exits = True
     count = count_with_lists(state, orders, spares_exits)
     cancel = part.rest._replace(canceled=cancel.canceled + count)
     state.cancels.waiting.end_turn(None if part.is_last else cancel)

@@ -13,7 +13,7 @@ from replicated_exchange.matching.types import BUY, SELL
 from replicated_exchange.oms.accounts.ledger import AccountState, Position
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.order_state import LinkedOrder
+from replicated_exchange.oms.state.order_state import is_exit
 from replicated_exchange.oms.state.work import Cursor, JobKind
 from replicated_exchange.oms.trading.exit_sizes import without_exits
 from replicated_exchange.oms.trading.special_trading import SpecialTrading
@@ -80,7 +80,7 @@ def _fit_side(trading: SpecialTrading, position: Position, side: int, room: int)
         place -= 1
         order_id, owner = orders[place]
         order = state.sessions[owner].open_orders[order_id]
-        assert isinstance(order, LinkedOrder), f"order {order_id} is no exit"
+        assert is_exit(order), f"order {order_id} is no exit"
         lost_qty = min(excess, order.leaves_qty)
         excess -= lost_qty
         if trading.lower_exits(order, order.leaves_qty - lost_qty):

@@ -1,4 +1,4 @@
-"""How many shares an exit may close. These functions change nothing.
+"""How many shares an exit may close.
 
 An exit closes only shares that its position has. That is enforced at two places: an exit is capped
 just before it trades (`SpecialTrading.cap`), and after each command the exits of a position that
@@ -10,22 +10,37 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
-from typing import Final, TypeGuard
+from typing import Final
 
-from replicated_exchange.matching.types import BUY, Side
+from replicated_exchange.matching.types import BUY, STOPS, Side
 from replicated_exchange.oms.accounts.ledger import Position
 from replicated_exchange.oms.accounts.limits import AccountType
-from replicated_exchange.oms.linked_orders import LinkRole
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.order_state import LinkedOrder, Order
+from replicated_exchange.oms.state.order_state import (
+    LinkedOrder,
+    Order,
+    SpecialOrder,
+    is_exit,
+    set_closing,
+)
 from replicated_exchange.oms.trading.account_checks import refusal_of_more
 from replicated_exchange.oms.trading.margin_checks import loss_of_order, refusal_of_margin
 
 _RIVALS_TOGETHER: Final = 32
 
 
-def is_exit(order: Order | None) -> TypeGuard[LinkedOrder]:
-    return isinstance(order, LinkedOrder) and order.link.role != LinkRole.ENTRY
+def tie_stop(state: ExchangeState, order: Order) -> bool:
+    """Make an exit of a stop order outside a list, if its position has that many shares without an
+    exit. Return whether it has become one. An order that hides shares cannot be capped in a sweep,
+    and one that rests already is a limit order."""
+    if type(order) is not SpecialOrder or order.order_type not in STOPS or order.position is None:
+        return False
+    if order.is_hidden or order.display_qty or (order.is_triggered and order.level is not None):
+        return False
+    closes = order.leaves_qty <= without_exits(order.position, order.side)
+    if is_tied_now := closes and state.rules.closing_stops_are_exits:
+        set_closing(order, True)
+    return is_tied_now
 
 
 def has_exits(state: ExchangeState, symbol: str) -> bool:
@@ -83,7 +98,7 @@ class Closings:
     def __init__(self, own: Position | None = None) -> None:
         self._own = own
         self._closed: Counter[Position] = Counter()
-        self.first_capped: LinkedOrder | None = None
+        self.first_capped: SpecialOrder | None = None
         self.lacking_qty = 0
 
     def add(self, order: Order, quantity: int) -> None:
@@ -120,7 +135,7 @@ class CountOfShares(Iterator[int]):
         self._shares = next(self._steps)
         return self._shares
 
-    def false_offer(self, needed_qty: int) -> LinkedOrder | None:
+    def false_offer(self, needed_qty: int) -> SpecialOrder | None:
         """After the last step: an exit that makes the book seem to have the needed shares."""
         is_short = self._shares < needed_qty <= self._shares + self._closings.lacking_qty
         return self._closings.first_capped if is_short else None

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from replicated_exchange.matching.types import BUY, TimeInForce, is_within, opposite_side
 from replicated_exchange.oms.events import CancelReason
-from replicated_exchange.oms.linked_orders import LinkRole
 from replicated_exchange.oms.state import fair_access
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.fair_access import AccessRule, Ticket, WaitKind, line_of
@@ -16,6 +15,7 @@ from replicated_exchange.oms.state.order_state import (
     LinkedOrder,
     Order,
     SpecialOrder,
+    is_exit,
     is_liquidation,
     terms_of,
 )
@@ -126,7 +126,7 @@ def join(
 
 
 def _kind_of(order: Order) -> WaitKind:
-    if isinstance(order, LinkedOrder) and order.link.role != LinkRole.ENTRY:
+    if is_exit(order):
         return WaitKind.EXIT
     if isinstance(order, SpecialOrder) and order.is_pegged:
         return WaitKind.PEG

@@ -29,8 +29,10 @@ from replicated_exchange.oms.trading.work import spend
 _TIMES: Final = (DAY, int(TimeInForce.GTC))
 
 
-def others_of(state: ExchangeState, order: LinkedOrder) -> list[LinkedOrder]:
-    """The other orders of the list that have shares left, in entry order."""
+def others_of(state: ExchangeState, order: Order) -> list[LinkedOrder]:
+    """The other orders of its list that have shares left, in entry order."""
+    if not isinstance(order, LinkedOrder):
+        return []
     open_orders = state.sessions[order.owner].open_orders
     found = (open_orders.get(each) for each in order.link.order_ids if each != order.order_id)
     return [each for each in found if isinstance(each, LinkedOrder) and each.leaves_qty]

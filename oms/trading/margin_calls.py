@@ -31,7 +31,7 @@ from replicated_exchange.oms.trading.credit import (
     withdrawable,
     worth_at_the_close,
 )
-from replicated_exchange.oms.trading.exit_sizes import is_tied, without_exits
+from replicated_exchange.oms.trading.exit_sizes import is_tied, tie_stop, without_exits
 from replicated_exchange.oms.trading.partition_cash_shortfall import ask_for_margin, lack_of_margin
 from replicated_exchange.oms.trading.settlement_late_cash import (
     late_for_open_purchases,
@@ -227,6 +227,8 @@ def _cancel_some(state: ExchangeState, name: str, cursor: Cursor, room: int) -> 
         where = order.symbol, order.side == BUY
         position = account.positions[order.symbol]
         if order.held_qty and not position.only_closes(where[1], -leaving.get(where, 0)):
+            if tie_stop(state, order):
+                continue  # the account's other orders give way to it
             leaving[where] = leaving.get(where, 0) + order.leaves_qty
             adding.append(order)
     reason = int(CancelReason.MARGIN_CALL)

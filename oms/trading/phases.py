@@ -15,13 +15,12 @@ from typing import Final
 from replicated_exchange.matching.types import BUY, SELL
 from replicated_exchange.oms.events import CancelReason, EventKind, TradingState
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.order_state import LinkedOrder, Order
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder
 from replicated_exchange.oms.state.price_protection import PriceProtection, luld_band
 from replicated_exchange.oms.state.trading_state import COLLECTING, TRADING, Listing
 from replicated_exchange.oms.trading import reports, routing_price_moves, stop_losses
 from replicated_exchange.oms.trading.auction_orders import read_result
 from replicated_exchange.oms.trading.auctions import (
-    collar,
     is_beyond_collar,
     is_over,
     stages_for_the_close,
@@ -44,7 +43,8 @@ CANCELS_AWAITED_NS: Final = 3_000_000_000
 """The longest wait of an auction for the mass cancels of sessions. Otherwise a member could delay
 it for good by sending one after another."""
 
-_EXTENSIONS_MAX: Final = 10
+_EXTENSIONS_MAX: Final = 1
+_EXTENSIONS_OF_OLD_RULES: Final = 10
 """Most extensions of a call. After that the auction trades at any price."""
 
 _STATE_UNITS: Final = 30
@@ -92,7 +92,7 @@ def _cross_without_call(turn: StageRun, are_out: int) -> Stages:
 
 @for_each_order(StageKind.SPARE_STOP_LOSSES, attrgetter("collected"), _COLLECT_UNITS)
 def _spare_stop_loss(turn: StageRun, trading: SpecialTrading, order: Order) -> None:
-    if isinstance(order, LinkedOrder) and stop_losses.may_wait(order, turn.state.rules):
+    if isinstance(order, SpecialOrder) and stop_losses.may_wait(order, turn.state.rules):
         trading.listing.collected.remove(order)
         trading.listing.trigger(order)
 
@@ -102,7 +102,8 @@ def change_state_by_clock(turn: StageRun, trading_state: int, reason: str) -> St
     its collar. A closing auction is never extended; it trades within the collar."""
     listing = turn.listing
     ends_call = trading_state == TRADING and listing.trading_state in COLLECTING
-    if not ends_call or listing.extensions >= _EXTENSIONS_MAX:
+    most = _EXTENSIONS_MAX if turn.state.rules.bands_pause else _EXTENSIONS_OF_OLD_RULES
+    if not ends_call or listing.extensions >= most:
         return change_state(turn, trading_state, reason)
     return (*_giving_way(turn), stage(StageKind.CHECK_COLLAR, reason, 0))
 
@@ -126,7 +127,7 @@ def _give_way(turn: StageRun) -> Stages:
 def _check_collar(turn: StageRun, reason: str, read: int) -> Stages:
     """After an extension the schedule skips the instrument until the next decision."""
     state, listing = turn.state, turn.listing
-    read, result = turn.read(read, partial(read_result, listing))
+    read, result = turn.read(read, partial(read_result, state, listing))
     if result is None:
         return (stage(StageKind.CHECK_COLLAR, reason, read),)
     if not is_beyond_collar(listing, result.price):
@@ -134,7 +135,7 @@ def _check_collar(turn: StageRun, reason: str, read: int) -> Stages:
     listing.extensions += 1
     listing.held = (int(listing.trading_state), listing.trading_reason)
     listing.phase_ends_ns = state.last_time_ns + state.protection.call_ns
-    turn.events.append(collar(listing))
+    turn.events.append(reports.auction_collar(listing))
     return ()
 
 

@@ -20,7 +20,6 @@ from replicated_exchange.oms.state.price_protection_rules import ProtectionRules
 from replicated_exchange.oms.state.trading_state import CLOSED_STATES, NO_ENTRY, TRADING, Listing
 from replicated_exchange.oms.state.work import JobKind
 from replicated_exchange.oms.trading import reports, routing_price_moves, stop_losses
-from replicated_exchange.oms.trading.auctions import collar
 from replicated_exchange.oms.trading.market_change_stages import (
     StageKind,
     StageRun,
@@ -43,11 +42,10 @@ from replicated_exchange.oms.trading.phases import (
     report_band,
     set_band,
 )
-from replicated_exchange.oms.trading.special.changes import VOLATILITY_HALT
+from replicated_exchange.oms.trading.special.changes import BAND_PAUSE, VOLATILITY_HALT
 from replicated_exchange.oms.trading.special_trading import SpecialTrading
 from replicated_exchange.oms.version import CURRENT_RULES, Rules
 
-LIMIT_STATE_PAUSE: Final = "LUDP"
 SITE_LOST: Final = "O1"
 BREAKER_HALTS: Final = ("", "MWC1", "MWC2", "MWC3")
 """Halt reasons (ITCH 5.0, Stock Trading Action, Reason)."""
@@ -217,6 +215,8 @@ def _follow_band(turn: StageRun) -> Stages:
     turn.spend(_CHANGE_UNITS)
     routing_price_moves.follow_with_band(turn.state, turn.listing)
     stop_losses.follow_band(turn.state, turn.listing)
+    if stop_losses.call_for_an_auction(turn.state, turn.listing):
+        turn.trading().start_call()
     return (SETTLE,)
 
 
@@ -320,7 +320,7 @@ def _reopen(turn: StageRun) -> Stages:
 
 @stage_of(StageKind.REPORT_COLLAR)
 def _report_collar(turn: StageRun) -> Stages:
-    turn.events.append(collar(turn.listing))
+    turn.events.append(reports.auction_collar(turn.listing))
     return ()
 
 
@@ -351,11 +351,11 @@ def _watch_prices(turn: StageRun) -> Stages:
         # If the auction trades nothing, the next band is centered on the limit that was reached.
         is_up = listing.book.best_bid == listing.band_high or listing.band_holds_back(Side.BUY)
         protection.reference_price = listing.band_high if is_up else listing.band_low
-        turn.trading().pause(LIMIT_STATE_PAUSE)
+        turn.trading().pause(BAND_PAUSE)
     elif state.routing.beyond_band and routing_price_moves.must_pause(
         state, listing, state.last_time_ns
     ):
-        turn.trading().pause(LIMIT_STATE_PAUSE)
+        turn.trading().pause(BAND_PAUSE)
     else:
         protection.update_reference(state.last_time_ns)
         if not _band_moves(state, listing, protection, state.last_time_ns) and not listing.special:

@@ -236,7 +236,8 @@ def with_terms(event: Event, terms: Terms) -> Event:
     if not (terms.stop_price or terms.expire_time_ns):
         return event
     fillings = BEFORE_TERMS[event[0]]
-    return (*event, *fillings[len(event) :], tuple(terms))
+    place = len(fillings)
+    return (*event[:place], *fillings[len(event) :], tuple(terms), *event[place + 1 :])
 
 
 def with_fee(event: Event, fee: int) -> Event:
@@ -277,6 +278,12 @@ def trading_action(listing: Listing) -> Event:
 def instrument_event(kind: EventKind, listing: Listing, *more: Any) -> Event:
     """A market event that starts with the instrument's stock_locate and symbol."""
     return (int(kind), "", listing.stock_locate, listing.symbol, *more)
+
+
+def auction_collar(listing: Listing) -> Event:
+    """AuctionCollarSet: the price range of the next auction."""
+    fields = listing.auction_reference, *listing.auction_collar, listing.extensions
+    return instrument_event(EventKind.AUCTION_COLLAR_SET, listing, *fields)
 
 
 def instrument_added(listing: Listing) -> Event:

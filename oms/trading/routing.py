@@ -34,6 +34,7 @@ from replicated_exchange.oms.events.routing import OF_THE_ROUTER
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import (
     AUTO_ROUTED_GROUP,
+    ClosingStop,
     LinkedOrder,
     Order,
     SpecialOrder,
@@ -80,7 +81,7 @@ def may_route(order: Order) -> bool:
     """Whether an order is routable or auto-routed. The sender of an auto-routed order cannot ask
     for routing, so the order takes the prices that protection does not let it pass."""
     is_marked = order.group_id == AUTO_ROUTED_GROUP and order.owner == web_session(order.account)
-    if is_marked or is_liquidation(order) or isinstance(order, LinkedOrder):
+    if is_marked or is_liquidation(order) or isinstance(order, LinkedOrder | ClosingStop):
         return not _why_only_here(order)
     return is_routable(order)
 

@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, TypeAlias
 
-from replicated_exchange.matching.types import PEGGED, OrderType, TimeInForce
+from replicated_exchange.matching.types import BUY, PEGGED, OrderType, TimeInForce
 from replicated_exchange.oms.compiled import few_pegs
 from replicated_exchange.oms.events import (
     AdjustmentCause,
@@ -28,10 +28,12 @@ from replicated_exchange.oms.state import work
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.fair_access import Ticket
 from replicated_exchange.oms.state.order_state import (
+    ClosingStop,
     LinkedOrder,
     Order,
     SpecialOrder,
     limit_of,
+    set_closing,
     with_first_terms,
 )
 from replicated_exchange.oms.state.trading_state import COLLECTING, TRADING
@@ -39,11 +41,13 @@ from replicated_exchange.oms.state.work import Cursor, JobKind
 from replicated_exchange.oms.state.work_progress import Progress
 from replicated_exchange.oms.terms import Terms
 from replicated_exchange.oms.trading import (
+    band_pauses,
     fair_access_delays,
     reports,
     routing_protection,
     stop_losses,
 )
+from replicated_exchange.oms.trading.exit_sizes import tie_stop
 from replicated_exchange.oms.trading.risk import price_to_hold
 from replicated_exchange.oms.trading.special.changes import PROBE
 from replicated_exchange.oms.trading.special.pegs import Pegs
@@ -187,6 +191,9 @@ class SpecialTrading(Pegs):
             order.record_replace(quantity)
             if order.position is not None:
                 order.hold(order.leaves_qty, price_to_hold(order, self.listing, state.rules))
+            if type(order) is ClosingStop:  # it may no longer only close
+                set_closing(order, False)
+                tie_stop(state, order)
         self._requested = order
         session.names.rename(order, cl_ord_id, number_key)
         event = reports.order_replaced(order, order.leaves_qty, orig_cl_ord_id, limit_of(order))
@@ -366,6 +373,11 @@ class SpecialTrading(Pegs):
             if is_for_close and listing.trading_state != TradingState.CLOSING_AUCTION:
                 listing.keep_for_close(order)
                 return
+        is_inside = listing.band_low <= order.price <= listing.band_high
+        may_insist = order is self._requested and not is_inside
+        if may_insist and band_pauses.insists(self.state, listing, order):
+            del self.state.band_interest.attempts[listing.symbol, order.account, order.side == BUY]
+            self.start_call()
         if listing.trading_state in COLLECTING:
             self._report_deleted(replaced_number)
             listing.collected.add(order)

@@ -3,9 +3,8 @@
 It waits among the collected orders of its instrument, also in continuous trading. So it takes part
 in the next auction, and outlasts halts and nights. SpecialTrading gives it its turns.
 
-A band around the last price moves with the order's own trades. The waiting orders therefore keep
-an edge until the next tick; otherwise one command could take them through the whole book. Small
-bids could still lead them down tick by tick, so they also keep a reach that only the market moves.
+A band around the last price moves with each trade, so small trades could lead the order anywhere.
+The waiting orders therefore keep the edge at which they have started to wait, until an auction.
 """
 
 from __future__ import annotations
@@ -19,14 +18,15 @@ from replicated_exchange.oms.events import CancelReason
 from replicated_exchange.oms.linked_orders import LinkRole
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import LinkedOrder, Order, is_triggered_stop_loss
-from replicated_exchange.oms.state.stop_losses import Reach
 from replicated_exchange.oms.state.trading_state import TRADING, Listing, price_band
 from replicated_exchange.oms.state.work_progress import MatchProgress
+from replicated_exchange.oms.trading import stop_losses_old_rules
+from replicated_exchange.oms.trading.band_pauses import crosses_beyond
 from replicated_exchange.oms.trading.routing import has_protected_offer, tighter
 from replicated_exchange.oms.version import Rules
 
 _SIDES: Final = (BUY, SELL)
-_BANDS_OF_REACH: Final = 3
+_STOPS_EXAMINED: Final = 8
 _LEVELS_COUNTED: Final = 32
 _OF_ONE_ORDER: Final = frozenset((
     CancelReason.PRICE_OUT_OF_BAND,
@@ -68,19 +68,13 @@ def must_wait(turn: MatchProgress, ends_because: int, rules: Rules) -> bool:
 
 
 def keep_edge(state: ExchangeState, listing: Listing, turn: MatchProgress) -> None:
-    """Let the edge that has ended a turn hold until the next tick."""
-    if turn.limit != turn.order.price and not listing.has_luld:
-        key = listing.symbol, turn.order.side == BUY
-        state.stop_edges.prices.setdefault(key, turn.limit)
-        reach = _first_reach(state, listing, turn.order.side, turn.limit)
-        state.stop_edges.reaches.setdefault(key, reach)
-
-
-def note_own_trades(state: ExchangeState, listing: Listing, order: Order) -> None:
-    """Keep the trades of a stop-loss's turn from moving the reach."""
-    key = listing.symbol, order.side == BUY
-    if (reach := state.stop_edges.reaches.get(key)) and is_triggered_stop_loss(order):
-        state.stop_edges.reaches[key] = Reach(reach.limit, _market_price(state, listing))
+    """Let the edge that has ended a turn hold until the next auction."""
+    if turn.limit == turn.order.price or listing.has_luld:
+        return
+    if state.rules.bands_pause:
+        state.stop_edges.prices[listing.symbol, turn.order.side == BUY] = turn.limit
+    else:
+        stop_losses_old_rules.keep_edge(state, listing, turn.order.side, turn.limit)
 
 
 def next_due(state: ExchangeState, listing: Listing, stalled: Container[bool] = ()) -> Order | None:
@@ -115,71 +109,74 @@ def is_due(state: ExchangeState, listing: Listing, order: Order) -> bool:
 
 
 def follow_band(state: ExchangeState, listing: Listing, *, is_opening: bool = False) -> None:
-    """Give the waiting stop-losses the present edges of the band, and their reach. That starts
-    again at an opening, for which everybody could bid."""
+    """Bring the edges up to date. They start again at an opening, for which everybody could bid."""
+    if not state.rules.bands_pause:
+        stop_losses_old_rules.follow_band(state, listing, is_opening=is_opening)
+        return
+    kept = state.stop_edges.prices
     for side in _SIDES:
         key = listing.symbol, side == BUY
-        state.stop_edges.prices.pop(key, None)
-        if edge := _edge_to_keep(listing, side):
-            state.stop_edges.prices[key] = edge
+        state.stop_edges.reaches.pop(key, None)
         if is_opening:
-            state.stop_edges.reaches.pop(key, None)
-        if reach := _reach_to_keep(state, listing, side):
-            state.stop_edges.reaches[key] = reach
+            kept.pop(key, None)
+            state.band_interest.stops.pop(listing.symbol, None)
+        if edge := _edge_to_keep(state, listing, side):
+            kept[key] = edge
         else:
-            state.stop_edges.reaches.pop(key, None)
+            kept.pop(key, None)
+
+
+def call_for_an_auction(state: ExchangeState, listing: Listing) -> bool:
+    """At a tick: note whether only their edge holds waiting stop-losses back. Return whether that
+    has lasted as long as a limit state may."""
+    since, now_ns = state.band_interest.stops, state.last_time_ns
+    if not _are_held_back(state, listing):
+        since.pop(listing.symbol, None)
+        return False
+    return now_ns - since.setdefault(listing.symbol, now_ns) >= state.protection.limit_state_ns
 
 
 def need_a_tick(state: ExchangeState, listing: Listing) -> bool:
-    """Whether the band or the market has moved, or a venue has shares by now."""
+    """Whether an edge is outdated or in the way, or a venue has shares by now."""
     kept, reaches = state.stop_edges.prices, state.stop_edges.reaches
     if not (kept or reaches or listing.collected) or listing.trading_state != TRADING:
         return False
+    if next_due(state, listing) is not None:
+        return True
+    if not state.rules.bands_pause:
+        return stop_losses_old_rules.are_behind(state, listing)
     for side in _SIDES:
-        if reaches.get((listing.symbol, side == BUY)) != _reach_to_keep(state, listing, side):
+        key = listing.symbol, side == BUY
+        if key in reaches or kept.get(key, 0) != _edge_to_keep(state, listing, side):
             return True
-    edges = ((kept.get((listing.symbol, s == BUY), 0), _edge_to_keep(listing, s)) for s in _SIDES)
-    return any(old != new for old, new in edges) or next_due(state, listing) is not None
+    return listing.symbol in state.band_interest.stops or _are_held_back(state, listing)
+
+
+def _are_held_back(state: ExchangeState, listing: Listing) -> bool:
+    """A limit-up-limit-down band has a limit state and a pause of its own."""
+    for side in () if listing.has_luld else _SIDES:
+        if (first := listing.first_collected(side)) is not None:
+            edge = limit_of_turn(state, listing, first)
+            for order in islice(listing.collected.orders_at(side, first.price), _STOPS_EXAMINED):
+                if crosses_beyond(state, listing, order.account, side, order.price, edge):
+                    return True
+    return False
 
 
 def _edge(listing: Listing, side: int) -> int:
     return listing.band_high if side == BUY else listing.band_low
 
 
-def _edge_to_keep(listing: Listing, side: int) -> int:
-    """0 if nothing waits, and for a limit-up-limit-down band, which only the clock moves."""
-    waits = listing.first_collected(side) is not None
-    return _edge(listing, side) if waits and not listing.has_luld else 0
-
-
-def _reach_to_keep(state: ExchangeState, listing: Listing, side: int) -> Reach | None:
-    """The reach after a tick. It follows the trades of others, and a protected price that would
-    trigger a stop-loss. It outlasts a turn that waits under fair access."""
-    reach = state.stop_edges.reaches.get((listing.symbol, side == BUY))
-    edge = _edge_to_keep(listing, side)
-    if reach is None:
-        return _first_reach(state, listing, side, edge) if edge else None
-    if listing.has_luld or not (edge or listing.delayed):
-        return None
-    price, limit = _market_price(state, listing), reach.limit
-    if price != reach.seen_price:
-        limit = _bands_beyond(listing, side, price, _BANDS_OF_REACH)
+def _edge_to_keep(state: ExchangeState, listing: Listing, side: int) -> int:
+    """0 if nothing waits, and for a limit-up-limit-down band, which only the clock moves. An edge
+    outlasts a turn that is delayed or at a venue. It follows a protected price that would trigger
+    a stop-loss, since that is a public market too."""
+    edge = state.stop_edges.prices.get((listing.symbol, side == BUY), 0)
+    waits = listing.first_collected(side) or (edge and (listing.delayed or listing.routed))
+    if listing.has_luld or not waits:
+        return 0
+    edge = edge or _edge(listing, side)
     if away := listing.away_bid if side == BUY else listing.away_ask:
-        of_venues = _bands_beyond(listing, side, away, _BANDS_OF_REACH)
-        limit = max(limit, of_venues) if side == BUY else min(limit, of_venues)
-    return Reach(limit, price)
-
-
-def _first_reach(state: ExchangeState, listing: Listing, side: int, edge: int) -> Reach:
-    limit = _bands_beyond(listing, side, edge, _BANDS_OF_REACH - 1)
-    return Reach(limit, _market_price(state, listing))
-
-
-def _market_price(state: ExchangeState, listing: Listing) -> int:
-    return listing.traded_price if state.has_marks else listing.auction_reference
-
-
-def _bands_beyond(listing: Listing, side: int, price: int, count: int) -> int:
-    for _ in range(count):
-        price = price_band(price, listing.instrument.price_band_bps)[side == BUY]
-    return price
+        low, high = price_band(away, listing.instrument.price_band_bps)
+        return max(edge, high) if side == BUY else min(edge, low)
+    return edge

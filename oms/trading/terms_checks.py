@@ -56,7 +56,7 @@ _TIMES_OF_TYPES: Final[dict[int, tuple[int, ...]]] = {
     OrderType.PEGGED: WAITING,
 }
 _BEFORE_THE_OPENING: Final = (int(TradingState.PRE_OPEN), int(TradingState.OPENING_AUCTION))
-_ONLY_WHILE_TRADING: Final = Instruction.POST_ONLY | Instruction.ALL_OR_NONE
+ONLY_WHILE_TRADING: Final = Instruction.POST_ONLY | Instruction.ALL_OR_NONE
 
 
 def refusal_of_terms(
@@ -138,7 +138,7 @@ def _refusal_of_state(order: Order, listing: Listing) -> Refusal | None:
             found = f"time_in_force {order.time_in_force}"
         elif order.order_type in (OrderType.MARKET_TO_LIMIT, OrderType.PEGGED):
             found = f"order_type {order.order_type}"
-        elif terms.min_qty or terms.instructions & _ONLY_WHILE_TRADING:
+        elif terms.min_qty or terms.instructions & ONLY_WHILE_TRADING:
             found = f"min_qty {terms.min_qty}, instructions {terms.instructions}"
     return (RejectReason.NOT_IN_THIS_STATE, found, state) if found else None
 

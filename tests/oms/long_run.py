@@ -17,7 +17,7 @@ from __future__ import annotations
 import sys
 
 from agreement import first_difference
-from naive_exchange import NaiveExchange
+from naive_links import NaiveLinks
 from random_accounts import account_commands
 from random_commands import RandomCommands, timed_commands
 
@@ -47,7 +47,7 @@ def run(seed: int, count: int, hostile: float, has_accounts: bool, check_each: i
     market_commands.INDICATION_INTERVAL_NS = interval
     price_protection.REFERENCE_HOLDS_NS = holds
     cancels.CANCELED_TOGETHER = TOGETHER if has_accounts else 200  # so that halts have many parts
-    oracle = NaiveExchange(
+    oracle = NaiveLinks(
         CLOSED_KEPT,
         interval=interval,
         hold=holds,

@@ -72,7 +72,7 @@ class NaiveAuctions:
     def must_go_on(self, symbol):
         """Whether the clock may not end the auction yet."""
         instrument = self.instruments[symbol]
-        if instrument["state"] not in (3, 4, 5, 6) or instrument["extended"] == 10:
+        if instrument["state"] not in (3, 4, 5, 6) or instrument["extended"] >= 1:
             return False
         return self.is_beyond_collar(symbol)
 
@@ -125,6 +125,10 @@ class NaiveAuctions:
             price = min(spoken)
         else:
             price = min(prices, key=lambda p: (abs(p - reference), -p))
+        low, high = self.without_stubs(symbol)
+        if not (within or instrument["state"] == 5 or low <= price <= high):
+            low = min([low, *(o["price"] for o in sells if o["price"])])
+            return self.auction_price(symbol, (low, max([high, *(o["price"] for o in buys)])))
         return price, -traded, dict(candidates)[price]
 
     def indicate(self, symbol):
@@ -166,7 +170,8 @@ class NaiveAuctions:
         events.append((21, "", symbol, instrument["locate"], new, why))
         self.collect_triggered(symbol, events)
         if new == 2 and old != 2:
-            self.stop_reaches(symbol).clear()
+            self.edges(symbol).clear()
+            instrument.pop("held_back", None)
             self.follow_band(symbol)
             self.let_pegs_follow(symbol, events)
         self.settle(symbol, events)

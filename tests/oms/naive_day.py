@@ -35,6 +35,7 @@ class NaiveDay:
             seconds = [time // self.interval for time in (instrument["told"], self.now)]
             if instrument["state"] in (4, 5, 6) and seconds[0] < seconds[1]:
                 instrument["told"] = self.now
+                events += self.widen_closing_collar(symbol)
                 events.append(self.indicate(symbol))
         return events
 

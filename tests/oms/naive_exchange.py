@@ -14,6 +14,7 @@ from math import ceil, floor
 from naive_accounts import NaiveAccounts
 from naive_actions import NaiveActions
 from naive_auctions import NaiveAuctions
+from naive_band_pauses import NaiveBandPauses
 from naive_busts import NaiveBusts
 from naive_cancels import NaiveCancels
 from naive_day import NaiveDay
@@ -39,6 +40,7 @@ class NaiveExchange(
     NaiveActions,
     NaiveMargin,
     NaiveAuctions,
+    NaiveBandPauses,
     NaiveBusts,
     NaiveCancels,
     NaiveDay,
@@ -95,7 +97,7 @@ class NaiveExchange(
         self.busts: list = []  # (match number, what the last one was then)
         self.past: list[dict] = []  # orders of days that are over
         self.firsts = [0, 0, 0]  # match numbers: yesterday's, today's, of the statistics
-        self.rules = dict.fromkeys(RULES, 0) | {"call": 60 * 10**9}
+        self.rules = dict.fromkeys(RULES, 0) | {"call": 60 * 10**9, "limit_state": 15 * 10**9}
         self.breaker = self.opened_at = 0
         self.instruments: dict = {}
         self.accounts: dict = {}
@@ -460,6 +462,8 @@ class NaiveExchange(
             order["terms"] = as_terms(terms)
             self.begin_to_trail(order)
         order["held"] = self.price_to_hold(order)
+        if order.pop("closes", False):
+            self.tie_stop(order)
         events = [(4, *self.fields(order), orig, *self.end(order, memo))]
         if dies:
             if old is not None:
@@ -554,7 +558,11 @@ class NaiveExchange(
         if price % instrument["tick"]:
             return (11, price, instrument["tick"])
         meets_band = has_limit and (kind != 4 or order["triggered"])
-        if meets_band and self.is_outside(instrument, order["side"], price):
+        if (
+            meets_band
+            and self.is_outside(instrument, order["side"], price)
+            and not self.insists(order)
+        ):
             return (12, price, f"{low}-{high}")
         stop = min(self.term(order, "stop"), 199_999_9900)  # beyond that it is no price
         if instrument["state"] in (3, 4, 5, 6):

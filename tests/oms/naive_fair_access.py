@@ -89,7 +89,7 @@ class NaiveFairAccess:
         delay, batch = self.access[order["symbol"]]
         others, firm = self.delayed(order["symbol"]), self.firm_of(order)
         is_full = sum(other["firm"] == firm for other in others) >= self.delayed_per_firm
-        if is_full and order is self.requested:
+        if is_full and order is self.requested and not self.may_wait(order):
             self.out(order, 47, self.leaves(order), events)
             return
         due = max([self.now + (delay + batch) * MILLISECOND, *(other["due"] for other in others)])
@@ -98,6 +98,7 @@ class NaiveFairAccess:
         self.time += 1
         order.update(where="delayed", came=self.now, due=due, undrawn=batch > 0, firm=firm)
         order.update(rank=self.time, granted=granted, uncovered=uncovered)
+        order["claims"] = self.leaves(order) * self.may_wait(order)
         events.append((236, *self.fields(order), due, batch > 0, *self.lasting(order)))
 
     def acts_for_its_owner(self, order):
@@ -108,6 +109,7 @@ class NaiveFairAccess:
             if self.acts_for_its_owner(order) and (self.may_rest(order) or order["kind"] == 3):
                 self.end_wait(order, events)
                 self.wait_for_reopening(order)
+                events += [self.adjusted(order, 1)] * self.may_wait(order)
             else:
                 events += self.take_out(order, order["name"], "", 46)
 
@@ -149,9 +151,9 @@ class NaiveFairAccess:
         self.end_wait(order, events)
         if order["kind"] == 80:
             self.keep_peg_passive(order)
-        elif self.acts_for_its_owner(order):
+        elif self.acts_for_its_owner(order) and not self.may_wait(order):
             self.bring_into_band(order)
-        has_limit = order["price"] and order["kind"] != 80
+        has_limit = order["price"] and order["kind"] != 80 and not self.may_wait(order)
         if has_limit and self.is_outside(instrument, order["side"], order["price"]):
             self.out(order, 22, self.leaves(order), events)
         elif self.only_posts(order) and self.post_only_refusal(order):

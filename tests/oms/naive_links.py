@@ -28,7 +28,7 @@ class NaiveLinks(NaiveExchange):
 
     reason_of_lists = LINKED
     asks_account, is_for_one_side = True, False
-    replacing = filled_by_replace = None
+    replacing = checked_leg = filled_by_replace = None
 
     def apply(self, command, now=0):
         return [self.with_link(event) for event in super().apply(command, now)]
@@ -95,9 +95,10 @@ class NaiveLinks(NaiveExchange):
         if any(order["tif"] not in (0, 1) for order in orders):
             refusal = refusal or BROKEN_RULE
         self.asks_account = False
-        for leg in legs:
+        for leg, order in zip(legs, orders, strict=True):
+            self.checked_leg = order
             refusal = refusal or self.entry_refusal(owner, *leg[2:9])
-        self.asks_account = True
+        self.asks_account, self.checked_leg = True, None
         refusal = refusal or self.list_refusal(orders) or self.account_refusal(first)
         if not refusal and order_class == OCO:
             reason = self.funds_refusal(orders[1], self.price_to_hold(orders[1]))
@@ -113,13 +114,16 @@ class NaiveLinks(NaiveExchange):
             self.orders.append(order)
             self.live.append(order)
             events.append((1, *self.fields(order), *self.end(order, None)))
+        self.requested = first
         for order in (*orders[1:], first):
             self.place(order, events)
         self.settle(first["symbol"], events)
         return events
 
     def account_refusal(self, order, before=None):
-        is_free = before is not None and (not self.holds(before) or self.needs_no_cover(before))
+        is_free = "list" in (before or ()) and (
+            not self.holds(before) or self.needs_no_cover(before)
+        )
         if is_free and self.revalue is not None:
             session, most = self.sessions[order["owner"]], self.limit(2, order["account"], "rate")
             return (56, "?", "?") if self.is_too_fast(session, most) else None
@@ -338,14 +342,36 @@ class NaiveLinks(NaiveExchange):
     def lower_exit(self, order, shares, events, reason=0):
         unshown = self.shorten(order, shares)
         events.append((8, *self.fields(order), shares, *self.lasting(order, ())))
-        events[-1][-1].reason = reason
+        if "list" in order:
+            events[-1][-1].reason = reason
+        else:
+            events[-1] += ((), reason)
         locate = self.instruments[order["symbol"]]["locate"]
         events += [(31, "", locate, order["ref"], unshown)] * (unshown > 0)
 
     # Exits follow their position
 
     def is_tied(self, order):
-        return order.get("role", ENTRY) != ENTRY and self.revalue is not None
+        is_exit = order.get("role", ENTRY) != ENTRY or order.get("closes", False)
+        return is_exit and self.revalue is not None
+
+    def tie_stop(self, order):
+        if "list" in order or self.is_tied(order) or self.revalue is None:
+            return False
+        is_simple = not (self.is_hidden(order) or self.term(order, "display"))
+        if order["kind"] in (3, 4) and (not order["triggered"] or order["where"] == "nowhere"):
+            order["closes"] = is_simple and self.leaves(order) <= self.without_exits(order)
+        return self.is_tied(order)
+
+    def insists(self, order):
+        asking = self.replacing[0] if self.replacing else self.checked_leg or order
+        return asking.get("role", ENTRY) == ENTRY and super().insists(order)
+
+    def turn(self, order, events, old=None, is_released=False):
+        if is_released:
+            self.cap(order, events)
+        if order["status"] in LIVE:
+            super().turn(order, events, old, is_released)
 
     def needs_no_cover(self, order):
         is_paid = order["side"] == 1 and self.accounts[order["account"]]["type"] == CASH

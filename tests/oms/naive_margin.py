@@ -363,12 +363,12 @@ class NaiveMargin:
             events = [(105, owner, account, *self.call_facts(account)) for owner in owners]
         adding = []
         mine = sorted((o for o in self.live if o["account"] == account), key=lambda o: o["id"])
-        mine = sorted(filter(self.holds, mine), key=lambda o: not self.is_tied(o))
-        for place, order in enumerate(mine):
+        mine = list(filter(self.holds, mine))
+        for order in reversed(mine):
             symbol, buys = order["symbol"], order["side"] == 1
-            alike = [
-                o for o in mine[: place + 1] if (o["symbol"], o["side"] == 1) == (symbol, buys)
-            ]
-            if sum(map(self.leaves, alike)) > self.shares(account, symbol) * (-1 if buys else 1):
-                adding.append(order)
+            alike = [o for o in mine if (o["symbol"], o["side"] == 1) == (symbol, buys)]
+            shares = sum(self.leaves(o) for o in alike if o not in adding)
+            opens = shares > self.shares(account, symbol) * (-1 if buys else 1)
+            if opens and not (self.is_tied(order) or self.tie_stop(order)):
+                adding.insert(0, order)
         return events + self.take_out_all(adding, 31)

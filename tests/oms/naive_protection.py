@@ -260,8 +260,8 @@ class NaiveProtection:
                     self.next_phase(symbol, events)
             elif instrument["state"] == 2 and (instrument["luld"] or instrument["move"]):
                 self.watch_prices(symbol, events)
-            if instrument["state"] == 2 and self.follow_band(symbol):
-                self.settle(symbol, events)
+            if instrument["state"] == 2:
+                self.watch_stop_losses(symbol, events)
             if self.has_fallen(instrument):
                 events += self.restrict(symbol, 2)
         if self.market_hours:

@@ -1,7 +1,7 @@
 """Triggered stop-losses that wait, as plainly as they can be said: a part of naive_exchange.py.
 
 They stand among the collected orders. An instrument keeps for each side the edge up to which they
-may go until the next tick, and their reach with the price of the market that they have last seen.
+may go until the next auction.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ WAITS, ENTERS_BOOK = 1, 2
 
 class NaiveStopLosses:
     def may_wait(self, order):
-        return order.get("role") == 3 and order["triggered"]
+        return (order.get("role") == 3 or order.get("closes", False)) and order["triggered"]
 
     def edges(self, symbol):
         return self.instruments[symbol].setdefault("edges", {})
@@ -21,29 +21,9 @@ class NaiveStopLosses:
     def edge(self, symbol, buys):
         return self.band(self.instruments[symbol])[buys]
 
-    def stop_reaches(self, symbol):
-        return self.instruments[symbol].setdefault("reaches", {})
-
-    def market_price(self, symbol):
-        instrument, firms = self.instruments[symbol], {a["firm"] for a in self.accounts.values()}
-        if self.revalue is not None and len(firms) > 1:
-            return self.traded_price(instrument)
-        return instrument["last"] or instrument["reference"]
-
-    def reach_from(self, symbol, buys, price, bands):
-        for _ in range(bands):
-            price = self.around(self.instruments[symbol] | {"last": price}, 1)[buys]
-        return price, self.market_price(symbol)
-
-    def note_own_trades(self, order):
-        reaches, buys = self.stop_reaches(order["symbol"]), order["side"] == 1
-        if self.may_wait(order) and buys in reaches:
-            reaches[buys] = reaches[buys][0], self.market_price(order["symbol"])
-
     def limit_of_stop_loss(self, order):
         symbol, buys = order["symbol"], order["side"] == 1
-        reach, _ = self.stop_reaches(symbol).get(buys, (None, None))
-        limits = self.edge(symbol, buys), self.edges(symbol).get(buys), reach, order["price"]
+        limits = self.edge(symbol, buys), self.edges(symbol).get(buys), order["price"]
         return (min if buys else max)(filter(None, limits))
 
     def adjusted(self, order, cause):
@@ -58,9 +38,7 @@ class NaiveStopLosses:
 
     def keep_stop_loss(self, order, limit, events):
         if not self.instruments[order["symbol"]]["luld"]:
-            symbol, buys = order["symbol"], order["side"] == 1
-            self.edges(symbol).setdefault(buys, limit)
-            self.stop_reaches(symbol).setdefault(buys, self.reach_from(symbol, buys, limit, 2))
+            self.edges(order["symbol"])[order["side"] == 1] = limit
         self.set_aside(order, events)
 
     def first_waiting(self, symbol, buys):
@@ -69,10 +47,21 @@ class NaiveStopLosses:
         sign = -1 if buys else 1
         return min(mine, key=lambda o: (o["price"] > 0, sign * o["price"], o["time"]), default=None)
 
+    def is_all_claimed(self, order, limit):
+        """Whether the stop-losses that are delayed will take all that it could."""
+        ahead = [
+            o for o in self.delayed(order["symbol"]) if (o["side"] == 1) == (order["side"] == 1)
+        ]
+        claimed = sum(o["claims"] for o in ahead)
+        there = [o for o in self.opponents(order, limit) if not self.is_conditional(o)]
+        return claimed > 0 and claimed >= sum(map(self.leaves, there))
+
     def retry_stop_loss(self, symbol, events):
         """Whether one has had a turn."""
         for order in filter(None, (self.first_waiting(symbol, buys) for buys in (True, False))):
             limit = self.limit_of_stop_loss(order)
+            if self.is_all_claimed(order, limit):
+                continue
             if limit == order["price"]:
                 self.last_number += 1
                 order["ref"] = self.last_number
@@ -89,19 +78,13 @@ class NaiveStopLosses:
     def follow_band(self, symbol):
         """Whether that changes anything."""
         before, instrument = self.edges(symbol), self.instruments[symbol]
-        sides = [
-            b for b in (True, False) if self.first_waiting(symbol, b) and not instrument["luld"]
-        ]
-        instrument["edges"] = {buys: self.edge(symbol, buys) for buys in sides}
-        reached, price = self.stop_reaches(symbol), self.market_price(symbol)
-        instrument["reaches"] = {
-            buys: self.reach_from(symbol, buys, self.edge(symbol, buys), 2) for buys in sides
+        instrument["edges"] = {
+            buys: before.get(buys) or self.edge(symbol, buys)
+            for buys in (True, False)
+            if self.first_waiting(symbol, buys) or (buys in before and self.delayed(symbol))
+            if not instrument["luld"]
         }
-        for buys in reached.keys() & sides:
-            is_same = reached[buys][1] == price
-            moved = self.reach_from(symbol, buys, price, 3)
-            instrument["reaches"][buys] = reached[buys] if is_same else moved
-        return (before, reached) != (instrument["edges"], instrument["reaches"])
+        return before != instrument["edges"]
 
     def is_held_back(self, symbol, buys):
         order, price = self.first_waiting(symbol, buys), self.displayed(symbol)[buys]

@@ -50,7 +50,8 @@ class NaiveStops(NaiveStopLosses):
         if self.may_wait(order):
             self.collect(order)
             return False
-        if order.get("role") != 3:  # a stop-loss keeps its limit
+        self.tie_stop(order)
+        if order.get("role") != 3 and not order.get("closes"):  # a stop-loss keeps its limit
             self.bring_into_band(order)
         self.last_number += 1
         order.update(triggered=True, ref=self.last_number)

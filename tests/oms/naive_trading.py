@@ -113,6 +113,8 @@ class NaiveTrading:
         return (*between, terms) if terms[0] or terms[-1] else ()
 
     def place(self, order, events, old=None):
+        if order is self.requested:
+            self.call_if_it_insists(order, events)
         state = self.instruments[order["symbol"]]["state"]
         if self.waits_for_trigger(order):
             last = self.instruments[order["symbol"]]["last"]
@@ -187,7 +189,6 @@ class NaiveTrading:
         if old is not None and not moves:
             events.append((32, "", instrument["locate"], old))
         events += happened
-        self.note_own_trades(order)
         if waits:
             self.keep_stop_loss(order, limit, events)
         elif halted and (rests or (left > 0 and order["kind"] == 3)):
@@ -409,6 +410,9 @@ class NaiveTrading:
         return self.leaves(other)
 
     def cap(self, order, events) -> bool:
+        return False
+
+    def tie_stop(self, order) -> bool:
         return False
 
     def is_tied(self, order) -> bool:

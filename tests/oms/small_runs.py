@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from naive_exchange import NaiveExchange
+from naive_links import NaiveLinks
 from random_accounts import AccountCommands
 
 from replicated_exchange.oms.handlers import market as market_commands
 from replicated_exchange.oms.handlers import queries as query_commands
 from replicated_exchange.oms.state import cancels, price_protection, sessions, trades
-from replicated_exchange.oms.trading import terms_checks
+from replicated_exchange.oms.trading import band_pauses, terms_checks
 
 CLOSED_KEPT = 20
 PAGE, ROWS, LEVELS = 3, 2, 4
@@ -18,6 +18,7 @@ REFERENCE_HOLDS = 30
 EVENTS_KEPT = 200
 PEGS, WITH_MINIMUM = 3, 4
 TOGETHER = 4
+REPEAT_FROM = 3
 
 
 @pytest.fixture(autouse=True)
@@ -30,6 +31,8 @@ def small_bounds(monkeypatch):
     # A command is a nanosecond after the one before.
     monkeypatch.setattr(market_commands, "INDICATION_INTERVAL_NS", INTERVAL)
     monkeypatch.setattr(price_protection, "REFERENCE_HOLDS_NS", REFERENCE_HOLDS)
+    monkeypatch.setattr(band_pauses, "REPEAT_FROM_NS", REPEAT_FROM)
+    monkeypatch.setattr(NaiveLinks, "repeat_from", REPEAT_FROM)
     monkeypatch.setattr(trades, "EVENTS_KEPT", EVENTS_KEPT)
     monkeypatch.setattr(cancels, "CANCELED_TOGETHER", TOGETHER)
     monkeypatch.setattr(terms_checks, "PEGS_PER_ACCOUNT", PEGS)
@@ -44,7 +47,7 @@ def account_steps(monkeypatch) -> int:
     return step_ns
 
 
-def small_oracle(step_ns: int = 1, kind: type = NaiveExchange) -> NaiveExchange:
+def small_oracle(step_ns: int = 1, kind: type = NaiveLinks) -> NaiveLinks:
     """The oracle with the same bounds."""
     return kind(
         CLOSED_KEPT,

@@ -77,17 +77,19 @@ class Lists(Holds):
 # --- a member leads a stop-loss -------------------------------------------------------------------
 
 
-def waiting(sign: int = 1) -> Lists:
-    market = Lists(1_000, sign)
+def waiting(sign: int = 1, rules: int = 7) -> Lists:
+    market = Lists(1_000, sign, rules=RULES[rules])
     market.run(market.new_list(1_000))
     market.trigger()
     return market
 
 
-@pytest.mark.parametrize(("sign", "worst"), [(1, 69.26), (-1, 139.75)])
+@pytest.mark.parametrize(
+    ("rules", "sign", "worst"), [(6, 1, 69.26), (6, -1, 139.75), (7, 1, 85.5), (7, -1, 115.5)]
+)
 @pytest.mark.parametrize("way", ["odd lots", "trades that move the mark", "trades with himself"])
-def test_one_member_leads_a_stop_loss_no_further_than_three_bands(way, sign, worst):
-    market = waiting(sign)
+def test_one_member_leads_a_stop_loss_no_further_than_its_reach(way, rules, sign, worst):
+    market = waiting(sign, rules)
     for _ in range(8):
         if way == "trades with himself":
             market.order("X", market.closes, 20, market.edge)
@@ -100,8 +102,9 @@ def test_one_member_leads_a_stop_loss_no_further_than_three_bands(way, sign, wor
     assert sign * market.held >= 940
 
 
-def test_a_tick_during_the_delay_does_not_renew_the_reach():
-    market = waiting()
+@pytest.mark.parametrize(("rules", "worst"), [(6, 69.26), (7, 85.5)])
+def test_a_tick_during_the_delay_does_not_renew_the_reach(rules, worst):
+    market = waiting(1, rules)
     market.do(Kind.SET_ACCESS_RULES, (("AAPL", 3, 0),))
     for _ in range(10):
         market.order("X", BUY, 1, market.edge)
@@ -111,13 +114,15 @@ def test_a_tick_during_the_delay_does_not_renew_the_reach():
         market.release()
         market.tick()
         market.release()
-    assert min(price for _, price in market.fills()) == 69.26
+    assert min(price for _, price in market.fills()) == worst
 
 
 @pytest.mark.parametrize("sign", [1, -1])
-@pytest.mark.parametrize("cause", ["trades of two firms", "an opening"])
-def test_a_stop_loss_follows_a_market_that_truly_moves(cause, sign):
-    market = waiting(sign)
+@pytest.mark.parametrize(
+    ("rules", "cause"), [(6, "trades of two firms"), (6, "an opening"), (7, "an opening")]
+)
+def test_a_stop_loss_follows_a_market_that_truly_moves(rules, cause, sign):
+    market = waiting(sign, rules)
     for loss in range(10, 51, 4):
         market.order("X", market.closes, 1, price := market.at(-loss))
         market.order("X", market.opens, 1, price)

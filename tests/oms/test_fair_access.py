@@ -8,7 +8,7 @@ from random import Random
 import pytest
 from agreement import first_difference
 from fair_commands_at_random import with_fair_access
-from naive_exchange import NaiveExchange
+from naive_links import NaiveLinks
 from random_accounts import account_commands
 from random_commands import RandomCommands, timed_commands
 from runaway_market import RunawayMarket
@@ -49,7 +49,7 @@ def compare_with_the_model(seed: int, monkeypatch) -> None:
     """A seed whose first commands delay few orders gets a longer run as well."""
     monkeypatch.setattr(fair_access, "ORDERS_PER_FIRM", 3)
     for count in (500, 2_000):
-        oracle = NaiveExchange(sessions.CLOSED_ORDERS_KEPT)
+        oracle = NaiveLinks(sessions.CLOSED_ORDERS_KEPT)
         oracle.delayed_per_firm = 3
         script = script_for(seed, count)
         assert first_difference(ExchangeStateMachine(), oracle, script, 25, restore_each=150) == ""

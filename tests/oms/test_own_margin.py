@@ -8,7 +8,7 @@ import pytest
 from agreement import first_difference
 from firm_lab import BUY, SELL
 from margin_lab import SHORT, Broker
-from naive_exchange import NaiveExchange
+from naive_links import NaiveLinks
 from random_accounts import account_commands
 from random_commands import timed_commands
 from support.driver import of_kind
@@ -159,7 +159,7 @@ def test_the_independent_model_agrees(seed):
     assert (
         first_difference(
             ExchangeStateMachine(),
-            NaiveExchange(sessions.CLOSED_ORDERS_KEPT),
+            NaiveLinks(sessions.CLOSED_ORDERS_KEPT),
             script_with_own_rates(seed, 700),
             20,
         )

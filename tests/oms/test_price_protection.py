@@ -111,7 +111,7 @@ def test_the_clock_ticks_for_a_protection_when_something_is_due_and_only_then():
 def test_the_reasons_of_halts_are_codes_of_itch():
     reasons = {
         *price_protection.BREAKER_HALTS[1:],
-        price_protection.LIMIT_STATE_PAUSE,
+        price_protection.BAND_PAUSE,
         "T5",
         "T7",
         "MWCQ",

@@ -369,7 +369,7 @@ def _reduced(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -
         more = f"{_plain(dialect)}378={_PARTIAL_DECLINE}\x01"
         more += f"58={CANCEL_TEXTS[CancelReason.SELF_TRADE]}\x01"
         return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
-    if event[0] == _REDUCED and _link_of(event):
+    if event[0] == _REDUCED and (_link_of(event) or OrderReduced(*event).reason):
         more = f"{_plain(dialect)}378={_PARTIAL_DECLINE}\x01"
         reason = OrderReduced(*event).reason
         with_list = "The order has been reduced with another order of its list"

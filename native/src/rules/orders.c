@@ -198,6 +198,10 @@ static Outcome enter(Run *run, const Command *command)
                                    command->side == BUY, terms, time_in_force == FOK});
     if (meeting == MEETS_PYTHON || (meeting == MEETS_OWN_GROUP && time_in_force == FOK))
         return LEFT_TO_PYTHON;
+    /* oms.trading.band_pauses.insists */
+    if (!command->price && meeting == MEETS_NOTHING && may_rest(time_in_force) &&
+        best_price_of(&book->pools[false], command->side != BUY))
+        return LEFT_TO_PYTHON;
     if (meeting == WOULD_TAKE && !command->is_numbered) {
         use_up(session, command);
         report_rejected(run->events, store, command, POST_ONLY_WOULD_TRADE, command->price);

@@ -12,7 +12,13 @@ from replicated_exchange.oms.events import OrdStatus
 from replicated_exchange.oms.linked_orders import LinkRole
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.names import NAMES_NO_ORDER
-from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder, floor_of
+from replicated_exchange.oms.state.order_state import (
+    LinkedOrder,
+    Order,
+    SpecialOrder,
+    floor_of,
+    is_exit,
+)
 from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.state.trading_state import Listing
 
@@ -208,7 +214,7 @@ def _check_ledger(ledger: Ledger, sessions: Iterable[Session]) -> None:
                 continue
             assert order.held_qty == order.leaves_qty, f"{what} holds {order.held_qty}"
             is_buy = order.side == Side.BUY
-            if isinstance(order, LinkedOrder) and order.link.role != LinkRole.ENTRY:
+            if is_exit(order):
                 exits[position, is_buy].append((order.order_id, order.owner, order.held_qty))
             held[held_on, order.symbol, is_buy] += order.held_qty
             held_values[held_on, is_buy] += order.held_qty * order.held_price

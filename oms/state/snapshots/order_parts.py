@@ -28,7 +28,7 @@ from replicated_exchange.oms.linked_orders import ORDERS_OF
 from replicated_exchange.oms.state.compact import CompactOrders
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.names import AN_ORDER
-from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder
+from replicated_exchange.oms.state.order_state import ClosingStop, LinkedOrder, Order, SpecialOrder
 from replicated_exchange.oms.state.parts import Part, batches, take_counted
 from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.state.trading_state import Listing, Orders
@@ -283,8 +283,11 @@ class OrderLoader:
         assert session.names.target(name) == AN_ORDER, f"order {order_id} has no name of its own"
         account, symbol = session.account, self._listings[row.listing].symbol
         more = list(row.special[_SPECIAL_FIELDS:])
+        kind = SpecialOrder if row.special else Order
+        if more and more[-1] is None:
+            kind, more = ClosingStop, more[:-1]
         is_linked = bool(more) and not isinstance(more[-1], int)
-        order = (LinkedOrder if is_linked else SpecialOrder if row.special else Order)(
+        order = (LinkedOrder if is_linked else kind)(
             number, session.name, name, account.account, symbol, *row[5:10]
         )
         order.order_id = order_id

@@ -55,6 +55,7 @@ from replicated_exchange.oms.state.approvals import Proposals
 from replicated_exchange.oms.state.arrears import Arrears
 from replicated_exchange.oms.state.auctions import Auctions
 from replicated_exchange.oms.state.audit_trees import AuditTrees
+from replicated_exchange.oms.state.band_interest import BandInterest
 from replicated_exchange.oms.state.bookings import Bookings
 from replicated_exchange.oms.state.cancels import Cancels
 from replicated_exchange.oms.state.clearing import Clearing
@@ -186,6 +187,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "routing": Routing,
     "venue_fills": VenueFills,
     "lists": OrderLists,
+    "band_interest": BandInterest,
     "stop_edges": StopEdges,
     "debts": Debts,
     "signups": Signups,

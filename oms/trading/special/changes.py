@@ -27,6 +27,8 @@ TRADE_THROUGH: Final = int(CancelReason.TRADE_THROUGH)
 PROBE, CHECK, SWEEP, REFRESH, END = map(int, Stage)
 VOLATILITY_HALT: Final = "T5"
 """The halt reason after an excessive price move (ITCH 5.0: Single Security Trading Pause)."""
+BAND_PAUSE: Final = "LUDP"
+"""The reason of a pause at a band (ITCH 5.0: Volatility Trading Pause)."""
 _RESTATED: Final = int(EventKind.ORDER_RESTATED)
 
 
@@ -140,10 +142,20 @@ class Changes:
 
     def pause(self, reason: str) -> None:
         """Halt the instrument for a limited time (see oms.trading.price_protection)."""
+        self._stop_trading(TradingState.HALTED, reason, self.state.protection.pause_ns)
+
+    def start_call(self) -> None:
+        """Pause for an auction that may trade beyond the band (see oms.trading.band_pauses)."""
+        self._stop_trading(TradingState.AUCTION_CALL, BAND_PAUSE, self.state.protection.call_ns)
+        if self.state.routing.beyond_band.pop(self.listing.symbol, None) is not None:
+            self.listing.set_collar()
+        self.events.append(reports.auction_collar(self.listing))
+
+    def _stop_trading(self, trading_state: TradingState, reason: str, duration_ns: int) -> None:
         listing = self.listing
-        listing.held = int(TradingState.HALTED), reason
+        listing.held = int(trading_state), reason
         listing.trading_state, listing.trading_reason = listing.held
-        listing.phase_ends_ns = self.state.last_time_ns + self.state.protection.pause_ns
+        listing.phase_ends_ns = self.state.last_time_ns + duration_ns
         listing.pegged_to = None
         self.events.append(reports.trading_action(listing))
 

@@ -9,7 +9,7 @@ from typing import Final
 from replicated_exchange.matching.types import is_within
 from replicated_exchange.oms.events import CancelReason, EventKind, OrdStatus
 from replicated_exchange.oms.linked_orders import LinkRole
-from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder
+from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder, is_exit
 from replicated_exchange.oms.state.trading_state import COLLECTING
 from replicated_exchange.oms.trading import exit_sizes, fair_access_delays, reports, stop_losses
 from replicated_exchange.oms.trading.linked_orders import (
@@ -110,7 +110,7 @@ class Lists(Changes):
                 self._cancel_one(order, LINKED)
             self.follow(first)
 
-    def lower_exits(self, order: LinkedOrder, leaves_qty: int) -> bool:
+    def lower_exits(self, order: SpecialOrder, leaves_qty: int) -> bool:
         """Leave an exit and the other one of its list so many shares, because their position has
         no more. Shares at other venues stay unless the list ends. Return whether that is a change.
         """
@@ -131,12 +131,12 @@ class Lists(Changes):
         """Lower an exit that is about to trade to its position. Return whether it was larger."""
         if not (exit_sizes.is_tied(self.state, order) and exit_sizes.exceeds_position(order)):
             return False
-        assert isinstance(order, LinkedOrder)
+        assert is_exit(order)
         assert order.position is not None
         self.lower_exits(order, exit_sizes.closable(order.position, order.side))
         return True
 
-    def _cap_arriving(self, order: LinkedOrder) -> bool:
+    def _cap_arriving(self, order: Order) -> bool:
         """Like `cap` for an order that is in no container. Return whether it can go on."""
         if not exit_sizes.exceeds_position(order):
             return True
@@ -157,7 +157,7 @@ class Lists(Changes):
             return exit_sizes.exceeds_position
         return lambda order: is_barred(order) or exit_sizes.exceeds_position(order)
 
-    def _end_false_offer(self, order: Order, offer: LinkedOrder | None) -> None:
+    def _end_false_offer(self, order: Order, offer: SpecialOrder | None) -> None:
         """Cancel an exit that a resting order counts on for its minimum, although orders ahead of
         it close its position. That order would otherwise get one turn after the other. The
         stop-loss of a take-profit stays."""
@@ -167,9 +167,10 @@ class Lists(Changes):
                 if not stop.link.is_held:
                     stop.holds_nothing = False
                     stop.hold(stop.leaves_qty, stop.held_price)
-            self.events += end_list(self.state, offer)
+            if isinstance(offer, LinkedOrder):
+                self.events += end_list(self.state, offer)
 
-    def _reduce_exit(self, order: LinkedOrder, canceled_qty: int, reason: int = 0) -> None:
+    def _reduce_exit(self, order: SpecialOrder, canceled_qty: int, reason: int = 0) -> None:
         unshown_qty = self.reduce(order, order.quantity - canceled_qty)
         end = ((), (), (), reason) if reason else ()
         self.report(reports.order_event(EventKind.ORDER_REDUCED, order, canceled_qty, *end), order)
@@ -283,8 +284,7 @@ class Lists(Changes):
     def _hand_over(self, order: Order) -> bool:
         """Queue the stop-loss that has waited for the children of this order, its take-profit.
         Return whether there is one."""
-        others = others_of(self.state, order) if isinstance(order, LinkedOrder) else []
-        for stop in others:
+        for stop in others_of(self.state, order):
             if stop.level is self.listing.exits and not stop.link.is_held:
                 self.listing.take_out(stop)
                 if self._take_over(stop):
@@ -319,16 +319,15 @@ class Lists(Changes):
         listing = self.listing
         _, order = listing.triggered.popitem(last=False)
         order.level = None
-        if isinstance(order, LinkedOrder):
-            if order.link.is_held:
-                return self._activate(order)
-            if stop_losses.may_wait(order, self.state.rules):  # it has stayed out of an auction
-                listing.collected.add(order)
-                return None
-            if not self._cap_arriving(order):
-                return None
-            if order.holds_nothing and not self._take_over(order):
-                return None
+        if isinstance(order, LinkedOrder) and order.link.is_held:
+            return self._activate(order)
+        if stop_losses.may_wait(order, self.state.rules):  # it has stayed out of an auction
+            listing.collected.add(order)
+            return None
+        if not (exit_sizes.tie_stop(self.state, order) or self._cap_arriving(order)):
+            return None
+        if isinstance(order, LinkedOrder) and order.holds_nothing and not self._take_over(order):
+            return None
         order.is_triggered = True
         order.order_reference_number = self.state.take_order_number()
         if order.is_plain_at_rest:

@@ -7,7 +7,7 @@ from typing import Final
 from replicated_exchange.matching.types import BUY, PEGGED, Side, is_within, opposite_side
 from replicated_exchange.oms.events import AdjustmentCause, CancelReason, OrdStatus, RejectReason
 from replicated_exchange.oms.state.fair_access import Ticket
-from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder
+from replicated_exchange.oms.state.order_state import ClosingStop, LinkedOrder, Order, SpecialOrder
 from replicated_exchange.oms.state.trading_state import TRADING
 from replicated_exchange.oms.state.work_progress import MatchProgress
 from replicated_exchange.oms.trading import (
@@ -16,6 +16,7 @@ from replicated_exchange.oms.trading import (
     routing,
     routing_protection,
     stop_losses,
+    stop_losses_old_rules,
 )
 from replicated_exchange.oms.trading.holds import hold_for_turn
 from replicated_exchange.oms.trading.special.changes import (
@@ -56,11 +57,12 @@ class Turns(Sweeps):
         fair access it waits first if it could trade, unless it comes with the `ticket` of a
         wait."""
         listing = self.listing
-        if type(order) is LinkedOrder and not self._cap_arriving(order):
+        may_be_exit = type(order) in (LinkedOrder, ClosingStop)
+        if may_be_exit and not self._cap_arriving(order):
             self._report_deleted(replaced_number)
             return
         limit = worst_price(order, listing)
-        if isinstance(order, LinkedOrder) and stop_losses.may_wait(order, self.state.rules):
+        if may_be_exit and stop_losses.may_wait(order, self.state.rules):
             limit = stop_losses.limit_of_turn(self.state, listing, order)
         if listing.leaving:
             if listing.is_leaving(order):
@@ -161,8 +163,8 @@ class Turns(Sweeps):
         awaits = order.order_id in parents and bool(parents[order.order_id].children)
         rests = order.leaves_qty > 0 and not ends_because and may_rest(order) and not awaits
         waits = False
-        if isinstance(order, LinkedOrder):
-            stop_losses.note_own_trades(self.state, self.listing, order)
+        if type(order) in (LinkedOrder, ClosingStop):
+            stop_losses_old_rules.note_own_trades(self.state, self.listing, order)
             waits = stop_losses.must_wait(turn, ends_because, self.state.rules)
         rests = rests and not waits
         if replaced_number is not None:

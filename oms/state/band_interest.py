@@ -1,0 +1,44 @@
+"""The interest that a price band keeps from trading (oms/trading/band_pauses.py)."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, NamedTuple
+
+ATTEMPTS_KEPT = 10_000
+
+
+class Attempt(NamedTuple):
+    """An account's first order that the band has kept from an order of another account."""
+
+    time_ns: int
+    edge: int
+
+
+class BandInterest:
+    """`attempts` is keyed by symbol, account and whether it buys, the oldest first. `stops` has by
+    symbol the time since which only their edge holds waiting stop-losses back."""
+
+    __slots__ = ("attempts", "stops")
+
+    def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
+        """Start empty, or restore from the result of `rows`."""
+        self.attempts: OrderedDict[tuple[str, str, bool], Attempt] = OrderedDict()
+        self.stops: dict[str, int] = {}
+        for symbol, time_ns, *of_attempt in rows:
+            if of_attempt:
+                edge, account, buys = of_attempt
+                self.attempts[symbol, account, buys] = Attempt(time_ns, edge)
+            else:
+                self.stops[symbol] = time_ns
+
+    def rows(self) -> Iterator[tuple[Any, ...]]:
+        yield from ((key[0], *attempt, *key[1:]) for key, attempt in self.attempts.items())
+        yield from self.stops.items()
+
+    def note(self, key: tuple[str, str, bool], attempt: Attempt) -> None:
+        self.attempts[key] = attempt
+        self.attempts.move_to_end(key)
+        if len(self.attempts) > ATTEMPTS_KEPT:
+            self.attempts.popitem(last=False)
