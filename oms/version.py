@@ -108,6 +108,9 @@ class Rules:
         # Holds and limits
         self.purchases_stay_within_holds = since_5
         """A purchase that can trade above its held price is held again, bounded or canceled."""
+        self.market_orders_use_all_funds = since_7
+        """A market order that its account cannot cover at the edge of the band is checked at the
+        best price, and trades as far as it is covered."""
         self.limits_use_the_worst_price = since_5
         """A sale counts at the highest price at which it can trade, and is held again when that
         rises. The value of an order includes its executions at their prices."""
@@ -119,6 +122,9 @@ class Rules:
         self.marks_follow_the_market = since_6
         """Small trades move a mark together, and recent quotes bound it. The mark at the close is
         the closing price for all readers."""
+        self.quotes_move_marks = since_7
+        """A bid or an offer that has stood moves a mark, also that of a venue. A trade needs no
+        confirmation."""
         self.credit_rises_in_steps = since_6
         """The values that give credit follow a favourable close by one limited step a date."""
         self.closing_passes_limits = since_5
@@ -157,6 +163,9 @@ class Rules:
         """Gains of the day give no credit, and cannot leave the account."""
         self.calls_accounts = since_5
         """An account that breaks the rule of its type gets a call."""
+        self.liquidation_ends_calls = since_7
+        """A liquidation goes on until its call ends, also beyond its collar, and a call says for
+        what it waits. The credit values do not prolong a call."""
         self.revalues_in_pieces = since_5
         """Revaluations, also the day's last, continue in later entries."""
         self.follows_settlement = since_5

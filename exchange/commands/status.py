@@ -132,6 +132,7 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
         lines += [f"WARNING: {sentence}" for sentence in sentences]
         if sentence := zone_warning(config, node.get("time_zone")):
             lines.append(f"WARNING: {sentence}")
+        lines += [f"WARNING: {sentence}" for sentence in node.get("call_warnings", ())]
         lines += _mark_warnings(**node.get("far_marks", {}))
     lines += hold_warnings(answering)
     lines += [

@@ -7,6 +7,7 @@ from heapq import merge
 from operator import itemgetter
 from typing import Any, Final
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.service import (
     Command,
     Event,
@@ -47,7 +48,7 @@ from replicated_exchange.oms.partitions.queries import (
 )
 from replicated_exchange.oms.partitions.summaries import breaker_warnings
 from replicated_exchange.oms.queries.clearing import payout_warnings
-from replicated_exchange.oms.queries.margin import call_metrics
+from replicated_exchange.oms.queries.margin import call_metrics, call_warnings
 from replicated_exchange.oms.queries.signup import signup_metrics
 from replicated_exchange.oms.queries.table import OPERATOR_QUERIES, QUERIES
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -207,6 +208,7 @@ class ExchangeService(Service):
         return {
             "time_zone": dates.zone if self.state.is_loaded else None,
             "trade_date": dates.date,
+            "call_warnings": call_warnings(self.state, system.time_ns()),
             "far_marks": {"total": len(far), "symbols": far[:_FAR_MARKS_NAMED]},
             **({"partition": partition_facts(self.state)} if self.state.partitions.peers else {}),
         }

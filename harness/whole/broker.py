@@ -20,6 +20,7 @@ from replicated_exchange.harness.whole.holdings import (
     without_zeros,
     worth,
 )
+from replicated_exchange.harness.whole.quotes import Quotes
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
 from replicated_exchange.oms.accounts.limits import AccountType
@@ -89,6 +90,7 @@ class Broker:
         self._from_outside: Holding = Counter()
         self._fills: defaultdict[int, list[Side]] = defaultdict(list)  # at other venues
         self._busted = Side("", Counter(), 0, 0)  # the latest
+        self._quotes = Quotes()
         self._market_prices: dict[str, set[int]] = defaultdict(set)
         self._rebased: set[str] = (
             set()
@@ -127,6 +129,7 @@ class Broker:
             named: Any = decode(event)
             name = type(named).__name__
             self.seen[name] += 1
+            self._quotes.take(now_ns, named)
             if (account := getattr(named, "account", None)) in self._statements:
                 self._list(account, self._statements[account].take(seq, now_ns, event))
             if name == "StatementEnded" and named.occasion == Occasion.CLOSING:
@@ -155,9 +158,11 @@ class Broker:
             self._market_prices[symbol].add(price)
 
     def _is_of_the_market(self, symbol: str, price: int) -> bool:
-        """A close lies among the prices of trades between two firms, wherever the quotes are."""
+        """A close lies among the prices of trades between two firms, or at a lasting quote."""
         traded = self._market_prices[symbol]
-        return min(traded) <= price <= max(traded) or symbol in self._rebased
+        if min(traded) <= price <= max(traded) or symbol in self._rebased:
+            return True
+        return self._quotes.may_have_stood(symbol, price, is_bid=price > max(traded))
 
     # ---- orders and trades ----
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import UTC, datetime
 
 from replicated_exchange.oms.accounts.margin_calls import CallReason
+from replicated_exchange.oms.calendar import UnknownZone, zone_named
 from replicated_exchange.oms.events import AccountCalled
 from replicated_exchange.oms.price import format_cents, format_due
 from replicated_exchange.oms.settlement_dates import date_text
@@ -30,9 +32,13 @@ def call_text(called: AccountCalled) -> str:
     text += " Orders that add to a position are canceled."
     if not called.deadline_ns or called.is_covered:
         return text
+    if called.waits_for:
+        return f"{text} The liquidation waits for {called.waits_for}."
     deadline = datetime.fromtimestamp(called.deadline_ns // 10**9, UTC)
+    with suppress(UnknownZone):
+        deadline = deadline.astimezone(zone_named(called.time_zone or str(UTC)))
     sooner = ", or below half of the margin," if called.reason == CallReason.MARGIN else ""
-    when = f"{deadline:%Y-%m-%d %H:%M:%S} UTC"
+    when = f"{deadline:%Y-%m-%d %H:%M:%S %Z}"
     if called.reason == CallReason.DEBT:
         return f"{text} From that date on, but not before {when}, the exchange sells positions."
     return f"{text} From {when}{sooner} the exchange closes positions."

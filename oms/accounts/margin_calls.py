@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.oms.accounts.name_queue import NameQueue
+
+ENDS_AT_PERCENT: Final = 110
+"""The equity at which a call ends, in percent of the maintenance margin. Without this distance a
+price that hovers at the limit would start and end calls all day."""
 
 
 class CallReason(IntEnum):
@@ -18,10 +22,24 @@ class CallReason(IntEnum):
     DEBT = 4  # the ledger of clearing has stated a debt that is not covered
 
 
+class Auction(NamedTuple):
+    """An auction that a liquidation has started, with its order. The id is 0 without an order."""
+
+    symbol: str
+    limit: int
+    session: str
+    order_id: int
+
+
 class Call(NamedTuple):
     reason: int
     since_ns: int
     deadline_ns: int
+    auction: Auction | None = None  # the latest one
+
+    def values(self) -> tuple[int | str, ...]:
+        """The fields for a snapshot."""
+        return *self[:3], *(self.auction or ())
 
 
 @dataclass(slots=True, eq=False)

@@ -47,7 +47,7 @@ class AccountReported(NamedTuple):
     buying_power: int = 0
     initial_bps: int = 0
     withdrawable: int = 0
-    call: tuple[int, ...] = ()
+    call: tuple[int | str, ...] = ()
     unsettled: int = -1
     own_margin: tuple[int, ...] = ()
     moved: int = 0

@@ -20,7 +20,7 @@ from replicated_exchange.oms.state.fair_access import Access, Ticket, line_of
 from replicated_exchange.oms.state.order_state import is_liquidation
 from replicated_exchange.oms.state.trading_state import Listing
 from replicated_exchange.oms.trading.kill_switch import watch_limits
-from replicated_exchange.oms.trading.mark_quotes import without_confirmation
+from replicated_exchange.oms.trading.mark_quotes import without_effect_on_the_mark
 from replicated_exchange.oms.trading.special_trading import SpecialTrading
 from replicated_exchange.oms.trading.work import spend
 
@@ -69,7 +69,11 @@ def release_until(
                 _draw(listing, random_number)
             order = next(iter(listing.delayed.values()))
             is_awaited = ticket.limit and line_of(order.order_id) in state.waiting.lines
-            with without_confirmation(listing) if is_liquidation(order) else nullcontext():
+            with (
+                without_effect_on_the_mark(state, listing)
+                if is_liquidation(order)
+                else nullcontext()
+            ):
                 events += SpecialTrading(state, listing).release()
             if state.ledger is not None and state.ledger.touched:
                 events += watch_limits(state)  # quote protection acts before the next order

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from typing import Final
 
-from replicated_exchange.matching.types import opposite_side
+from replicated_exchange.matching.types import BUY, opposite_side
 from replicated_exchange.oms.accounts.limits import clamped
 from replicated_exchange.oms.commands import Command, CommandKind, EnterNotionalOrder, EnterOrder
 from replicated_exchange.oms.events import Event, RejectReason
@@ -14,6 +15,8 @@ from replicated_exchange.oms.handlers.queries import charge, units_of_depth
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.trading_state import TRADING, Listing
 from replicated_exchange.oms.terms import as_terms
+from replicated_exchange.oms.trading.account_checks import best_price, refusal_at_price
+from replicated_exchange.oms.trading.credit import buying_power
 
 LEVELS_COUNTED: Final = 50
 
@@ -30,6 +33,8 @@ def enter_notional_order(state: ExchangeState, command: Command) -> list[Event]:
         else:
             charge(state, units_of_depth(state, listing))
             quantity, price = _shares_at_market(listing, asked.side, amount)
+        if state.rules.market_orders_use_all_funds:
+            quantity = _covered_shares(state, asked, listing, quantity, price)
         quantity -= quantity % listing.lot_size
     head = int(CommandKind.ENTER_ORDER), asked.session, asked.msg_seq_num, "", asked.cl_ord_id
     kind = asked.side, asked.order_type, asked.time_in_force
@@ -40,6 +45,29 @@ def enter_notional_order(state: ExchangeState, command: Command) -> list[Event]:
         refusal = RejectReason.NOTIONAL_TOO_SMALL, asked.notional, clamped(price * listing.lot_size)
         return refuse_order(state, order, refusal)
     return enter_order(state, order)
+
+
+def _covered_shares(
+    state: ExchangeState, asked: EnterNotionalOrder, listing: Listing, shares: int, price: int
+) -> int:
+    """An amount within the buying power gets the shares that the account covers at the last price
+    that they reach, with fees. If it covers no lot, the rejection of the whole order says why."""
+    session = state.sessions.get(asked.session)
+    guard = session.guard if session else None
+    if guard is None or not 0 < asked.notional <= buying_power(state, guard.account):
+        return shares
+    position = guard.account.position_in(guard.ledger.securities[listing.symbol])
+    if asked.side == BUY and not asked.price:
+        price = max(price, best_price(listing, BUY))  # only a venue may have an offer
+
+    def lacks_funds(count: int) -> bool:
+        refusal = refusal_at_price(state, position, asked.side, count, price)
+        return refusal is not None and refusal[0] == RejectReason.BUYING_POWER
+
+    if shares > listing.max_quantity or not lacks_funds(shares):
+        return shares
+    covered = bisect_left(range(1, shares), True, key=lacks_funds)
+    return covered if covered >= listing.lot_size else shares
 
 
 def _shares_at_market(listing: Listing, side: int, amount: int) -> tuple[int, int]:

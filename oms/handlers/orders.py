@@ -211,6 +211,8 @@ def match_new_order(
     event is OrderAccepted, with `memo` appended unless that is None."""
     collar_price = None
     if (order_type := order.order_type) == MARKET:
+        if 0 < order.held_price < listing.band_high:  # its account does not cover the whole band
+            return SpecialTrading(state, listing).accept(order, memo)
         collar_price = listing.band_high if order.side == BUY else listing.band_low
     limit = collar_price or order.price
     if not listing.is_plain or meets_many(state, listing, order.side, order.leaves_qty, limit):

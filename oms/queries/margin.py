@@ -10,14 +10,17 @@ from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
 from replicated_exchange.oms.accounts.limits import AccountType, clamped
 from replicated_exchange.oms.accounts.margin import OF_THE_EXCHANGE, OwnMargin
 from replicated_exchange.oms.accounts.margin_calls import CallReason, Calls
+from replicated_exchange.oms.price import format_cents
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading.margin_calls import call_facts, credit_facts
+from replicated_exchange.oms.trading.margin_liquidation import obstacle
 from replicated_exchange.oms.trading.marks import far_marks
 
 if TYPE_CHECKING:
     from replicated_exchange.oms import answers
 
 CALLS_PER_PAGE: Final = 200
+_CALLS_NAMED: Final = 5
 
 
 def payout_facts(state: ExchangeState, account: AccountState) -> answers.Payout:
@@ -60,6 +63,25 @@ def call_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
         ("waiting_jobs", "Tasks that continue in later log entries", "gauge", waiting),
         ("waiting_commands", "Members' commands that are waiting", "gauge", state.waiting.count),
     ]
+
+
+def call_warnings(state: ExchangeState, now_ns: int) -> list[str]:
+    """The first called accounts that are worth less than nothing, and the first liquidations of a
+    page of calls that wait. O(calls)."""
+    if (ledger := state.ledger) is None:
+        return []
+    called = [ledger.accounts[name] for name in ledger.calls.open]
+    debts = (
+        f"{each.name} is worth {format_cents(each.equity)}" for each in called if each.equity < 0
+    )
+    is_active = ledger.margin_rules.liquidates and state.market_hours_started
+    waits = (
+        f"the liquidation of {each.name} waits for {lacking}"
+        for each in (called[:CALLS_PER_PAGE] if is_active else ())
+        if (lacking := obstacle(state, ledger, each, now_ns))
+    )
+    found = *islice(debts, _CALLS_NAMED), *islice(waits, _CALLS_NAMED)
+    return [f"{each}: see `exchange risk calls`" for each in found]
 
 
 def margin_rules(state: ExchangeState) -> answers.MarginRules:

@@ -77,6 +77,10 @@ def average_price(value: int, shares: int, tick: int) -> int:
     return average // tick * tick or average
 
 
+def middle(one: int, other: int, third: int) -> int:
+    return sorted((one, other, third))[1]
+
+
 NO_OFFER: Final = HIGHEST_PRICE + 1
 ANY_PRICE: Final = (0, NO_OFFER)
 
@@ -89,8 +93,17 @@ class Quote(NamedTuple):
     offer: int = NO_OFFER
 
 
+class Pull(NamedTuple):
+    """Quotes have moved a mark, and no trade has counted since. See oms.trading.mark_quotes."""
+
+    traded: int  # the price before they did, or the closing price if that is later
+    trusted: int  # the price that trades, or quotes of a long time, support
+    since_ns: int = 0  # these two: since when all quotes lie beyond `trusted`, and how far
+    reached: int = 0
+
+
 class Move(NamedTuple):
-    """How far further trading has confirmed the move of a mark. See oms.trading.mark_quotes."""
+    """How far further trading has confirmed the move of a mark. See oms.trading.mark_old_rules."""
 
     confirmed: int  # the mark stays within one step of this price
     claimed: int  # the price of the trade that awaits confirmation
@@ -156,13 +169,16 @@ class Listing:
     held: tuple[int, str] | None = None  # the trading state and reason that override the schedule
     last_price: int = 0  # 0 before the first trade
     kept_price: int = 0
-    """The price of the last trades that count for the mark (oms.trading.marks). 0: no trade has
-    been examined, so the last price counts."""
+    """The price of the last trades or quotes that count for the mark (oms.trading.marks). 0: no
+    trade has been examined, so the last price counts."""
     small_shares: int = 0  # these two: the trades between firms since then, too small to count yet
     small_value: int = 0
     quotes: tuple[Quote, ...] = ()  # the recent ones, the oldest first
-    move: Move | None = None  # None until quotes have lasted
+    move: Move | None = None  # only under rules 6, once quotes have lasted
     mark_range: tuple[int, int] = ANY_PRICE  # the marks that these two allow
+    pull: Pull | None = None
+    self_trade_mark: int = 0
+    """While the latest trades are those of accounts with themselves: the mark before them."""
     replaced_close: int = 0  # the close that an operator's mark has replaced since, or 0
     band_low: int = 0  # inclusive bounds of limit prices, around the last or the reference price
     band_high: int = 0
@@ -401,6 +417,7 @@ class Listing:
             assert not self.triggered, "triggered orders have not had their turn"
             only_wait = all(map(is_triggered_stop_loss, self.collected))
             assert only_wait, "orders are collected while others trade"
+        assert self.kept_price or not self.pull, "quotes have moved a mark to no price"
         self.collected.check_invariants()
         self.stops.check_invariants()
         special = {
@@ -461,13 +478,13 @@ class Listing:
 
     @property
     def traded_price(self) -> int:
-        """The price of the last trades that count for the mark, or else the reference price."""
+        """The price of the last trades or quotes that count, or else the reference price."""
         return self.kept_price or self.last_price or self.instrument.reference_price
 
     @property
     def mark_price(self) -> int:
         """The price at which the next revaluation counts positions: `traded_price`, as far as the
-        recent quotes and the step allow it."""
+        recent quotes allow it."""
         price = self.kept_price or self.last_price or self.instrument.reference_price
         floor, ceiling = self.mark_range
         return floor if price < floor else ceiling if price > ceiling else price
@@ -476,7 +493,7 @@ class Listing:
         """Once small trades together are large enough, their average price counts."""
         shares, value = self.small_shares + quantity, self.small_value + quantity * price
         if shares * mark >= min_value:
-            self.kept_price = average_price(value, shares, self.tick_size)
+            self.kept_price, self.pull = average_price(value, shares, self.tick_size), None
             shares = value = 0
         self.small_shares, self.small_value = shares, value
 
@@ -485,13 +502,21 @@ class Listing:
         if price or self.mark_price != self.traded_price:
             self.kept_price = price or self.mark_price
         self.small_shares = self.small_value = 0
-        self.quotes, self.move, self.mark_range = (), None, ANY_PRICE
+        self.move, self.mark_range = None, ANY_PRICE
+        self.forget_quotes()
+        if price:
+            self.pull, self.self_trade_mark = None, self.self_trade_mark and price
+
+    def forget_quotes(self) -> None:
+        """Let the time for which quotes have stood start again."""
+        self.quotes, self.pull = (), self.pull and Pull(*self.pull[:2])
 
     def close_mark(self) -> None:
         """Make the mark final: the part of a move that was held back until the close is spent."""
         price, self.replaced_close = self.mark_price, 0
         if price != self.traded_price:
             self.kept_price = price
+        self.pull = self.pull and self.pull._replace(traded=price)
         if self.move is not None:
             self.move = self.move._replace(confirmed=price, stepped=price)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.matching.types import BUY, FOR_AUCTIONS, MARKET, SELL
 from replicated_exchange.oms.accounts.ledger import AccountState, Position, SessionGuard
 from replicated_exchange.oms.accounts.limit_sums import DaySums
 from replicated_exchange.oms.accounts.limits import AccountType, Scope, Status
@@ -21,7 +21,7 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order
 from replicated_exchange.oms.state.price_protection_rules import SECOND_NS
 from replicated_exchange.oms.state.sessions import Session
-from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.state.trading_state import TRADING, Listing
 from replicated_exchange.oms.trading.fees import late_text, refusal_of_fees
 from replicated_exchange.oms.trading.margin_checks import (
     credit_of,
@@ -127,11 +127,44 @@ def refusal_of_entry_by_account(
     if refusal is None and account.tracks_margin:
         loss = loss_of_order(position, order, quantity, price, listing)
         refusal = refusal_of_margin(position, side, quantity, quantity * price, loss, rules)
-    if refusal is None:
-        order.position = position
-        order.held_price = price
-    elif state.partitions.attempt:
-        return note_lack_of_entry(state, refusal, position, order, price, listing)
+    if refusal is not None:
+        if state.partitions.attempt:
+            refusal = note_lack_of_entry(state, refusal, position, order, price, listing)
+        price = _best_price_for(order, listing) if rules.market_orders_use_all_funds else 0
+        if refusal[0] != RejectReason.BUYING_POWER or not price:
+            return refusal
+        if at_best := refusal_at_price(state, position, side, quantity, price):
+            return refusal if state.partitions.attempt else at_best
+    order.position = position
+    order.held_price = price
+    return None
+
+
+def _best_price_for(order: Order, listing: Listing) -> int:
+    """The displayed price at which a market order starts to trade now, or 0. Its turn checks all
+    worse prices (oms.trading.holds)."""
+    trades_now = listing.trading_state == TRADING and order.time_in_force not in FOR_AUCTIONS
+    if order.order_type != MARKET or not trades_now:
+        return 0
+    price = best_price(listing, order.side)
+    return price if listing.band_low <= price < listing.band_high else 0
+
+
+def best_price(listing: Listing, side: int) -> int:
+    """The best displayed or protected price for an order of this side, or 0."""
+    if side == BUY:
+        return min(filter(None, (listing.book.best_ask, listing.away_ask)), default=0)
+    return max(listing.book.best_bid or 0, listing.away_bid)
+
+
+def refusal_at_price(
+    state: ExchangeState, position: Position, side: int, shares: int, price: int
+) -> Refusal | None:
+    """Check that an account can trade so many more shares at exactly this price."""
+    refusal = refusal_of_more(state, position, side, shares, shares * price)
+    if refusal is None and position.account.tracks_margin:
+        loss = shares * position.loss_per_share(price if side == BUY else -price)
+        refusal = refusal_of_margin(position, side, shares, shares * price, loss, state.rules)
     return refusal
 
 

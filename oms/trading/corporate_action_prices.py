@@ -16,7 +16,7 @@ from replicated_exchange.oms.events import Event, TradingState
 from replicated_exchange.oms.state.closes import Prices
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.routing import are_distinct
-from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.state.trading_state import Listing, Pull
 from replicated_exchange.oms.trading.kill_switch import put_status
 
 
@@ -28,6 +28,8 @@ def change_prices(state: ExchangeState, listing: Listing, changed: Callable[[int
     listing.instrument = listing.instrument._replace(reference_price=price)
     listing.last_price = listing.last_price and changed(listing.last_price)
     listing.kept_price = listing.kept_price and changed(listing.kept_price)
+    listing.pull = listing.pull and Pull(*map(changed, listing.pull[:2]))
+    listing.self_trade_mark = listing.self_trade_mark and changed(listing.self_trade_mark)
     listing.replaced_close = listing.replaced_close and changed(listing.replaced_close)
     listing.kept_before = listing.kept_before and changed(listing.kept_before)
     listing.price_before = listing.price_before and changed(listing.price_before)

@@ -81,12 +81,15 @@ def hold_for_turn(
         if not reason:
             return limit, 0
         return _hold_what_is_covered(state, order, limit), reason
+    # The entry of a market order that holds the whole band has just checked its lowest price.
+    is_partial = order.held_price < listing.band_high and state.rules.market_orders_use_all_funds
+    is_checked = order.order_type == MARKET and not (has_waited or is_partial)
     # A sale cannot pass over better bids, so no limit can bound its highest price.
     highest = max(limit, listing.books.first_price(order) or 0)
     if reason := _hold_with_room(state, listing, order, highest):
         return 0, reason
-    if (order.order_type == MARKET and not has_waited) or _loss_is_covered(state, order, limit):
-        return limit, 0  # the entry of a market order has just checked its lowest price
+    if is_checked or _loss_is_covered(state, order, limit):
+        return limit, 0
     if order.order_type == PEGGED:
         return 0, _BUYING_POWER
     higher = range(limit, HIGHEST_PRICE)

@@ -14,7 +14,7 @@ from typing import Any, Final
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
 from replicated_exchange.oms.accounts.limits import AccountType, clamped
-from replicated_exchange.oms.accounts.margin_calls import Call, CallReason
+from replicated_exchange.oms.accounts.margin_calls import ENDS_AT_PERCENT, Call, CallReason
 from replicated_exchange.oms.events import CancelReason, Event, EventKind
 from replicated_exchange.oms.price import BASIS_POINTS
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -32,6 +32,7 @@ from replicated_exchange.oms.trading.credit import (
     worth_at_the_close,
 )
 from replicated_exchange.oms.trading.exit_sizes import is_tied, tie_stop, without_exits
+from replicated_exchange.oms.trading.margin_liquidation import obstacle
 from replicated_exchange.oms.trading.partition_cash_shortfall import ask_for_margin, lack_of_margin
 from replicated_exchange.oms.trading.settlement_late_cash import (
     late_for_open_purchases,
@@ -39,10 +40,6 @@ from replicated_exchange.oms.trading.settlement_late_cash import (
 )
 from replicated_exchange.oms.trading.settlement_pending import unsettled_cash
 from replicated_exchange.oms.trading.work import CANCEL_UNITS, Piece, spend, start_job, step_of
-
-ENDS_AT_PERCENT: Final = 110
-"""The equity at which a call ends, in percent of the maintenance margin. Without this distance a
-price that hovers at the limit would start and end calls all day."""
 
 _CASH: Final = int(AccountType.CASH)
 _MARGIN: Final = int(AccountType.MARGIN)
@@ -65,7 +62,7 @@ def review(
     partitions = state.partitions
     if partitions.peers and reason == CallReason.MARGIN and not (account.is_called or has_asked):
         if name not in partitions.wants[Purpose.CALL]:
-            amount = max(_amount_due(account), lack_of_margin(state, account))
+            amount = max(_amount_due(state, account), lack_of_margin(state, account))
             partitions.want(Purpose.CALL, name, amount, state.last_time_ns)
         account.is_in_doubt = False
         return []
@@ -73,7 +70,7 @@ def review(
     events: list[Event] = []
     if not reason:
         if account.is_called:
-            del calls.open[name]
+            events += _leave_auction(state, calls.open.pop(name))
             _set_called(state, account, False)
             events += _to_all(state, EventKind.CALL_ENDED, name)
         return events
@@ -88,6 +85,17 @@ def review(
         if partitions.peers and not has_asked:
             ask_for_margin(state, account, amount_of_call(state, account))
     return events + _cancel_adding_orders(state, account)
+
+
+def _leave_auction(state: ExchangeState, call: Call) -> list[Event]:
+    """Cancel the order of a liquidation whose call has ended, unless its auction has started."""
+    if call.auction is None:
+        return []
+    session = state.sessions.get(call.auction.session)
+    order = session.open_orders.get(call.auction.order_id) if session else None
+    if order is None or state.listings[order.symbol].is_busy:
+        return []
+    return cancel_open_orders(state, [order], int(CancelReason.MARGIN_CALL))
 
 
 def _cancel_adding_orders(state: ExchangeState, account: AccountState) -> list[Event]:
@@ -107,7 +115,7 @@ def follow_calls_elsewhere(state: ExchangeState, name: str) -> list[Event]:
 
 def amount_of_call(state: ExchangeState, account: AccountState) -> int:
     """The cash that would end a call, or at least lower it."""
-    return max(_amount_due(account), debt_of(state, account.name))
+    return max(_amount_due(state, account), debt_of(state, account.name))
 
 
 def debt_of(state: ExchangeState, name: str) -> int:
@@ -116,7 +124,7 @@ def debt_of(state: ExchangeState, name: str) -> int:
     return debt.amount if debt and state.clearing.switches.restrict_fails else 0
 
 
-def call_facts(state: ExchangeState, account: AccountState) -> tuple[int, ...]:
+def call_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]:
     """The fields of AccountCalled after the account, as of now; () without a call."""
     ledger = state.ledger
     assert ledger is not None, "nobody counts"
@@ -124,12 +132,16 @@ def call_facts(state: ExchangeState, account: AccountState) -> tuple[int, ...]:
     if call is None:
         return ()
     maintenance = account.maintenance if account.account_type == _MARGIN else 0
-    due = 0 if call.reason == CallReason.DEBT else _amount_due(account)
+    due = 0 if call.reason == CallReason.DEBT else _amount_due(state, account)
     sums = map(clamped, (account.equity, maintenance, max(due, debt_of(state, account.name))))
     deadline_ns = call.deadline_ns if ledger.margin_rules.liquidates else 0
     facts = call.reason, *sums, call.since_ns, deadline_ns
     debt = state.arrears.debts.get(account.name) if call.reason == CallReason.DEBT else None
-    return (*facts, debt.close_out_date, not unpaid_debt(state, account)) if debt else facts
+    of_debt = (debt.close_out_date, not unpaid_debt(state, account)) if debt else ()
+    if state.rules.liquidation_ends_calls and deadline_ns:
+        waits_for = obstacle(state, ledger, account, state.last_time_ns)
+        return *facts, *(of_debt or (0, False)), state.dates.zone, waits_for
+    return *facts, *of_debt
 
 
 def _broken_rule(state: ExchangeState, account: AccountState) -> int:
@@ -137,7 +149,9 @@ def _broken_rule(state: ExchangeState, account: AccountState) -> int:
     call: sales of the shares from before a corporate action, and purchases after a rise of fees."""
     if account.account_type == _MARGIN:
         lacks = (
-            _amount_due(account) > 0 if account.is_called else account.equity < account.maintenance
+            _amount_due(state, account) > 0
+            if account.is_called
+            else account.equity < account.maintenance
         )
         return int(CallReason.MARGIN) if lacks else 0
     if account.account_type != _CASH:
@@ -151,12 +165,13 @@ def _broken_rule(state: ExchangeState, account: AccountState) -> int:
     return int(CallReason.CASH) if account.held_buys + fees > cash else 0
 
 
-def _amount_due(account: AccountState) -> int:
-    """The deposit that ends a call. Gains of the day do not repay a debt."""
+def _amount_due(state: ExchangeState, account: AccountState) -> int:
+    """The deposit that ends a call."""
     if account.account_type != _MARGIN:
         return max(-account.cash, 0)
     enough = -(-account.maintenance * ENDS_AT_PERCENT // 100)
-    return max(enough - account.equity, -worth_at_the_close(account), 0)
+    debt = 0 if state.rules.liquidation_ends_calls else -worth_at_the_close(account)
+    return max(enough - account.equity, debt, 0)
 
 
 def _set_called(state: ExchangeState, account: AccountState, is_called: bool) -> None:

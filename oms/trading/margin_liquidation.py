@@ -2,19 +2,28 @@
 
 Once a second a round visits all calls, in pieces. The orders are IOC limit orders within a collar
 around the mark. They pass no limit of the account, since they only close, but obey the price band.
+While they find nothing the collar widens, and beyond the band they start an auction.
 """
 
 from __future__ import annotations
 
-from itertools import count
+from collections.abc import Iterator
+from itertools import count, islice
 from typing import Final, NamedTuple
 
-from replicated_exchange.matching.types import BUY, LIMIT, SELL, TimeInForce, is_within
+from replicated_exchange.matching.types import (
+    BUY,
+    LIMIT,
+    SELL,
+    TimeInForce,
+    is_within,
+    opposite_side,
+)
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position
 from replicated_exchange.oms.accounts.limits import AccountType, Status
-from replicated_exchange.oms.accounts.margin_calls import CallReason
-from replicated_exchange.oms.events import CancelReason, Event, EventKind
-from replicated_exchange.oms.price import BASIS_POINTS
+from replicated_exchange.oms.accounts.margin_calls import ENDS_AT_PERCENT, Auction, CallReason
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, TradingState
+from replicated_exchange.oms.price import BASIS_POINTS, HIGHEST_PRICE, format_price
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.fair_access import WaitKind
 from replicated_exchange.oms.state.order_state import (
@@ -28,9 +37,11 @@ from replicated_exchange.oms.state.routing import Child
 from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.state.trading_state import TRADING, Listing, price_band
 from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading.band_pauses import crosses_beyond
 from replicated_exchange.oms.trading.cancels import start_cancel
 from replicated_exchange.oms.trading.exit_sizes import has_only_exits, is_tied
-from replicated_exchange.oms.trading.mark_quotes import without_confirmation
+from replicated_exchange.oms.trading.mark_quotes import TRUSTED_NS, without_effect_on_the_mark
+from replicated_exchange.oms.trading.marks import FAR_BPS
 from replicated_exchange.oms.trading.routing import has_protected_offer
 from replicated_exchange.oms.trading.settlement_fails import has_come
 from replicated_exchange.oms.trading.settlement_late_cash import unpaid_debt
@@ -44,6 +55,11 @@ _MARGIN: Final = int(AccountType.MARGIN)
 _IOC: Final = int(TimeInForce.IOC)
 _CALLS_LOOKED_AT: Final = 50
 """With more calls than this, a round starts without a look at whether it will find work."""
+_DOUBLING_NS: Final = 60 * SECOND_NS
+_DOUBLINGS_MAX: Final = 16
+_WIDEST_BPS: Final = 8_000, 40_000
+"""The widest collar of a sale and of a purchase. Beyond it there are only stub quotes."""
+_LEVELS: Final = 10
 _ORDER_UNITS: Final = 50
 _EVENT_UNITS: Final = 10
 
@@ -56,6 +72,7 @@ class Closing(NamedTuple):
     side: int
     quantity: int
     price: int
+    starts_auction: bool = False
 
 
 def liquidation_is_due(state: ExchangeState, now_ns: int) -> bool:
@@ -69,6 +86,29 @@ def liquidation_is_due(state: ExchangeState, now_ns: int) -> bool:
         return any(listing.trading_state == TRADING for listing in state.listings.values())
     called = (ledger.accounts[name] for name in ledger.calls.open)
     return any(_next_closing(state, ledger, account, now_ns) for account in called)
+
+
+def times_of_rounds(state: ExchangeState, now_ns: int) -> Iterator[int]:
+    """The times at which a liquidation can act if no order changes, for a clock that jumps."""
+    ledger = state.ledger
+    if ledger is None or not ledger.margin_rules.liquidates:
+        return
+    for name, call in islice(ledger.calls.open.items(), _CALLS_LOOKED_AT):
+        start_ns = max(_start_ns(ledger, account := ledger.accounts[name]), now_ns)
+        times = range(start_ns, start_ns + _DOUBLINGS_MAX * _DOUBLING_NS, _DOUBLING_NS)
+        yield from islice((at for at in times if _next_closing(state, ledger, account, at)), 1)
+        if call.auction and (ends_ns := state.listings[call.auction.symbol].phase_ends_ns):
+            yield ends_ns
+
+
+def obstacle(state: ExchangeState, ledger: Ledger, account: AccountState, now_ns: int) -> str:
+    """The words that complete "The liquidation waits for"; "" if it is not due, or can go on."""
+    first = ""
+    for each in _attempts(state, ledger, account, now_ns):
+        if isinstance(each, Closing):
+            return ""
+        first = first or each
+    return first
 
 
 def liquidate(state: ExchangeState) -> list[Event]:
@@ -94,6 +134,7 @@ def _liquidate_some(state: ExchangeState, subject: str, cursor: Cursor, room: in
         account = ledger.accounts[next(iter(calls))]
         calls[account.name] = calls.pop(account.name)
         look_units = 5 + 5 * sum(1 for each in account.positions.values() if each.quantity)
+        look_units *= 3 if state.rules.liquidation_ends_calls else 1  # for the wider collars
         for _ in range(ORDERS_PER_ROUND):
             units += look_units
             closing = _next_closing(state, ledger, account, state.last_time_ns)
@@ -109,26 +150,49 @@ def _liquidate_some(state: ExchangeState, subject: str, cursor: Cursor, room: in
 def _next_closing(
     state: ExchangeState, ledger: Ledger, account: AccountState, now_ns: int
 ) -> Closing | None:
-    """The next order for a called account: in the position with the largest margin that can trade
-    now. A cash account buys back the shares that it owes first, and a debtor sells first what it
-    has not paid for."""
+    """The next order for a called account. An auction is the last resort."""
+    auction = None
+    for each in _attempts(state, ledger, account, now_ns):
+        if isinstance(each, Closing):
+            if not each.starts_auction:
+                return each
+            auction = auction or each
+    return auction
+
+
+def _start_ns(ledger: Ledger, account: AccountState) -> int:
+    call = ledger.calls.open[account.name]
+    is_urgent = account.account_type == _MARGIN and 2 * account.equity < account.maintenance
+    return call.since_ns if is_urgent else call.deadline_ns
+
+
+def _attempts(
+    state: ExchangeState, ledger: Ledger, account: AccountState, now_ns: int
+) -> Iterator[Closing | str]:
+    """For each position that is due, its order or its `obstacle`: the largest margin first. A cash
+    account buys back the shares that it owes first, and a debtor sells first what it has not paid
+    for."""
     call, is_margin = ledger.calls.open[account.name], account.account_type == _MARGIN
-    is_urgent = is_margin and 2 * account.equity < account.maintenance
-    if now_ns < call.deadline_ns and not is_urgent:
-        return None
+    if (waited_ns := now_ns - _start_ns(ledger, account)) < 0:
+        return
+    paused = state.listings[call.auction.symbol] if call.auction else None
+    if paused and paused.trading_state == TradingState.AUCTION_CALL and paused.phase_ends_ns:
+        yield f"the auction in {paused.symbol}"
+        return
     debt = state.arrears.debts.get(account.name) if call.reason == CallReason.DEBT else None
     if debt and not has_come(state, debt.close_out_date):
-        return None
+        return
     held = [each for each in account.positions.values() if each.quantity]
     of_held = (state.fair_access.waiting.get(each.security.symbol) for each in held)
     if any(each and each.of_kinds[account.name, WaitKind.LIQUIDATION] for each in of_held):
-        return None  # the fills of the order that waits may be enough
+        return  # the fills of the order that waits may be enough
     if state.routing.children:
         children = [child for each in held for child in _awaited_children(state, each)]
         of_liquidation = (each for each in children if is_liquidation(_parent_of(state, each)))
         if not all(state.routing.is_overdue(each, now_ns) for each in of_liquidation):
-            return None  # their fills may be enough
+            return  # their fills may be enough
         blocked = {child.symbol for child in children}
+        yield from (f"the answer of a venue in {symbol}" for symbol in sorted(blocked))
         held = [each for each in held if each.security.symbol not in blocked]
     if is_margin:
         held.sort(key=lambda each: (-each.maintenance, each.security.symbol))
@@ -136,17 +200,71 @@ def _next_closing(
         held.sort(key=lambda each: (each.quantity > 0, -abs(_value(each)), each.security.symbol))
     if debt:
         held.sort(key=lambda each: each.security.symbol not in debt.purchases)
-    collar_bps = ledger.margin_rules.collar_bps
     unpaid = unpaid_debt(state, account) if debt else None
     for position in held:
-        listing = state.listings[position.security.symbol]
-        side = BUY if position.quantity < 0 else SELL
-        quantity = _in_lots(listing, position, _shares_needed(account, position, unpaid))
-        price = quantity and _limit(state, listing, side, position.mark, collar_bps)
-        session = _session_for(state, account, listing.symbol) if price else None
-        if session is not None:
-            return Closing(session, position, side, quantity, price)
-    return None
+        if _quantity(state, position, unpaid, position.mark):
+            yield _attempt(state, ledger, position, unpaid, waited_ns)
+
+
+def _attempt(
+    state: ExchangeState, ledger: Ledger, position: Position, unpaid: int | None, waited_ns: int
+) -> Closing | str:
+    """Use the narrowest collar within which a displayed order or a protected price lies."""
+    account, symbol, mark = position.account, position.security.symbol, position.mark
+    listing, side = state.listings[symbol], BUY if position.quantity < 0 else SELL
+    if listing.trading_state != TRADING or listing.is_busy:
+        return f"continuous trading in {symbol}"
+    if (session := _session_for(state, account, symbol)) is None:
+        return "an operator, because the account has no session that may trade"
+    if listing.pull and not is_within(mark, side, _away(listing.pull.trusted, side, FAR_BPS)):
+        quotes = f"quotes that stand for {TRUSTED_NS // SECOND_NS // 60} minutes"
+        return f"a trade, or {quotes}, to confirm the price of {format_price(mark)} for {symbol}"
+    edge = _edge(listing, side, ledger.calls.open[account.name].auction)
+    best = listing.book.best_ask if side == BUY else listing.book.best_bid
+    reach, tick = mark, listing.tick_size
+    for collar_bps in _collars(state, ledger, side, waited_ns):
+        reach = _away(mark, side, collar_bps)
+        price = (min(reach, edge) if side == BUY else max(reach, edge) + tick - 1) // tick * tick
+        is_here = best and is_within(best, side, price)
+        if price and (is_here or has_protected_offer(state, listing, side, price)):
+            return Closing(session, position, side, _quantity(state, position, unpaid, mark), price)
+    if crosses_beyond(state, listing, account.name, side, reach, edge):
+        quantity, price = _order_for_auction(state, position, side, unpaid, reach)
+        if quantity:
+            return Closing(session, position, side, quantity, price, starts_auction=True)
+    wanted = "offers of at most" if side == BUY else "bids of at least"
+    return f"{wanted} {format_price(reach)} for {symbol}"
+
+
+def _collars(state: ExchangeState, ledger: Ledger, side: int, waited_ns: int) -> Iterator[int]:
+    """The collar, and twice the previous one for each minute of waiting."""
+    collar_bps, widest = ledger.margin_rules.collar_bps, _WIDEST_BPS[side == BUY]
+    doublings = waited_ns // _DOUBLING_NS if state.rules.liquidation_ends_calls else 0
+    yield collar_bps
+    while doublings and 0 < collar_bps < widest:
+        collar_bps, doublings = min(2 * collar_bps, widest), doublings - 1
+        yield collar_bps
+
+
+def _away(price: int, side: int, bps: int) -> int:
+    """The price that is so much worse for an order of this side."""
+    away = price * bps // BASIS_POINTS
+    return min(price + away, HIGHEST_PRICE) if side == BUY else max(price - away, 1)
+
+
+def _order_for_auction(
+    state: ExchangeState, position: Position, side: int, unpaid: int | None, reach: int
+) -> tuple[int, int]:
+    """The shares and the limit that end the call against the book, as far as it has shares within
+    `reach`. A few shares are not worth a pause, so the quantity is 0 then."""
+    levels = state.listings[position.security.symbol].book.levels(opposite_side(side))
+    found = quantity = limit = 0
+    for price, shares, _ in islice(levels, _LEVELS):
+        if is_within(price, side, reach):
+            found, limit = found + shares, price
+            if found >= (quantity := _quantity(state, position, unpaid, limit)):
+                return quantity, limit
+    return quantity if found * position.mark >= state.mark_rules.min_value else 0, limit
 
 
 def _awaited_children(state: ExchangeState, position: Position) -> list[Child]:
@@ -172,51 +290,41 @@ def _value(position: Position) -> int:
     return position.quantity * position.mark
 
 
-def _shares_needed(account: AccountState, position: Position, unpaid: int | None) -> int:
-    """The shares that restore the rule of the account, or bring the money that is `unpaid`, if they
-    trade at the mark."""
-    shares = abs(position.quantity)
+def _shares_needed(state: ExchangeState, position: Position, unpaid: int | None, price: int) -> int:
+    """The shares that end the call, or bring the money that is `unpaid`, at this price."""
+    account, shares = position.account, abs(position.quantity)
     if unpaid is not None:
-        return -(-unpaid // max(position.mark, 1)) if position.quantity > 0 else 0
+        return -(-unpaid // max(price, 1)) if position.quantity > 0 else 0
     if account.account_type != _MARGIN:
-        return shares if position.quantity < 0 else max(-(account.cash // max(position.mark, 1)), 0)
+        return shares if position.quantity < 0 else max(-(account.cash // max(price, 1)), 0)
     if account.equity < 0:
         return shares
-    deficit = account.maintenance - account.equity
+    percent = ENDS_AT_PERCENT if state.rules.liquidation_ends_calls else 100
+    deficit = account.maintenance * percent - account.equity * 100
     if deficit <= 0 or not position.maintenance:
         return 0
-    return -(-deficit * shares // position.maintenance)
+    relief = position.maintenance * percent - position.quantity * (position.mark - price) * 100
+    return -(-deficit * shares // relief) if relief > 0 else shares
 
 
-def _in_lots(listing: Listing, position: Position, shares: int) -> int:
-    """Round up to lots, within the position and the instrument's largest order."""
-    lot_size = listing.lot_size
+def _quantity(state: ExchangeState, position: Position, unpaid: int | None, price: int) -> int:
+    """Round `_shares_needed` up to lots, within the position and the instrument's largest order."""
+    listing = state.listings[position.security.symbol]
+    shares, lot_size = _shares_needed(state, position, unpaid, price), listing.lot_size
     most = min(abs(position.quantity), listing.max_quantity // lot_size * lot_size)
     return min(-(-shares // lot_size) * lot_size, most)
 
 
-def _limit(state: ExchangeState, listing: Listing, side: int, mark: int, collar_bps: int) -> int:
-    """The edge of the collar or of the band; 0 if neither a displayed order nor a protected price
-    of a venue is within both."""
-    if listing.trading_state != TRADING or listing.is_busy:
-        return 0
-    band_low, band_high = _band(listing)
-    tick_size, away = listing.tick_size, mark * collar_bps // BASIS_POINTS
-    if side == BUY:
-        price = min(mark + away, band_high) // tick_size * tick_size
-    else:
-        price = -(-max(mark - away, band_low, 1) // tick_size) * tick_size
-    best = listing.book.best_ask if side == BUY else listing.book.best_bid
-    is_here = best and is_within(best, side, price)
-    return price if is_here or has_protected_offer(state, listing, side, price) else 0
-
-
-def _band(listing: Listing) -> tuple[int, int]:
-    """The price band, around the mark. Otherwise a firm could keep the
-    band away from the bids with single shares."""
+def _edge(listing: Listing, side: int, auction: Auction | None) -> int:
+    """The edge of the price band around the mark, or a firm could keep the band away from the bids
+    with single shares. The limit of an auction stays allowed, or the account could cancel its order
+    and cause one pause after another."""
     if listing.has_luld:
-        return listing.band_low, listing.band_high
-    return price_band(listing.mark_price, listing.instrument.price_band_bps)
+        return listing.band_high if side == BUY else listing.band_low
+    edge = price_band(listing.mark_price, listing.instrument.price_band_bps)[side == BUY]
+    if auction and auction.symbol == listing.symbol and is_within(edge, side, auction.limit):
+        return auction.limit
+    return edge
 
 
 def _session_for(state: ExchangeState, account: AccountState, symbol: str) -> Session | None:
@@ -231,7 +339,7 @@ def _session_for(state: ExchangeState, account: AccountState, symbol: str) -> Se
 def _close(state: ExchangeState, ledger: Ledger, closing: Closing) -> list[Event]:
     """Send the order. If the account has orders in the instrument, cancel them instead: they hold
     the shares, or could be the other side. Exits stay, and follow the position."""
-    session, position, side, quantity, price = closing
+    session, position, side, quantity, price, starts_auction = closing
     account, symbol = position.account.name, position.security.symbol
     is_free = state.rules.exits_follow_positions and has_only_exits(position)
     if (position.open_buy or position.open_sell) and not is_free:
@@ -239,7 +347,18 @@ def _close(state: ExchangeState, ledger: Ledger, closing: Closing) -> list[Event
         for name in state.sessions_of[account]:
             events += start_cancel(state, CancelReason.MARGIN_CALL, session=name, symbol=symbol)
         return events
-    number = state.take_order_number()
+    trading, call = SpecialTrading(state, state.listings[symbol]), ledger.calls.open[account]
+    # In an auction an exit could take the shares first. The order then follows the reopening.
+    is_left_out = starts_auction and (position.open_buy or position.open_sell)
+    number = 0 if is_left_out else state.take_order_number()
+    if starts_auction:
+        call = call._replace(auction=Auction(symbol, price, session.name, number))
+        trading.start_call()
+    if state.rules.liquidation_ends_calls:  # an early start is final
+        deadline_ns = min(call.deadline_ns, state.last_time_ns)
+        ledger.calls.open[account] = call._replace(deadline_ns=deadline_ns)
+    if is_left_out:
+        return trading.settle()
     names = (f"{LIQUIDATION_PREFIX}{number}{f'-{again}' if again else ''}" for again in count())
     name = next(each for each in names if session.names.use(each) is not None)
     order = Order(number, session.name, name, account, symbol, side, LIMIT, _IOC, quantity, price)
@@ -248,7 +367,6 @@ def _close(state: ExchangeState, ledger: Ledger, closing: Closing) -> list[Event
     order.position, order.held_price = position, price
     ledger.calls.liquidation_orders += 1
     facts = account, name, number, symbol, side, quantity, price
-    ordered: list[Event] = [(int(EventKind.LIQUIDATION_ORDERED), session.name, *facts)]
-    trading = SpecialTrading(state, state.listings[symbol])
-    with without_confirmation(state.listings[symbol]):
-        return ordered + trading.accept(order, None, is_requested=False)
+    trading.events.append((int(EventKind.LIQUIDATION_ORDERED), session.name, *facts))
+    with without_effect_on_the_mark(state, state.listings[symbol]):
+        return trading.accept(order, None, is_requested=False)

@@ -1,20 +1,18 @@
-"""The bids and offers that hold a mark back, and the step that an unconfirmed trade can move it.
-See docs/reference/prices.md.
+"""The bids and offers that hold a mark back, and that move it once they have stood. See
+docs/reference/prices.md.
 
-Each tick of the clock looks at the books, so this costs orders and trades nothing. Only trades move
-a mark. A tick cuts their price back to the step, so the next tick recognizes a further trade even
-if it has the same price.
+Each tick of the clock looks at the books, so this costs orders nothing.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import islice
-from typing import Final
+from typing import Final, NamedTuple
 
 from replicated_exchange.matching.types import BUY, SELL
-from replicated_exchange.oms.price import BASIS_POINTS
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.trading_state import (
     ANY_PRICE,
@@ -22,8 +20,12 @@ from replicated_exchange.oms.state.trading_state import (
     TRADING,
     Listing,
     Move,
+    Pull,
     Quote,
+    middle,
+    price_band,
 )
+from replicated_exchange.oms.trading.mark_old_rules import stepped_move
 from replicated_exchange.oms.trading.market_change_stages import (
     StageKind,
     StageRun,
@@ -32,16 +34,29 @@ from replicated_exchange.oms.trading.market_change_stages import (
     stage,
     stage_of,
 )
+from replicated_exchange.oms.trading.routing_protection import round_lot
 
 QUOTE_S_MAX: Final = 60
-STEP_BPS: Final = 200
-"""Most by which trades move a mark before further trading confirms them."""
 _QUOTES_KEPT: Final = QUOTE_S_MAX + 2
 _LEVELS: Final = 10
 """A quote is the best price up to which so many levels together have the minimum value."""
 _SECOND_NS: Final = 1_000_000_000
+STANDING_NS: Final = QUOTE_S_MAX * _SECOND_NS
+"""A quote that has stood so long moves the mark."""
+TRUSTED_NS: Final = 15 * 60 * _SECOND_NS
+"""A quote that has stood so long is as good as a trade for a liquidation."""
 _BOOK_UNITS: Final = 6
 _NOTHING: Final = (Quote(),)
+
+
+class _Look(NamedTuple):
+    """The values of a listing after a tick."""
+
+    traded_price: int
+    quotes: tuple[Quote, ...]
+    mark_range: tuple[int, int]
+    pull: Pull | None = None
+    move: Move | None = None
 
 
 def quote_stages(state: ExchangeState) -> Stages:
@@ -53,10 +68,23 @@ def quote_stages(state: ExchangeState) -> Stages:
 def quotes_are_due(state: ExchangeState, now_ns: int) -> bool:
     """Whether a tick would change the quotes of an instrument, or their effect. O(instruments)."""
     return bool(quote_stages(state)) and any(
-        _look_at(state, each, now_ns) != (each.quotes, each.move, each.mark_range)
-        for each in state.listings.values()
-        if _has_quotes(each)
+        _is_due(state, each, now_ns) for each in state.listings.values() if _has_quotes(state, each)
     )
+
+
+def times_of_looks(state: ExchangeState, now_ns: int) -> Iterator[int]:
+    """The times of the ticks that marks need if no order changes, for a clock that jumps."""
+    for listing in state.listings.values() if quote_stages(state) else ():
+        if _has_quotes(state, listing):
+            price, quotes, (floor, ceiling), pull, _ = _look_at(state, listing, now_ns)
+            _, bid, offer = (quotes or _NOTHING)[-1]
+            is_final = max(bid, floor) <= price == listing.mark_price <= min(offer, ceiling)
+            if (pull != listing.pull or not is_final) and _is_due(state, listing, now_ns):
+                yield now_ns
+            elif quotes and not is_final:
+                yield quotes[-1].since_ns + STANDING_NS
+            elif pull and pull.since_ns:
+                yield pull.since_ns + TRUSTED_NS
 
 
 @stage_of(StageKind.WATCH_QUOTES)
@@ -64,97 +92,114 @@ def _watch_quotes(turn: StageRun, done: int) -> Stages:
     state = turn.state
     for listing in next_of(turn, state.listings.values(), done):
         done += 1
-        if _has_quotes(listing):
-            listing.quotes, move, listing.mark_range = _look_at(state, listing, state.last_time_ns)
-            listing.move = move
-            if move is not None and move.stepped != listing.traded_price:
-                listing.kept_price = move.stepped
+        if _has_quotes(state, listing):
+            look = _look_at(state, listing, state.last_time_ns)
+            price, listing.quotes, listing.mark_range, listing.pull, listing.move = look
+            if price != listing.traded_price:
+                listing.kept_price = price
             turn.spend(_BOOK_UNITS + len(listing.quotes) // 2)
     return (stage(StageKind.WATCH_QUOTES, done),) if done < len(state.listings) else ()
 
 
 @contextmanager
-def without_confirmation(listing: Listing) -> Iterator[None]:
-    """Keep the trades of a liquidation from confirming or extending the move that has caused it."""
-    before = listing.traded_price, listing.small_shares, listing.small_value
+def without_effect_on_the_mark(state: ExchangeState, listing: Listing) -> Iterator[None]:
+    """Keep the trades of a liquidation from extending the move that has caused it."""
+    trades = listing.traded_price, listing.small_shares, listing.small_value
+    doubts = listing.pull, listing.self_trade_mark
     yield
-    if listing.move is not None:
-        listing.kept_price, listing.small_shares, listing.small_value = before
+    if state.mark_rules.quote_s if state.rules.quotes_move_marks else listing.move:
+        listing.kept_price, listing.small_shares, listing.small_value = trades
+        listing.pull, listing.self_trade_mark = doubts
 
 
-def _has_quotes(listing: Listing) -> bool:
-    """Only orders that can trade at once are quotes. Meanwhile the last ones stay in force."""
-    is_open = listing.trading_state == TRADING and not listing.is_busy
-    return is_open and bool(listing.quotes or listing.move or len(listing.book))
+def _has_quotes(state: ExchangeState, listing: Listing) -> bool:
+    """Only orders that can trade at once are quotes. Meanwhile the last range stays in force."""
+    if listing.trading_state != TRADING or listing.is_busy:
+        return False
+    if listing.quotes or listing.move or len(listing.book):
+        return True
+    has_others = listing.away_bid > 0 or listing.mark_range != ANY_PRICE
+    return has_others and state.rules.quotes_move_marks
 
 
-def _look_at(
-    state: ExchangeState, listing: Listing, now_ns: int
-) -> tuple[tuple[Quote, ...], Move | None, tuple[int, int]]:
-    """The recent quotes including the present one, the move, and the marks that they allow."""
+def _is_due(state: ExchangeState, listing: Listing, now_ns: int) -> bool:
+    present = listing.traded_price, listing.quotes, listing.mark_range, listing.pull, listing.move
+    return _look_at(state, listing, now_ns) != present
+
+
+def _look_at(state: ExchangeState, listing: Listing, now_ns: int) -> _Look:
     assert state.ledger is not None, "nobody counts"
     rules, mark = state.mark_rules, state.ledger.securities[listing.symbol].mark
+    traded = listing.traded_price
     if not rules.quote_s:
-        return (), None, ANY_PRICE
-    shares, old_ns = -(-rules.min_value // mark), now_ns - rules.quote_s * _SECOND_NS
-    present = _price_of(listing, BUY, shares), _price_of(listing, SELL, shares) or NO_OFFER
+        return _Look(traded, (), ANY_PRICE)
+    present = _present_quote(state, listing, -(-rules.min_value // mark), now_ns)
     quotes = listing.quotes or _NOTHING
-    if quotes[-1][1:] != present:
-        quotes = (*quotes, Quote(now_ns, *present))[-_QUOTES_KEPT:]
-    while len(quotes) > 1 and quotes[1].since_ns <= old_ns:
-        quotes = quotes[1:]
-    _, bids, offers = zip(*quotes, strict=True)
-    bid, offer, move = max(bids), min(offers), listing.move
-    if len(quotes) == 1 and present == ANY_PRICE:
-        quotes = ()
-    if move is None:
-        floor, ceiling = min(bid, mark), max(offer, mark)
-        if not (min(bids) or max(offers) < NO_OFFER):
-            return quotes, None, (floor, ceiling)
-        price = _middle(floor, listing.traded_price, ceiling)
-        move = Move(price, price, now_ns, price)
-    if listing.traded_price != move.stepped:
-        move = _after_trade(listing, move, (bid, offer), now_ns, is_old=move.since_ns <= old_ns)
-    # The mark passes no recent quote on its way, and a quote takes back what is not confirmed.
-    lowest, highest = _step_around(listing, move.confirmed)
-    floor = _middle(lowest, min(bid, max(mark, move.confirmed)), highest)
-    ceiling = _middle(lowest, max(offer, min(mark, move.confirmed)), highest)
-    if floor > ceiling:
-        floor = ceiling = _middle(floor, move.confirmed, ceiling)
-    return quotes, move, (floor, ceiling)
+    if quotes[-1][1:] != present[1:]:
+        quotes = (*quotes, present)[-_QUOTES_KEPT:]
+    old_ns = now_ns - rules.quote_s * _SECOND_NS
+    recent = _since(quotes, old_ns)
+    if not state.rules.quotes_move_marks:
+        move, allowed = stepped_move(listing, recent, mark, now_ns, old_ns)
+        return _Look(move.stepped if move else traded, _unless_empty(recent), allowed, None, move)
+
+    quotes, price = _since(quotes, now_ns - STANDING_NS), traded
+    if quotes[0].since_ns <= now_ns - STANDING_NS:
+        _, bids, offers = zip(*quotes, strict=True)
+        bid, offer = min(bids), max(offers)
+        price, mark = middle(bid, traded, offer), middle(bid, mark, offer)
+    pull = listing.pull or (Pull(traded, listing.mark_price) if price != traded else None)
+    _, bids, offers = zip(*recent, strict=True)
+    allowed = min(max(bids), mark), max(min(offers), mark)
+    return _Look(price, _unless_empty(quotes), allowed, pull and _with_trust(pull, present))
 
 
-def _after_trade(
-    listing: Listing, move: Move, best: tuple[int, int], now_ns: int, *, is_old: bool
-) -> Move:
-    """Confirm the price that both the claim and a new trade have reached, as far as the `best`
-    recent bid and offer allow. Beyond the step, the claim must be old."""
-    confirmed, claimed, since_ns, _ = move
-    price, (bid, offer) = listing.traded_price, best
-    reached = _middle(confirmed, claimed, price)
-    lowest, highest = _step_around(listing, confirmed)
-    if is_old or lowest <= reached <= highest:
-        confirmed = _middle(min(bid, confirmed), reached, max(offer, confirmed))
-        lowest, highest = _step_around(listing, confirmed)
-        if confirmed == reached:
-            claimed, since_ns = price, now_ns
-    return Move(confirmed, claimed, since_ns, _middle(lowest, price, highest))
+def _since(quotes: tuple[Quote, ...], time_ns: int) -> tuple[Quote, ...]:
+    """The quote of that time, and all later ones."""
+    return quotes[max(bisect_left(quotes, (time_ns + 1,)) - 1, 0) :]
 
 
-def _step_around(listing: Listing, price: int) -> tuple[int, int]:
-    """A step is a whole number of ticks, and at least one."""
-    step = max(price * STEP_BPS // BASIS_POINTS // listing.tick_size, 1) * listing.tick_size
-    return max(price - step, 1), price + step
+def _unless_empty(quotes: tuple[Quote, ...]) -> tuple[Quote, ...]:
+    return () if len(quotes) == 1 and quotes[0][1:] == ANY_PRICE else quotes
 
 
-def _middle(one: int, other: int, third: int) -> int:
-    return sorted((one, other, third))[1]
+def _with_trust(pull: Pull, present: Quote) -> Pull:
+    """Move the trusted price as far as all quotes of a whole period lie beyond it."""
+    now_ns, bid, offer = present
+    reached, since_ns = middle(bid, pull.trusted, offer), pull.since_ns or now_ns
+    reached = middle(pull.trusted, pull.reached or reached, reached)
+    if reached == pull.trusted or now_ns - since_ns >= TRUSTED_NS:
+        return Pull(pull.traded, reached)
+    return Pull(pull.traded, pull.trusted, since_ns, reached)
 
 
-def _price_of(listing: Listing, side: int, shares: int) -> int:
-    """The best price up to which a side of the book has so many shares, or 0."""
-    for price, quantity, _ in islice(listing.book.levels(side), _LEVELS):
-        shares -= quantity
+def _present_quote(state: ExchangeState, listing: Listing, shares: int, now_ns: int) -> Quote:
+    """The bid and the offer for so many shares. Venues narrow them, but pass neither."""
+    bid = _price_of(listing.book.levels(BUY), shares)
+    offer = _price_of(listing.book.levels(SELL), shares) or NO_OFFER
+    if listing.self_trade_mark:  # one account may have led the band to these prices
+        low, high = price_band(listing.self_trade_mark, listing.instrument.price_band_bps)
+        bid, offer = min(bid, high), max(offer, low)
+    if listing.away_bid and state.rules.quotes_move_marks:
+        away_bid, away_offer = _at_venues(state, listing, shares, now_ns)
+        if 0 < away_bid <= away_offer < NO_OFFER:
+            bid, offer = middle(bid, away_bid, offer), middle(bid, away_offer, offer)
+    return Quote(now_ns, bid, offer)
+
+
+def _at_venues(state: ExchangeState, listing: Listing, shares: int, now_ns: int) -> tuple[int, int]:
+    (bid, offer), shares = ANY_PRICE, max(shares, round_lot(state, listing))
+    for venue in state.routing.venues.values():
+        if (quote := venue.quotes.get(listing.symbol)) and state.routing.is_usable(venue, now_ns):
+            bid = max(bid, _price_of(quote.levels(SELL), shares))
+            offer = min(offer, _price_of(quote.levels(BUY), shares) or NO_OFFER)
+    return bid, offer
+
+
+def _price_of(levels: Iterable[Sequence[int]], shares: int) -> int:
+    """The best price up to which the levels of a side have so many shares, or 0."""
+    for level in islice(levels, _LEVELS):
+        shares -= level[1]
         if shares <= 0:
-            return price
+            return level[0]
     return 0

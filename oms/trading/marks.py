@@ -3,7 +3,7 @@ docs/reference/prices.md.
 
 A member can trade with itself at any price for nothing, and with a partner for very little. Such
 trades set the last price and the band like all others, but must not create equity. The quotes that
-bound a mark are in mark_quotes.py.
+bound and move a mark are in mark_quotes.py.
 """
 
 from __future__ import annotations
@@ -50,8 +50,11 @@ def note_trade(
         has_two_firms = position.account.firm is not opposite.account.firm
         if has_two_firms and quantity * (mark if sums_up or mark < price else price) >= min_value:
             listing.kept_price = price
-            listing.small_shares = listing.small_value = 0
+            listing.pull = None
+            listing.small_shares = listing.small_value = listing.self_trade_mark = 0
         else:
+            is_alone = position is opposite and rules.quotes_move_marks
+            listing.self_trade_mark = (listing.self_trade_mark or mark) if is_alone else 0
             if not listing.kept_price:
                 listing.kept_price = listing.auction_reference
             if has_two_firms and sums_up:
@@ -99,7 +102,7 @@ def _price_at_venues(state: ExchangeState, listing: Listing) -> int:
 
 def _left_by_venues(state: ExchangeState) -> dict[str, int]:
     """The instruments that trade while the venues are beyond the collar of a liquidation, each with
-    that distance. Their prices move no mark, because a member can display any price there."""
+    that distance."""
     if state.ledger is None:
         return {}
     most_bps = min(max(state.ledger.margin_rules.collar_bps, _NEAR_BPS), FAR_BPS)

@@ -145,6 +145,8 @@ def _enter_state(turn: StageRun, trading_state: int, reason: str, pause_ends_ns:
     auction = state.auctions.running.pop(listing.symbol, None)
     auction_price = 0 if auction is None else auction.price
     begins = trading_state == TRADING != listing.trading_state
+    if begins and state.rules.quotes_move_marks:
+        listing.forget_quotes()  # nobody could take them meanwhile
     listing.trading_state = trading_state
     listing.trading_reason = reason
     listing.indicated_ns = listing.extensions = 0

@@ -468,6 +468,8 @@ def index_sums(state: ExchangeState, rules: Rules) -> tuple[int, int]:
             price, close = listing.last_price or listing.previous_close, listing.previous_close
             if uses_mark_trades and listing.last_price:
                 price, close = listing.traded_price, state.closing_price(listing)
+                if listing.pull:  # the offers of one account must not halt the market
+                    price = max(price, listing.pull.traded)
             total += weight * (price * PAR * unit // close)
             weights += weight
     return total, weights

@@ -377,7 +377,8 @@ class Exchange:
         time_ns = _ns_of(moment, self._zone)
         if time_ns < _ns_of(now, self._zone):
             raise ValueError(f"{moment} has passed: it is {now.isoformat(timespec='seconds')}")
-        self._driver.run(self._services.jump_to(time_ns))
+        is_quiet = self._market is None or self._market.has_ended
+        self._driver.run(self._services.jump_to(time_ns, is_quiet=is_quiet))
 
     @property
     def _zone(self) -> tzinfo:

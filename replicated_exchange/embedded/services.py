@@ -38,6 +38,9 @@ from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.events.schema import as_json
 from replicated_exchange.oms.events.table import RECORDED, kinds_of
 from replicated_exchange.oms.local_time import local_date, local_time_ns
+from replicated_exchange.oms.trading.margin_liquidation import times_of_rounds
+from replicated_exchange.oms.trading.margin_revaluation import revaluation_is_due
+from replicated_exchange.oms.trading.mark_quotes import times_of_looks
 
 if TYPE_CHECKING:
     from replicated_exchange.cluster.node.node import Node
@@ -49,6 +52,8 @@ _POLL_S: Final = 0.05
 _VIEWS_S: Final = 1.1 * CONDITION_S
 """The pages, metrics and candles follow within this time."""
 _COURTESY_S: Final = 5.0
+_STOPS_FOR_ACCOUNTS_MAX: Final = 40
+"""In one jump. A program that keeps quoting would otherwise make it stop in every second."""
 _SECOND_NS: Final = 10**9
 
 
@@ -417,22 +422,35 @@ class Services:
 
     # --- virtual time ---
 
-    async def jump_to(self, time_ns: int) -> None:
+    async def jump_to(self, time_ns: int, *, is_quiet: bool = False) -> None:
         """Skip time as if all machines slept, and wake them for each phase of the schedule, each
-        expiry of an order and each midnight on the way."""
+        expiry of an order and each midnight on the way. If the market `is_quiet`, they also wake
+        for marks, calls and liquidations."""
         clock = self.loop.clock
         assert clock is not None, "only virtual time can jump"
         tick_s = self.config.cluster.clock_tick_ms / 1_000
         await self.catch_up()
+        stops_left = _STOPS_FOR_ACCOUNTS_MAX if is_quiet else 0
         while (now_ns := clock.time_ns()) < time_ns:
             working = [each for each in self.partitions if each.has_majority] or [self]
             stop_ns = min([time_ns, *[await each._next_duty_ns(now_ns) for each in working]])
+            for each in working if stops_left > 0 else ():
+                if 0 < (next_ns := await each._next_valuation_ns(now_ns)) < stop_ns:
+                    stop_ns, stops_left = next_ns, stops_left - 1
             # Whole seconds, because the leader's timer is set for the next full second.
             clock.suspend(max(0, stop_ns - clock.time_ns() - 1) // _SECOND_NS * _SECOND_NS)
             await asyncio.tasks.sleep((stop_ns - clock.time_ns()) / 1e9)
             if stop_ns % _SECOND_NS:
                 await asyncio.tasks.sleep(tick_s - system.time() % tick_s if tick_s else 0)
             await self.catch_up()
+
+    async def _next_valuation_ns(self, now_ns: int) -> int:
+        """The next full second in which a tick changes a mark or acts on a call, or 0."""
+        state = (await self.leading_node()).state
+        moments = [*times_of_looks(state, now_ns), *times_of_rounds(state, now_ns)]
+        if state.ledger and revaluation_is_due(state, then_ns := now_ns + state.ledger.revalue_ns):
+            moments.append(then_ns)
+        return (max(min(moments), now_ns) // _SECOND_NS + 1) * _SECOND_NS if moments else 0
 
     async def _next_duty_ns(self, now_ns: int) -> int:
         state = (await self.leading_node()).state

@@ -209,6 +209,14 @@ class NaiveAccounts:
             value -= self.leaves(before) * before["held"]
         reason = self.limit_refusal(order, more, value, before is None)
         reason = reason or self.margin_refusal(order, before)
+        instrument = self.instruments[order["symbol"]]
+        trades_now = instrument["state"] == 2 and order["tif"] not in (2, 7) and before is None
+        if reason == 50 and order["kind"] == 1 and trades_now:
+            best = self.displayed(order["symbol"])[order["side"] == 1] or 0
+            if best in range(*self.band(instrument)):
+                order["at_best"] = best
+                reason = self.money_refusal(order, more, more * best)
+                reason = reason or self.margin_refusal(order, None)
         if reason is None and before is not None and self.lacks_shares(before, order["side"], more):
             reason = 59
         return None if reason is None else (reason, "?", "?")

@@ -124,7 +124,8 @@ class NaiveActions:
         ends = kind in (MERGER, EXPIRY)
         if not ends:
             self.start_mark_again(instrument)
-            for word in ("reference", "last", "last_before", "close", "counts", "counted"):
+            of_marks = "counts", "counted", "unquoted", "alone"
+            for word in ("reference", "last", "last_before", "close", *of_marks):
                 instrument[word] = self.after_action(instrument, action, instrument[word])
             for _, closing in self.evenings:
                 before = closing.get(symbol, (0, 0))

@@ -164,6 +164,8 @@ class NaiveAuctions:
                 events += self.take_out(order, order["name"], "", 23)
             elif new == 5:
                 self.collect(order)
+        if new == 2 != old:
+            instrument["seen"] = []
         instrument.update(state=new, why=why, told=0, until=None, extended=0)
         if price or (new == 2 and old != 2):
             self.begin_stretch(symbol, price, events)

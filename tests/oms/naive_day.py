@@ -208,8 +208,8 @@ class NaiveDay:
                 for instrument in self.instruments.values():
                     if self.mark_price(instrument) != self.traded_price(instrument):
                         instrument["counts"] = self.mark_price(instrument)
-                    if instrument.get("sure"):
-                        instrument["sure"] = instrument["left"] = self.mark_price(instrument)
+                    if instrument["unquoted"]:
+                        instrument["unquoted"] = self.mark_price(instrument)
             self.take_marks(0)
             self.note_equities()
             self.note_evening()

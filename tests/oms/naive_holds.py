@@ -24,6 +24,8 @@ class NaiveHolds:
         collects = instrument["state"] in COLLECTING
         if buys and order["limit"]:
             return order["limit"]
+        if order.get("at_best"):
+            return order["at_best"]
         prices = [order["limit"]]
         stop = order["stop"] or self.term(order, "stop")
         if not order["limit"] or order["kind"] == 80:
@@ -75,7 +77,7 @@ class NaiveHolds:
     def hold_for_turn(self, order, limit, has_waited=False):
         """(the limit that is covered, or 0; why it is not the order's own)."""
         covered, reason = self.hold_highest(order, limit)
-        is_fresh = order["kind"] == 1 and not has_waited
+        is_fresh = order["kind"] == 1 and not has_waited and not order.get("at_best")
         if reason or not limit or is_fresh or not self.loses_too_much(order, limit):
             return covered, reason
         low, high = limit, HIGHEST
@@ -168,7 +170,7 @@ class NaiveHolds:
     def start_mark_again(self, instrument):
         if instrument["bounds"] and self.mark_price(instrument) != self.traded_price(instrument):
             instrument["counts"] = self.mark_price(instrument)
-        instrument.update(small=[], seen=[], bounds=[], sure=0)
+        instrument.update(small=[], seen=[], bounds=[])
 
     def quote_of(self, symbol, buys):
         """The best price up to which the first ten levels are worth enough."""
@@ -181,56 +183,32 @@ class NaiveHolds:
                 return price
         return None
 
+    def looks_of(self, instrument, seconds):
+        """The bids and the offers of so many seconds. A look counts until the next one."""
+        looks = instrument["seen"]
+        found = [one for one, after in pairwise(looks) if after[0] > self.now - seconds * 10**9]
+        return list(zip(*found, looks[-1], strict=True))[1:]
+
     def look_at_quotes(self):
-        """Each look counts until ten seconds after the next one."""
+        """The worst quotes of a minute move the mark, and the best of ten seconds hold it."""
         for symbol, instrument in self.instruments.items():
             if self.revalue is None or instrument["state"] != 2:
                 continue
-            looks = instrument["seen"] = instrument["seen"] or [(0, None, None)]
-            looks.append((self.now, self.quote_of(symbol, True), self.quote_of(symbol, False)))
-            recent = [one for one, after in pairwise(looks) if after[0] > self.now - 10 * 10**9]
-            _, bids, offers = zip(*recent, looks[-1], strict=True)
-            bids, offers = ([price for price in side if price] for side in (bids, offers))
-            mark = instrument["mark"]
-            if not instrument.get("sure"):
-                instrument["bounds"] = [(True, min(bid, mark)) for bid in bids]
-                instrument["bounds"] += [(False, max(offer, mark)) for offer in offers]
-                if len(recent) + 1 not in (len(bids), len(offers)):
-                    continue
-                start = self.mark_price(instrument)
-                instrument.update(sure=start, claim=(start, self.now), left=start)
-            if self.traded_price(instrument) != instrument["left"]:
-                self.weigh_trade(instrument, bids, offers)
-            sure = instrument["sure"]
-            low, high = self.one_step(instrument)
-            floor = min(max([low] + [min(bid, max(mark, sure)) for bid in bids]), high)
-            ceiling = max(min([high] + [max(offer, min(mark, sure)) for offer in offers]), low)
-            if floor > ceiling:
-                floor = ceiling = min(max(sure, ceiling), floor)
-            instrument["bounds"] = [(True, floor), (False, ceiling)]
-
-    def one_step(self, instrument):
-        sure, tick = instrument["sure"], instrument["tick"]
-        step = sure // 50 - sure // 50 % tick or tick
-        return max(sure - step, 1), sure + step
-
-    def weigh_trade(self, instrument, bids, offers):
-        """Two trades on one side of the sure price agree on the nearer of their prices."""
-        price, sure = self.traded_price(instrument), instrument["sure"]
-        claim, claimed_at = instrument["claim"]
-        agreed = max(min(price, claim), sure) if price > sure else min(max(price, claim), sure)
-        low, high = self.one_step(instrument)
-        if low <= agreed <= high or self.now - claimed_at >= 10 * 10**9:
-            if agreed > sure:
-                instrument["sure"] = max(min([agreed, *offers]), sure)
-            else:
-                instrument["sure"] = min(max([agreed, *bids]), sure)
-            if instrument["sure"] == agreed:
-                instrument["claim"] = price, self.now
-        low, high = self.one_step(instrument)
-        instrument["left"] = min(max(price, low), high)
-        if instrument["left"] != price:
-            instrument["counts"] = instrument["left"]
+            bid, offer = self.quote_of(symbol, True) or 0, self.quote_of(symbol, False) or 2**62
+            if before := instrument["alone"]:
+                width = before * instrument["bps"] // 10_000
+                bid, offer = min(bid, before + width), max(offer, before - width)
+            instrument["seen"] = [*(instrument["seen"] or [(0, 0, 2**62)]), (self.now, bid, offer)]
+            bids, offers = self.looks_of(instrument, 60)
+            traded = self.traded_price(instrument)
+            price, mark = (
+                min(max(p, min(bids)), max(offers)) for p in (traded, instrument["mark"])
+            )
+            if price != traded:
+                instrument.update(counts=price, unquoted=instrument["unquoted"] or traded)
+            bids, offers = self.looks_of(instrument, 10)
+            instrument["bounds"] = [(True, min(bid, mark)) for bid in bids]
+            instrument["bounds"] += [(False, max(offer, mark)) for offer in offers]
 
     def note_for_marks(self, one, other, quantity, price):
         """Before the trade becomes the last price. Until its events are booked, a draft of its
@@ -242,10 +220,12 @@ class NaiveHolds:
                 self.entries.append({"what": "trade", "is_draft": True, **whose, **size})
             instrument = self.instruments[one["symbol"]]
             instrument["counts"] = self.traded_price(instrument)
+            is_alone = one["account"] == other["account"]
+            instrument["alone"] = (instrument["alone"] or instrument["mark"]) if is_alone else 0
             if self.are_two_firms(one["account"], other["account"]):
                 facts = instrument["small"], (quantity, price), instrument["mark"]
-                found = self.price_that_counts(instrument, *facts)
-                instrument["counts"] = found or instrument["counts"]
+                if found := self.price_that_counts(instrument, *facts):
+                    instrument.update(counts=found, unquoted=0)
 
     def replayed_mark(self, symbol, prices, trades):
         """`trades` lead from these closing prices to a mark."""
@@ -299,7 +279,8 @@ class NaiveHolds:
                     self.note_close(instrument)
             instrument.update(last_before=opening[0], counted=opening[1], small=[])
             if now[1] != instrument["counts"]:
-                instrument.update(counts=now[1], seen=[], bounds=[], sure=0)
+                instrument.update(counts=now[1], seen=[], bounds=[], unquoted=0)
+                instrument["alone"] = instrument["alone"] and now[1]
             if self.market_hours and closes and closes[-1][1][0] != old_last:
                 instrument["close"] = closes[-1][1][0] or instrument["reference"]
             if self.revalue is not None and (mark := self.closing_mark(symbol)) != old_mark:

@@ -154,6 +154,7 @@ class NaiveMargin:
         if instrument["state"] in (3, 4, 5, 6):
             edge = self.collar(instrument)[0]
         lowest = order["limit"] or max(min(edge, self.term(order, "stop") or edge), 1)
+        lowest = order.get("at_best", lowest)
         left = order["quantity"] - sum(quantity for quantity, _ in order["fills"])
         return left, self.price_to_hold(order), lowest
 
@@ -326,7 +327,7 @@ class NaiveMargin:
         if self.accounts[account]["type"] != MARGIN:
             return max(-self.cash(account), 0)
         enough = rounded_up(self.maintenance(account), 11_000)
-        return max(enough - self.equity(account), -self.worth_at_the_close(account), 0)
+        return max(enough - self.equity(account), 0)
 
     def call_facts(self, account):
         if account not in self.calls:

@@ -332,7 +332,7 @@ class NaiveProtection:
         if self.revalue is None or len(firms) < 2 or not instrument["last"]:
             return Fraction(instrument["last"] or instrument["close"], instrument["close"])
         close = self.closing_mark(symbol) if self.evenings else instrument["close"]
-        return Fraction(self.traded_price(instrument), close)
+        return Fraction(max(self.traded_price(instrument), instrument["unquoted"]), close)
 
     def watch_index(self, events):
         if not self.say_levels():

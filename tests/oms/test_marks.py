@@ -4,49 +4,15 @@ from __future__ import annotations
 
 import pytest
 from holds_lab import BUY, SELL, SHORT, Holds, money
+from marks_lab import after, closing_prices, holder, later, mark, quote
 from support.driver import of_kind
 
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.commands import CommandKind as Kind
-from replicated_exchange.oms.commands import SetMarginRules
 from replicated_exchange.oms.events import EventKind, TradingState
-from replicated_exchange.oms.handlers.market import clock_is_due
 from replicated_exchange.oms.queries.indices import index_levels
 from replicated_exchange.oms.terms import Instruction
 from replicated_exchange.oms.trading.marks import far_marks, mark_facts
-
-
-def mark(lab) -> float:
-    """The mark after the next revaluation."""
-    lab.do(Kind.CLOCK_TICK)
-    return lab.machine.state.ledger.securities["AAPL"].mark / 10_000
-
-
-def holder() -> Holds:
-    """A has paid in 10,000.00, and bought 390 shares at 100.00."""
-    lab = Holds(AccountType.MARGIN, 10_000)
-    lab.trade("A", "X", 390, 100)
-    return lab
-
-
-def after(lab, seconds: int) -> float:
-    """The mark after a tick in each of so many seconds."""
-    return [mark(lab) for _ in range(seconds)][-1]
-
-
-def later(lab, seconds: int = 12) -> float:
-    """The mark after so many seconds in which nothing happens."""
-    mark(lab)
-    lab.now_ns += (seconds - 2) * 10**9
-    return mark(lab)
-
-
-def quote(lab, bid: float, offer: float, shares: int = 100, firm: str = "Y") -> None:
-    assert lab.order(firm, BUY, shares, bid) == lab.order(firm, SELL, shares, offer) == ""
-
-
-def closing_prices(events) -> list:
-    return [row[:2] for each in of_kind(events, "CLOSING_PRICES_STATED") for row in each.prices]
 
 
 @pytest.mark.slow
@@ -272,17 +238,7 @@ def test_a_steady_fall_is_followed():
         assert mark(lab) == price
 
 
-@pytest.mark.parametrize(("bid", "offer"), [(104, 105), (91, 91.01)])
-def test_a_bid_and_an_offer_move_neither_mark_nor_close(bid, offer):
-    lab = holder()
-    quote(lab, bid, offer)
-    assert clock_is_due(lab.state, lab.now_ns)
-    assert {mark(lab) for _ in range(15)} == {100}
-    assert not clock_is_due(lab.state, lab.now_ns + 10**12), "the log of a quiet market grows"
-    assert closing_prices(lab.close()) == [("AAPL", money(100))]
-
-
-def test_one_firm_cannot_walk_the_close_from_day_to_day():
+def test_brief_quotes_of_one_firm_cannot_walk_the_close_from_day_to_day():
     lab = holder()
     for price in (91, 83, 76):
         lab.trade("B", "B", 1, price)
@@ -290,77 +246,6 @@ def test_one_firm_cannot_walk_the_close_from_day_to_day():
         later(lab)
         assert closing_prices(lab.close()) == [("AAPL", money(100))]
         lab.open()
-
-
-def wide_book() -> Holds:
-    lab = holder()
-    quote(lab, 91, 109, 1_000)
-    later(lab)
-    return lab
-
-
-@pytest.mark.parametrize("seconds", [0, 13])
-@pytest.mark.parametrize(("side", "price", "expected"), [(SELL, 91, 98), (BUY, 109, 102)])
-def test_one_order_in_a_wide_book_moves_mark_and_close_by_one_step(side, price, expected, seconds):
-    lab = wide_book()
-    lab.order("X", side, 500, price)
-    assert {mark(lab) for _ in range(seconds)} <= {expected}
-    assert closing_prices(lab.close()) == [("AAPL", money(expected))]
-
-
-@pytest.mark.parametrize(
-    ("seconds", "seller", "quantity", "price", "expected"),
-    [
-        (10, "B", 11, 92, 92),
-        (10, "B", 11, 95, 95),
-        (10, "B", 11, 101, 101),
-        (9, "B", 11, 92, 98),
-        (10, "X", 11, 92, 98),
-        (10, "B", 1, 92, 98),
-    ],
-)
-def test_only_a_later_trade_that_counts_confirms_a_move(seconds, seller, quantity, price, expected):
-    lab = wide_book()
-    lab.trade("X", "B", 11, 92)
-    assert after(lab, 1) == 98
-    lab.now_ns += (seconds - 3) * 10**9  # the two orders and the tick take a second each
-    if price > 100:
-        lab.walk(100, "B", "B", 1)
-    lab.trade("X", seller, quantity, price)
-    assert later(lab) == expected
-
-
-def test_a_book_that_returns_late_takes_back_the_step_of_a_sweep():
-    lab = Holds()
-    quote(lab, 100, 100.01, 800)
-    lab.order("Y", SELL, 20, 109)
-    later(lab)
-    lab.order("A", BUY, 820, 109)
-    assert later(lab, 30) == 102
-    lab.order("Y", SELL, 800, 100.01)
-    assert mark(lab) == 100.01
-    assert closing_prices(lab.close()) == [("AAPL", money(100.01))]
-
-
-def test_a_liquidation_does_not_confirm_the_mark_that_has_caused_it():
-    lab = holder()
-    lab.do(*SetMarginRules(Kind.SET_MARGIN_RULES, liquidates=1))
-    lab.walk(80)
-    quote(lab, 77, 85, 1_000)
-    later(lab)
-    lab.order("X", SELL, 20, 77)
-    after(lab, 3)
-    assert lab.account.is_called
-    lab.now_ns = lab.state.ledger.calls.open["A"].deadline_ns + 10**10
-    assert after(lab, 5) == 78.40
-    assert {price for _, price in lab.fills()[1:]} == {77}
-
-
-@pytest.mark.parametrize(("side", "shares", "price"), [(BUY, 1_000, 109), (SELL, 1_000, 91)])
-def test_one_resting_order_moves_no_mark(side, shares, price):
-    lab = holder()
-    lab.order("B", side, shares, price)
-    assert after(lab, 15) == 100
 
 
 @pytest.mark.parametrize(("shares", "expected"), [(0, 105), (1, 102)])
@@ -373,19 +258,6 @@ def test_quotes_below_the_minimum_value_count_only_together(shares, expected):
     lab.order("Y", SELL, 10, 105)
     lab.order("X", BUY, 19 + shares, 105)
     assert mark(lab) == expected
-
-
-def test_an_operator_shortens_the_time_of_quotes_and_the_step():
-    lab = holder()
-    assert lab.do(Kind.SET_PRICE_RULES, 2, None)[0][2:] == (2, 1_000)
-    assert lab.do(Kind.SET_PRICE_RULES, None, 100)[0][2:] == (2, 100)
-    lab.order("Y", SELL, 100, 105)
-    after(lab, 3)
-    for expected in (102, 104):
-        lab.trade("X", "Y", 10, 104)
-        assert mark(lab) == expected
-    (stated,) = of_kind(lab.close(), "CLOSING_PRICES_STATED")
-    assert stated.prices == (("AAPL", money(104), money(101), money(104)),)
 
 
 # --- an operator's mark ---------------------------------------------------------------------------

@@ -275,7 +275,9 @@ def describe_booked(*fields) -> str:
     return f"booking {booked.number}: {', '.join(words)}"
 
 
-def describe_call(owner, account, reason, equity, maintenance, amount, _since, deadline_ns) -> str:
+def describe_call(
+    owner, account, reason, equity, maintenance, amount, _since, deadline_ns, *_
+) -> str:
     sums = (f"{format_amount(each)}" for each in (equity, maintenance, amount))
     facts = "equity {}, maintenance {}, due {}".format(*sums)
     deadline = ", with a deadline" if deadline_ns else ""

@@ -25,7 +25,7 @@ from replicated_exchange.oms.trading.mark_quotes import QUOTE_S_MAX
 @click.option(
     "--quote-s",
     type=click.IntRange(0, QUOTE_S_MAX),
-    help="Seconds for which a bid or an offer bounds the mark; 0 for none.",
+    help="Seconds for which a bid or an offer holds the mark back; 0 ignores all quotes.",
 )
 @click.option(
     "--credit-step-bps",
@@ -57,6 +57,7 @@ def marks(
         )
     if facts.get("quote_s"):  # a node of an earlier release has neither setting
         rules.append(f"the bids and offers of the last {facts['quote_s']} s bound them")
+        rules.append("a bid or an offer that has stood for a minute moves them")
     if step_bps := facts.get("credit_step_bps"):
         rules.append(f"credit values improve by at most {step_bps / 100:g} % a day")
     rows = [

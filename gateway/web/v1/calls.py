@@ -16,7 +16,8 @@ from replicated_exchange.oms.price import money_text
 class MarginCall(Struct):
     """The account breaks the rule of its type or has a debt from settlement, and can only reduce.
     `reason` is MARGIN, CASH, SHARES or DEBT. `amount` is the deposit that ends the call. From
-    `deadline` on the exchange closes positions; null: it does not."""
+    `deadline` on the exchange closes positions; null: it does not. `waitsFor` says what a
+    liquidation that is due lacks."""
 
     reason: str
     equity: str
@@ -25,6 +26,7 @@ class MarginCall(Struct):
     since: str
     deadline: str | None
     message: str
+    waitsFor: str | None = None
 
 
 class CallUpdate(Struct, tag_field="type", tag="CALL_UPDATE"):
@@ -42,6 +44,7 @@ def call_of(called: AccountCalled) -> MarginCall:
         since=time_text(called.since_ns),
         deadline=time_text(called.deadline_ns) if called.deadline_ns else None,
         message=call_text(called),
+        waitsFor=called.waits_for or None,
     )
 
 

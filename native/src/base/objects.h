@@ -57,7 +57,7 @@
     X(Waiting, _last_number) X(Waiting, _stopped) X(Waiting, reserved) X(ExchangeState, listings)  \
     X(ExchangeState, fair_access) X(FairAccess, of_sessions)                                       \
     X(ExchangeState, mark_rules) X(Listing, kept_price) X(MarkRules, min_value)                    \
-    X(Listing, small_shares) X(Listing, small_value)                                               \
+    X(Listing, small_shares) X(Listing, small_value) X(Listing, pull) X(Listing, self_trade_mark)  \
     X(Position, sold_short) X(Listing, access)                                                     \
     X(Listing, away_ask) X(Listing, away_bid) X(Listing, routed)                                   \
     X(MatchNumbers, last)                                                                          \

@@ -190,10 +190,10 @@ static bool carry_out_all(Run *run, Reader *reader)
 static bool read_bounds(Run *run, PyObject *bounds)
 {
     Py_ssize_t closed_kept, few_orders, few_pegs, few_events;
-    int sweeps_plain_orders, counts_for_free, sums_small_trades;
-    if (!PyArg_ParseTuple(bounds, "nnnnnppp", &closed_kept, &few_orders, &few_pegs, &few_events,
+    int sweeps_plain_orders, counts_for_free, sums_small_trades, notes_self_trades;
+    if (!PyArg_ParseTuple(bounds, "nnnnnpppp", &closed_kept, &few_orders, &few_pegs, &few_events,
                           &run->most_waiting, &sweeps_plain_orders, &counts_for_free,
-                          &sums_small_trades))
+                          &sums_small_trades, &notes_self_trades))
         return false;
     if (run->events->numbers || (closed_kept | few_orders | few_pegs | few_events) < 0)
         return PyErr_Format(PyExc_ValueError, "the events have numbers, or a bound is below 0");
@@ -204,6 +204,7 @@ static bool read_bounds(Run *run, PyObject *bounds)
     run->sweeps_plain_orders = sweeps_plain_orders;
     run->counts_for_free = counts_for_free;
     run->sums_small_trades = sums_small_trades;
+    run->notes_self_trades = notes_self_trades;
     return true;
 }
 

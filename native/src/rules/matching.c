@@ -196,6 +196,7 @@ static bool count_small_trade(PyObject *listing, uint32_t quantity, uint32_t pri
     if (shares * mark >= min_value) {
         wide average = value / shares;
         SET_NUMBER(listing, Listing, kept_price, average < tick ? average : average / tick * tick);
+        SET_OBJECT(listing, Listing, pull, Py_None);
         shares = value = 0;
     }
     SET_NUMBER(listing, Listing, small_shares, shares);
@@ -217,8 +218,12 @@ static bool note_trade(Run *run, const Party *incoming, const Party *resting, ui
     bool has_two_firms = FIELD(FIELD(incoming->position, Position, account), AccountState, firm) !=
                          FIELD(FIELD(resting->position, Position, account), AccountState, firm);
     wide value = quantity * (run->sums_small_trades ? mark : Py_MIN(mark, price));
+    bool is_alone = incoming->position == resting->position && run->notes_self_trades;
+    if (is_alone != (NUMBER(listing, Listing, self_trade_mark) != 0))
+        SET_NUMBER(listing, Listing, self_trade_mark, is_alone ? mark : 0);
     if (has_two_firms && value >= min_value) {
         SET_NUMBER(listing, Listing, kept_price, price);
+        SET_OBJECT(listing, Listing, pull, Py_None);
         if (NUMBER(listing, Listing, small_shares)) {
             SET_NUMBER(listing, Listing, small_shares, 0);
             SET_NUMBER(listing, Listing, small_value, 0);

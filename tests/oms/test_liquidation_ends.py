@@ -1,0 +1,129 @@
+"""A liquidation goes on until its call ends, and says for what it waits."""
+
+from __future__ import annotations
+
+import pytest
+from holds_lab import BUY, SELL, SHORT, STOP, Holds, money
+from marks_lab import after, later, mark, quote
+from support.driver import of_kind
+
+from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.accounts.margin_call_texts import call_text
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import SetMarginRules
+from replicated_exchange.oms.events import AccountCalled, TradingState
+from replicated_exchange.oms.handlers.market import clock_is_due
+from replicated_exchange.oms.queries.margin import call_warnings
+from replicated_exchange.oms.version import RULES
+
+
+def called(price: float = 65, **rules: int) -> Holds:
+    """A has paid in 10,000.00, and traded 200 shares at 100.00 that have lost since."""
+    lab = Holds(AccountType.MARGIN, 10_000)
+    lab.do(*SetMarginRules(Kind.SET_MARGIN_RULES, liquidates=1, **{"call_deadline_s": 0} | rules))
+    lab.trade(*("AX" if price < 100 else "XA"), 200, 100, SHORT)
+    lab.walk(price)
+    after(lab, 2)
+    assert lab.account.is_called
+    return lab
+
+
+def call_of(lab) -> AccountCalled:
+    (report,) = lab.do(Kind.QUERY_ACCOUNT, "A", 1, "R")
+    return AccountCalled(0, "", "A", *report.call)
+
+
+def minutes(lab, count: int) -> None:
+    for _ in range(count):
+        later(lab, 60)
+
+
+def pauses(lab) -> int:
+    actions = of_kind(lab.log, "TRADING_ACTION")
+    return sum(each.trading_state == TradingState.AUCTION_CALL for each in actions)
+
+
+def test_a_call_that_rules_6_leave_open_is_liquidated_to_its_end():
+    lab = called()
+    lab.order("Y", BUY, 2_000, 65)
+    for version, due, sold in ((6, 575, 16), (7, 289, 17)):
+        for state in lab.states:
+            state.rules = RULES[version]
+        assert call_of(lab).amount == money(due)
+        after(lab, 2)
+        assert lab.fills()[-1] == (sold, 65)
+    assert not lab.account.is_called
+
+
+def test_a_liquidation_that_has_started_early_does_not_stop_at_half_of_the_margin():
+    lab = called(56, call_deadline_s=3_600)
+    for _ in range(2):
+        lab.order("Y", BUY, 100, 56)
+        mark(lab)
+    assert (lab.fills()[1:], lab.account.is_called) == ([(100, 56), (23, 56)], False)
+
+
+@pytest.mark.parametrize(
+    ("price", "bid", "offer", "wanted"),
+    [(65, 60, 70, "bids of at least 61.75"), (125, 115, 135, "offers of at most 131.25")],
+)
+def test_a_spread_wider_than_the_collar_delays_it_by_a_minute(price, bid, offer, wanted):
+    lab = called(price)
+    quote(lab, bid, offer, 2_000)
+    later(lab, 50)
+    assert call_text(call_of(lab)).endswith(f"The liquidation waits for {wanted} for AAPL.")
+    assert wanted in call_warnings(lab.state, lab.now_ns)[0]
+    assert (after(lab, 10), lab.account.is_called, pauses(lab)) == (price, False, 0)
+
+
+@pytest.mark.parametrize(("price", "side", "beyond"), [(65, BUY, 54), (125, SELL, 142)])
+def test_beyond_the_band_it_starts_an_auction(price, side, beyond):
+    lab = called(price)
+    lab.order("Y", side, 2_000, beyond)
+    minutes(lab, 2)
+    assert (call_of(lab).waits_for, lab.fills()[1:]) == ("the auction in AAPL", [])
+    minutes(lab, 4)
+    assert {each for _, each in lab.fills()[1:]} == {beyond}
+    assert (lab.account.is_called, pauses(lab)) == (False, 1)
+
+
+@pytest.mark.parametrize("reply", ["better bid", "deposit", "cancel", "stop"])
+def test_what_happens_during_its_auction(reply):
+    lab = called()
+    if reply == "stop":
+        lab.order("A", SELL, 200, kind=STOP, stop_price=money(40))
+    lab.order("Y", BUY, 2_000, 54)
+    minutes(lab, 2)
+    if reply == "better bid":
+        lab.order("X", BUY, 2_000, 64)
+    elif reply == "deposit":
+        lab.do(Kind.ADJUST_CASH, "A", call_of(lab).amount)
+    elif reply == "cancel":
+        lab.do(Kind.CANCEL_ORDERS, "A", 1, "C", "", 0)
+    minutes(lab, 4)
+    prices = {"better bid": {64}, "deposit": set()}.get(reply, {54})
+    assert {each for _, each in lab.fills()[1:]} == prices
+    assert (lab.account.is_called, pauses(lab)) == (False, 1)
+
+
+@pytest.mark.parametrize(("shares", "bid"), [(10_000, 12.99), (1, 54)])
+def test_neither_a_stub_quote_nor_one_share_pauses_the_market(shares, bid):
+    lab = called()
+    lab.order("Y", BUY, shares, bid)
+    later(lab, 4_000)
+    assert (lab.fills()[1:], pauses(lab)) == ([], 0)
+    assert not clock_is_due(lab.state, lab.now_ns + 10**13)
+
+
+def test_an_account_that_is_worth_less_than_nothing_is_reported():
+    lab = called(43)
+    assert call_warnings(lab.state, 0) == ["A is worth -1,400.00: see `exchange risk calls`"]
+
+
+@pytest.mark.parametrize(
+    ("zone", "time"),
+    [("Asia/Tokyo", "10:00:00 JST"), ("", "01:00:00 UTC"), ("X/Y", "01:00:00 UTC")],
+)
+def test_the_deadline_is_in_the_zone_of_the_exchange(zone, time):
+    call = AccountCalled(0, "", "A", 1, 0, 0, 0, 0, 3_600 * 10**9, time_zone=zone)
+    assert f"From 1970-01-01 {time}," in call_text(call)
