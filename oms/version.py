@@ -150,6 +150,8 @@ class Rules:
         """The state keeps the terms and the holders of dividends, so that one can be corrected."""
         self.dividends_adjust_orders = since_6
         """A dividend lowers the prices of lasting orders instead of canceling them."""
+        self.splits_adjust_orders = since_7
+        """A forward split converts lasting orders instead of canceling them."""
         self.marks_ended_instruments = since_5
         """A delisted, merged or expired instrument gives no credit, and does not open."""
         self.assigns_exercises = since_5

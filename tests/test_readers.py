@@ -23,7 +23,7 @@ PENDING = {Kind.CANCEL_PENDING}
 """The order stays as it is, and its cancel or its fills follow."""
 TURNS = {Kind.ORDER_TRIGGERED, Kind.ORDER_ACTIVATED, Kind.ORDER_DELAYED, Kind.ORDER_RELEASED}
 TURNS |= {Kind.ORDER_ADJUSTED}
-"""These change when or at which price an order may trade, and none of its quantities."""
+"""These change when or at which price an order may trade, and only a split its quantities."""
 WITHOUT_MONEY = {
     *(Kind.ORDER_ACCEPTED, Kind.ORDER_REJECTED, Kind.ORDER_CANCELED, Kind.ORDER_REPLACED),
     *(Kind.ORDER_REDUCED, Kind.ORDER_MODIFIED, Kind.ORDER_RESTATED, *TURNS, *PENDING),

@@ -56,6 +56,10 @@ class ActionTerms(NamedTuple):
         return self.action in (ActionKind.MERGER, ActionKind.EXPIRY)
 
     @property
+    def is_forward_split(self) -> bool:
+        return self.action == ActionKind.SPLIT and self.new_shares > self.old_shares
+
+    @property
     def gives_nothing(self) -> bool:
         return self.action == ActionKind.EXPIRY and not self.cash
 

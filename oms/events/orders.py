@@ -146,14 +146,15 @@ class AdjustmentCause(IntEnum):
     WAITS = 1
     ENTERS_BOOK = 2
     DIVIDEND = 3
+    SPLIT = 4
 
 
 @named_tuple
 class OrderAdjusted(OrderFields):
     """The exchange has changed the place or the prices of an open order. `cause` is 1 for a
-    triggered stop-loss that waits outside the book, 2 when its limit lets it enter the book, and 3
-    for new prices after a dividend or its correction. With 2 and 3 the order has a new order
-    reference number."""
+    triggered stop-loss that waits outside the book, 2 when its limit lets it enter the book, 3
+    for new prices after a dividend or its correction, and 4 for new prices and open shares after a
+    split. From 2 on, the order has a new order reference number."""
 
     cause: int
     terms: tuple[Any, ...] = ()

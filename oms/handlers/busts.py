@@ -30,6 +30,7 @@ from replicated_exchange.oms.trading.bust_reversal import refusal_of_reversal, r
 from replicated_exchange.oms.trading.corporate_action_checks import price_after
 from replicated_exchange.oms.trading.linked_orders import exits_of
 from replicated_exchange.oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.trading.split_orders import shares_of_busted_entry
 
 _EXECUTION_BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
 _BUST_REFUSED: Final = int(EventKind.BUST_REFUSED)
@@ -110,7 +111,7 @@ def reduce_exits(state: ExchangeState, sides: Iterable[ExecutedSide]) -> list[Ev
             if side.symbol not in unsettled:
                 unsettled[side.symbol] = SpecialTrading(state, state.listings[side.symbol])
             trading = unsettled[side.symbol]
-            trading.follow_bust(exits, side.last_qty)
+            trading.follow_bust(exits, shares_of_busted_entry(state, side))
             events += trading.events
             trading.events = []
     for trading in unsettled.values():

@@ -154,6 +154,7 @@ def _order_of(
     values = terms, leg.price, 0, terms.stop_price, False
     SpecialOrder.set_special_values(order, values, account.firm)
     order.link, order.holds_nothing = link._replace(is_held=int(is_held)), not link.is_first
+    order.split_qty = 0
     return order
 
 

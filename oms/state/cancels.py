@@ -17,6 +17,7 @@ from replicated_exchange.matching.types import BUY, LASTING, SALES, SELL
 from replicated_exchange.oms.commands import ALL_GROUPS, as_tuples
 from replicated_exchange.oms.events import CancelReason, Event
 from replicated_exchange.oms.state.ex_dividend import ExDividend
+from replicated_exchange.oms.state.ex_split import ExSplit
 from replicated_exchange.oms.state.order_state import Order
 
 CANCELED_TOGETHER = 200
@@ -70,7 +71,7 @@ class Cancel(NamedTuple):
     after_ns: int = 0
     turns_after: int = 0
     skipped: tuple[Any, ...] = ()
-    ex_dividend: tuple[int, ...] = ()  # an ExDividend: the orders that follow it stay
+    adjustment: tuple[int, ...] = ()  # an ExDividend or ExSplit: the orders that follow it stay
 
     @property
     def lane(self) -> tuple[int, str | None, str]:
@@ -85,7 +86,7 @@ class Cancel(NamedTuple):
 
     def values(self) -> tuple[Any, ...]:
         """The fields; those since rules 5 or 6 only if one of them is in use."""
-        if self.ex_dividend:
+        if self.adjustment:
             return tuple(self)
         of_rules_4 = self._fields.index("has_lane")
         return self[:-1] if any(self[of_rules_4:]) else self[:of_rules_4]
@@ -102,12 +103,13 @@ class Cancel(NamedTuple):
             and self.group_id in (ALL_GROUPS, order.group_id)
             and (self.only_channel == -1 or is_of_channel(order, self.only_channel))
             and not (self.spares_lasting and order.time_in_force in LASTING)
-            and not (self.ex_dividend and self._follows_dividend(order))
+            and not (self.adjustment and self._follows_action(order))
         )
 
-    def _follows_dividend(self, order: Order) -> bool:
+    def _follows_action(self, order: Order) -> bool:
         is_adjusted = order.order_reference_number > self.through
-        return is_adjusted or ExDividend(*self.ex_dividend).spares(order)
+        kind = ExSplit if len(self.adjustment) == len(ExSplit._fields) else ExDividend
+        return is_adjusted or kind(*self.adjustment).spares(order)
 
 
 def is_of_channel(order: Order, channel: int) -> bool:

@@ -354,13 +354,15 @@ class LinkedOrder(SpecialOrder):
 
     `holds_nothing` marks an exit that is held, and a stop-loss whose take-profit holds the shares
     for both. It keeps the `held_price` at which it has passed the checks. The compiled core makes
-    no record of this class, so each command that meets such an order runs in Python.
+    no record of this class, so each command that meets such an order runs in Python. `split_qty` is
+    the number of shares that splits have added to the fills of an open entry.
     """
 
-    __slots__ = ("holds_nothing", "link")
+    __slots__ = ("holds_nothing", "link", "split_qty")
 
     link: Link
     holds_nothing: bool
+    split_qty: int
 
     @property
     def is_plain_at_rest(self) -> bool:
@@ -378,10 +380,12 @@ class LinkedOrder(SpecialOrder):
 
     def special_values(self) -> tuple[Any, ...]:
         name = self.link.list_id.encode("utf-8", "surrogatepass")
-        return *super().special_values(), ((name, *self.link[1:]), self.holds_nothing)
+        of_splits = (self.split_qty,) if self.split_qty else ()
+        return *super().special_values(), ((name, *self.link[1:]), self.holds_nothing, *of_splits)
 
     def set_special_values(self, values: Sequence[Any], firm: str) -> None:
-        *others, ((name, *numbers), self.holds_nothing) = values
+        *others, ((name, *numbers), self.holds_nothing, *of_splits) = values
+        self.split_qty = sum(of_splits)
         self.link = Link(name.decode("utf-8", "surrogatepass"), *numbers)
         super().set_special_values(others, firm)
 

@@ -37,6 +37,7 @@ from replicated_exchange.oms.trading.dividend_orders import adjust_orders, cance
 from replicated_exchange.oms.trading.dividends import correct_some, keep_dividend
 from replicated_exchange.oms.trading.margin_restatement import ACCOUNTS_PER_UNIT
 from replicated_exchange.oms.trading.margin_revaluation import CALL_UNITS, position_units
+from replicated_exchange.oms.trading.split_orders import ex_split, split_orders
 from replicated_exchange.oms.trading.work import (
     Piece,
     room_of_a_command,
@@ -63,11 +64,13 @@ _POSITIONS_PER_UNIT: Final = 3
 
 def apply_to_accounts(state: ExchangeState, action: AppliedAction) -> list[Event]:
     """Book the latest action for all holders, and then cancel the open orders, which refer to the
-    old shares. Lasting orders follow a dividend instead."""
+    old shares. Lasting orders follow a dividend or a forward split instead."""
     events, terms = _start_sweep(state, action), action.terms
     if terms.action == ActionKind.DIVIDEND:
         listing = state.listings[terms.symbol]
         events += adjust_orders(state, listing, action.dividend, _ex_dividend(state, terms))
+    elif split := ex_split(state, terms):
+        events += split_orders(state, state.listings[terms.symbol], split)
     return events
 
 
@@ -182,7 +185,10 @@ def _end_orders(state: ExchangeState, terms: ActionTerms) -> list[Event]:
         return end_instrument(state, state.listings[terms.symbol])
     if terms.action == ActionKind.DIVIDEND:
         return cancel_other_orders(state, terms.symbol, _ex_dividend(state, terms))
-    return cancel_for_everybody(state, CancelReason.CORPORATE_ACTION, terms.symbol)
+    split = tuple(ex_split(state, terms) or ())
+    return cancel_for_everybody(
+        state, CancelReason.CORPORATE_ACTION, terms.symbol, adjustment=split
+    )
 
 
 def _end_period(action: AppliedAction, position: Position) -> int:

@@ -7,7 +7,8 @@ spared. A correction cancels nothing, because no position may lose its stop by a
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Final
 
 from replicated_exchange.matching.stop_orders import WHOLE_TRAIL
@@ -32,7 +33,7 @@ from replicated_exchange.oms.trading.market_change_stages import (
 from replicated_exchange.oms.trading.special_trading import SpecialTrading
 from replicated_exchange.oms.trading.turn_rules import start_trailing
 
-_ORDER_UNITS: Final = 20
+ORDER_UNITS: Final = 20
 
 
 def adjust_orders(
@@ -52,7 +53,7 @@ def adjust_orders(
 def cancel_other_orders(state: ExchangeState, symbol: str, change: ExDividend) -> list[Event]:
     """Start to cancel the orders that do not follow the dividend."""
     spared = tuple(change) if state.rules.dividends_adjust_orders else ()
-    return cancel_for_everybody(state, CancelReason.CORPORATE_ACTION, symbol, ex_dividend=spared)
+    return cancel_for_everybody(state, CancelReason.CORPORATE_ACTION, symbol, adjustment=spared)
 
 
 def is_adjusting(state: ExchangeState, symbol: str) -> bool:
@@ -74,7 +75,7 @@ def _priced_at(state: ExchangeState, order: Order) -> int:
     return state.dividends.moved.get(order.symbol, {}).get(number, number)
 
 
-def _renumber(state: ExchangeState, order: Order) -> None:
+def renumber(state: ExchangeState, order: Order) -> None:
     """Give an order a new reference number, which no correction takes for a replace."""
     old, order.order_reference_number = order.order_reference_number, state.take_order_number()
     if not isinstance(order, LinkedOrder):
@@ -82,30 +83,35 @@ def _renumber(state: ExchangeState, order: Order) -> None:
         moved[order.order_reference_number] = moved.pop(old, old)
 
 
-@for_each_order(StageKind.ADJUST_ORDERS, _unadjusted, _ORDER_UNITS)
+@for_each_order(StageKind.ADJUST_ORDERS, _unadjusted, ORDER_UNITS)
 def _adjust(turn: StageRun, trading: SpecialTrading, order: Order) -> None:
-    change, listing = ExDividend(*turn.current[4:]), trading.listing
+    change = ExDividend(*turn.current[4:])
     is_known = _priced_at(turn.state, order) <= change.known_through
-    if not (is_known and change.spares(order) and any(prices_to_move(order))):
-        return
+    if is_known and change.spares(order) and any(prices_to_move(order)):
+        change_in_place(trading, order, partial(_reprice, trading, order, change.fall))
+
+
+def change_in_place(trading: SpecialTrading, order: Order, change: Callable[[], None]) -> None:
+    """Call `change` while the order is in no container that depends on its values."""
+    listing = trading.listing
     if isinstance(order, SpecialOrder) and order.level is listing.stops:
         listing.stops.remove(order)
-        _reprice(trading, order, change.fall)
+        change()
         listing.stops.add(order)
     elif order.level is listing.exits or order.level is listing.triggered:
-        _reprice(trading, order, change.fall)
+        change()
     else:
-        _move(trading, order, change.fall)
+        _move(trading, order, change)
 
 
-def _move(trading: SpecialTrading, order: Order, fall: int) -> None:
+def _move(trading: SpecialTrading, order: Order, change: Callable[[], None]) -> None:
     """Reprice a resting or collected order. One that would meet an order of the other side
     waits for the opening."""
     listing, number = trading.listing, order.order_reference_number
     was_collected, was_displayed = order in listing.collected, order in listing.book
     listing.take_out(order)
     listing.forget(order)
-    _reprice(trading, order, fall)
+    change()
     if isinstance(order, SpecialOrder):
         order.shown_qty = 0
         listing.remember(order)
@@ -129,21 +135,27 @@ def _reprice(trading: SpecialTrading, order: Order, fall: int) -> None:
         order.price = max(limit - fall, listing.tick_size)
     if isinstance(order, SpecialOrder):
         order.limit = order.price
-        if stop_price and order.trails_by_percent:
-            kept = WHOLE_TRAIL - order.trail_amount  # the best trade gives exactly the new stop
-            order.best_price = -(-(stop_price - fall) * WHOLE_TRAIL // kept)
-            order.stop_price = 0
-            start_trailing(order, listing)
-        elif stop_price:
-            order.stop_price = stop_price - fall
-            if order.terms.stop_price:
-                order.terms = order.current_terms()
-    _renumber(trading.state, order)
+        if stop_price:
+            move_stop(order, listing, stop_price - fall)
+    renumber(trading.state, order)
     held_price = order.price if order.side == BUY else max(order.price, order.held_price)
     order.hold(order.leaves_qty, held_price)
     if fall < 0 and order.position is not None:
         order.position.account.review()
     trading.report_adjustment(order, AdjustmentCause.DIVIDEND)
+
+
+def move_stop(order: SpecialOrder, listing: Listing, stop_price: int) -> None:
+    """Set the stop price. A trail in percent gets the best trade that gives this price."""
+    if order.trails_by_percent:
+        part = WHOLE_TRAIL + (order.trail_amount if order.side == BUY else -order.trail_amount)
+        order.best_price = -(-stop_price * WHOLE_TRAIL // part)
+        order.stop_price = 0
+        start_trailing(order, listing)
+    else:
+        order.stop_price = stop_price
+        if order.terms.stop_price:
+            order.terms = order.current_terms()
 
 
 @stage_of(StageKind.NOTE_ADJUSTED)

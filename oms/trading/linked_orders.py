@@ -144,7 +144,9 @@ def _with_held_exits(state: ExchangeState, order: Order) -> int:
             continue
         spend(state, 1)
         if (each.side == BUY) == (order.side == BUY):
-            shares[entry_id] = min(each.leaves_qty, entry.cum_qty if entry else each.leaves_qty)
+            shares[entry_id] = each.leaves_qty
+            if isinstance(entry, LinkedOrder):
+                shares[entry_id] = min(each.leaves_qty, entry.cum_qty + entry.split_qty)
     return sum(shares.values())
 
 

@@ -139,9 +139,10 @@ class StageKind(IntEnum):
     START_DATE = 113
     SETTLE_DATE = 114
     CONTINUE_DAY = 115
-    # Dividends
+    # Dividends and splits
     ADJUST_ORDERS = 120
     NOTE_ADJUSTED = 121
+    SPLIT_ORDERS = 129
     ROUTE_PASSED = 122
     TRIGGER_BY_VENUES = 123
 

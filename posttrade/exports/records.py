@@ -210,7 +210,7 @@ def _after(old: State, event: Row) -> State:
         shown, priority, waits = terms.display_qty, [time_ns, seq], False
     elif cause == AdjustmentCause.WAITS:
         waits = True
-    elif cause == AdjustmentCause.DIVIDEND:
+    elif cause in (AdjustmentCause.DIVIDEND, AdjustmentCause.SPLIT):
         limit, shown, priority = price, terms.display_qty, [time_ns, seq]
     elif kind == Kind.ORDER_RESTATED:
         shown, priority = changed_qty, [time_ns, seq]

@@ -64,6 +64,7 @@ ADJUSTMENTS: Final[dict[int, str]] = {
     e.AdjustmentCause.WAITS: "waits",
     e.AdjustmentCause.ENTERS_BOOK: "enters the book",
     e.AdjustmentCause.DIVIDEND: "dividend",
+    e.AdjustmentCause.SPLIT: "split",
 }
 """The `detail` of an adjustment, by its cause."""
 FILL_BUSTED: Final = "fill at a venue busted"

@@ -14,7 +14,7 @@ from naive_trading import LIVE
 SPLIT, DIVIDEND, SPIN_OFF, MERGER, EXPIRY, RIGHTS = range(1, 7)
 REFUSED = [(86, "", "?")]
 HALTED = 3
-BY_DIVIDEND = 3
+BY_DIVIDEND, BY_SPLIT = 3, 4
 
 
 def add(position, change, value):
@@ -142,6 +142,8 @@ class NaiveActions:
         fall = ceil(Fraction(action["payout"], instrument["tick"])) * instrument["tick"]
         mine = [order for order in self.live if order["symbol"] == symbol]
         spared = [order for order in mine if kind == DIVIDEND and self.outlasts(order, fall)]
+        if kind == SPLIT and new > old:
+            spared = [order for order in mine if self.outlasts_split(order, action["ratio"])]
         spared_ids = {order["id"] for order in spared}
         events += self.begin_cancel(
             29,
@@ -151,6 +153,9 @@ class NaiveActions:
             whose="all",
             symbol=symbol,
         )
+        if kind == SPLIT:
+            self.follow_split([o for o in spared if o["status"] in LIVE], action["ratio"], events)
+            return events
         for order in sorted(spared, key=self.place_in_adjustment):
             if order["status"] in LIVE and self.falls(order):
                 self.follow_dividend(order, fall, events)
@@ -179,16 +184,77 @@ class NaiveActions:
         return 2, ("triggered", "collected", "waiting").index(order["where"]), order.get("time", 0)
 
     def follow_dividend(self, order, fall, events):
-        instrument, old = self.instruments[order["symbol"]], order["ref"]
+        instrument = self.instruments[order["symbol"]]
         if order["price"]:
             order["price"] = order["limit"] = max(order["price"] - fall, instrument["tick"])
         if self.waits_for_trigger(order):
             order["stop"] -= fall
             order["terms"]["stop"] = order["terms"]["stop"] and order["stop"]
+        order["held"] = max(order["price"], 0 if order["side"] == 1 else order["held"])
+        self.restate(order, BY_DIVIDEND, events)
+
+    def split_prices(self, order, ratio, entry_limit=None):
+        """The limit and the stop price in new shares."""
+        instrument, buys = self.instruments[order["symbol"]], order["side"] == 1
+        tick, waits = instrument["tick"], self.waits_for_trigger(order)
+        limit = (floor if buys or waits else ceil)(order["price"] / ratio / tick) * tick
+        limit = limit or (tick if order["price"] and not buys else 0)
+        if order["kind"] not in (3, 4):
+            return limit, None
+        first = (ceil if buys else floor)(order["stop"] / ratio / tick)
+        away = [(first + (step if buys else -step)) * tick for step in range(3)]
+        taken = instrument["last"] or instrument["reference"], entry_limit
+        stop = next(price for price in away if price not in taken or not waits)
+        return min(limit, stop) if waits and order["price"] <= order["stop"] else limit, stop
+
+    def outlasts_split(self, order, ratio):
+        limit, stop = self.split_prices(order, ratio)
+        has_prices = (limit > 0 or not order["price"]) and (stop is None or stop > 0)
+        fits = max(order["quantity"], self.term(order, "display")) * ratio < 2**32
+        return order["tif"] in (1, 6) and order["kind"] != 80 and has_prices and fits
+
+    def place_in_split(self, order):
+        sign = -1 if order["side"] == 1 else 1
+        if order["where"] == "book":
+            pool = self.is_hidden(order), self.is_conditional(order)
+            return 0, sign, pool, sign * order["price"], order["time"]
+        if order["where"] == "stop":
+            return 1, sign, -sign * order["stop"], order["ref"]
+        return self.place_in_adjustment(order)
+
+    def follow_split(self, orders, ratio, events):
+        entries = {}  # the new limit and all new shares of each
+        for order in [each for each in orders if each.get("role") == 1]:
+            filled = order["quantity"] - self.leaves(order)
+            got = floor((filled + order.get("added", 0)) * ratio)
+            order["added"], total = got - filled, got + floor(self.leaves(order) * ratio)
+            entries[order["id"]] = self.split_prices(order, ratio)[0], total
+        for order in sorted(orders, key=self.place_in_split):
+            tick, lot = (self.instruments[order["symbol"]][word] for word in ("tick", "lot"))
+            entry_id = order.get("is_held") and order["list"][0]["id"]
+            entry_limit, most = entries.get(entry_id, (None, 2**32))
+            limit, stop = self.split_prices(order, ratio, entry_limit)
+            order["quantity"] += min(floor(self.leaves(order) * ratio), most) - self.leaves(order)
+            order["price"] = order["limit"] = limit
+            if terms := order["terms"]:
+                order["stop"] = stop or 0
+                terms["stop"] = terms["stop"] and stop
+                terms["trail"] = ceil(terms["trail"] / ratio / tick) * tick
+                terms["display"] = ceil(terms["display"] * ratio / lot) * lot
+                terms["range"] = floor(terms["range"] * ratio / lot) * lot
+                if terms["min"] > 1:
+                    terms["min"] = max(min(floor(terms["min"] * ratio), order["quantity"]), 2)
+            is_exact = limit and order["side"] == 1
+            order["held"] = max(limit, 0 if is_exact else floor(order.get("held", 0) / ratio))
+            self.restate(order, BY_SPLIT, events)
+
+    def restate(self, order, cause, events):
+        instrument, old = self.instruments[order["symbol"]], order["ref"]
         self.last_number += 1
         order["ref"] = self.last_number
-        order["held"] = max(order["price"], 0 if order["side"] == 1 else order["held"])
-        events.append(self.adjusted(order, BY_DIVIDEND))
+        events.append(self.adjusted(order, cause))
+        if cause == BY_SPLIT and order["terms"] and not self.lasting(order):
+            events[-1] += (self.terms_now(order),)
         is_displayed = order["where"] == "book" and not self.is_hidden(order)
         if order["where"] not in ("book", "collected"):
             return

@@ -232,6 +232,7 @@ class NaiveLinks(NaiveExchange):
     def wait_for_entry(self, order):
         is_armed = order["role"] == LOSS and self.has_shares(order["list"][0])
         order["where"] = "stop" if is_armed else "waiting"
+        order["time"] = self.time = self.time + 1
 
     def has_shares(self, order):
         return order.get("role") == ENTRY and self.fields(order)[10] > 0
@@ -260,6 +261,7 @@ class NaiveLinks(NaiveExchange):
         has_ended = is_entry and order["status"] not in LIVE
         if has_ended and self.has_shares(order) and self.reason_of_lists == LINKED:
             is_released, most = True, self.fields(order)[10]
+        most += order.get("added", 0)  # by splits, to the fills of an entry
         for other in self.others(order):
             if order["status"] not in LIVE and not is_released:
                 events += super().take_out(other, other["name"], "", self.reason_of_lists)
@@ -269,7 +271,7 @@ class NaiveLinks(NaiveExchange):
                 self.lower_exit(other, too_many, events)
             if is_released:
                 self.trigger(other)
-            elif is_entry and other["where"] == "waiting":
+            elif self.has_shares(order) and other["where"] == "waiting":
                 self.wait_for_entry(other)
 
     def take_out(self, order, name, orig, reason):
@@ -328,13 +330,20 @@ class NaiveLinks(NaiveExchange):
             if entry.get("role") != ENTRY or not (exits := self.others(entry)):
                 continue
             symbols[entry["symbol"]] = None
+            shares = busted[16]
+            for action in self.actions:
+                is_later = action["symbol"] == entry["symbol"] and action["last"] >= busted[18]
+                if is_later and action["kind"] == 1:
+                    shares = int(shares * action["ratio"])
             if entry["status"] in LIVE:
+                added = max(entry.get("added", 0) - (shares - busted[16]), 0)
+                entry["added"] = added if self.has_shares(entry) else 0
                 self.follow(entry, events)
-            elif self.leaves(exits[0]) <= busted[16]:
+            elif self.leaves(exits[0]) <= shares:
                 events += self.take_out(exits[0], exits[0]["name"], "", LINKED)
             else:
                 for each in exits:
-                    self.lower_exit(each, busted[16], events)
+                    self.lower_exit(each, shares, events)
         for symbol in symbols:
             self.settle(symbol, events)
         return events
@@ -401,7 +410,9 @@ class NaiveLinks(NaiveExchange):
         """The shares of an entry have exits from their fill on, also while these are held."""
         held = [o for o in self.live if o.get("is_held") and o["status"] in LIVE]
         shares = {
-            o["list"][0]["id"]: min(self.leaves(o), self.fields(o["list"][0])[10])
+            o["list"][0]["id"]: min(
+                self.leaves(o), self.fields(o["list"][0])[10] + o["list"][0].get("added", 0)
+            )
             for o in held
             if self.place_of(o) == self.place_of(order)
         }

@@ -9,7 +9,7 @@ from random_commands import RandomCommands, timed_commands
 from small_runs import account_steps, small_bounds, small_oracle  # noqa: F401  fixtures
 from support.twins import python_only
 
-from replicated_exchange.oms.events import CancelReason, EventKind
+from replicated_exchange.oms.events import AdjustmentCause, CancelReason, EventKind
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.linked_orders import Link, LinkRole
 
@@ -101,6 +101,8 @@ def check_promise(events: list[tuple]) -> Counter:
         link = Link(*event.link)
         roles, key = is_open[link.first_order_id], link.first_order_id
         left.setdefault(key, event.quantity)
+        if getattr(event, "cause", 0) == AdjustmentCause.SPLIT and link.role != LinkRole.ENTRY:
+            left[key] = event.leaves_qty
         if getattr(event, "is_corrected", False):
             busted_qty = event.last_qty
         if getattr(event, "is_correction", False):

@@ -11,7 +11,9 @@ from support.seeds import seeds
 from support.twins import Twins, in_a_log
 
 from replicated_exchange import native
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
 from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import AdjustmentCause, EventKind, TradingState
 from replicated_exchange.oms.linked_orders import LinkRole
 from replicated_exchange.oms.state import work
 from replicated_exchange.oms.state.order_state import LinkedOrder
@@ -28,6 +30,39 @@ def test_the_events_of_lists_are_those_of_the_oracle(seed, monkeypatch):
     oracle = small_oracle(account_steps(monkeypatch) if seed % 2 else 1, NaiveLinks)
     difference = first_difference(ExchangeStateMachine(), oracle, script_of(seed, 800), 20)
     assert difference == ""
+
+
+def as_lasting(command):
+    """Turn Day orders into GTC orders."""
+    if command[0] in (CommandKind.ENTER_ORDER, CommandKind.REPLACE_ORDER):
+        return *command[:8], command[8] or 1, *command[9:]
+    if command[0] == CommandKind.ENTER_LINKED_ORDERS:
+        legs = tuple((*leg[:5], leg[5] or 1, *leg[6:]) for leg in command[5])
+        return *command[:5], legs, *command[6:]
+    return command
+
+
+def with_stock_dividends(script):
+    """They are small and many, so that the prices of later orders still fit the market."""
+    for number, (now_ns, command) in enumerate(script, 1):
+        yield now_ns, as_lasting(command)
+        if number % 70 == 0:
+            terms = "AAPL", int(ActionKind.SPLIT), "", 51, 50, 0
+            yield now_ns, (CommandKind.SET_TRADING_STATE, "AAPL", int(TradingState.CLOSED), "")
+            yield now_ns, (CommandKind.APPLY_CORPORATE_ACTION, *terms, True)
+            yield now_ns, (CommandKind.SET_TRADING_STATE, "AAPL", int(TradingState.TRADING), "")
+
+
+@pytest.mark.parametrize("seed", seeds(range(1, 9), in_ci=2))
+def test_orders_follow_stock_dividends_as_in_the_oracle(seed, monkeypatch):
+    monkeypatch.setattr(work, "UNITS_TOGETHER", 10**9)
+    oracle = small_oracle(account_steps(monkeypatch), NaiveLinks)
+    script = list(with_stock_dividends(script_of(seed, 400, True)))
+    assert first_difference(ExchangeStateMachine(), oracle, script, 10) == ""
+    machine = ExchangeStateMachine()
+    events = [event for now_ns, command in script for event in machine.apply(command, now_ns)]
+    assert AdjustmentCause.SPLIT in {e[16] for e in events if e[0] == EventKind.ORDER_ADJUSTED}
+    check_promise(events)
 
 
 @pytest.mark.parametrize("seed", [11, 12])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from replicated_exchange.oms.events import CancelReason, EventKind, RejectReason, TradingState
+from replicated_exchange.oms.events import EventKind, RejectReason, TradingState
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
 from replicated_exchange.oms.version import RULES
 
@@ -98,7 +98,7 @@ def test_a_snapshot_has_what_was_added():
 SPLIT = (37, "AAPL", 4, 1)
 
 
-def test_a_split_cancels_what_is_open_and_the_next_day_begins_without_a_fall():
+def test_a_split_adjusts_what_is_open_and_the_next_day_begins_without_a_fall():
     machine = open_exchange()
     machine.apply((1, "S1", 1, "", "A", "AAPL", 1, 2, 1, 10, 95_0000), 3)  # GTC
     for name, side in (("B", 1), ("C", 2)):
@@ -109,11 +109,11 @@ def test_a_split_cancels_what_is_open_and_the_next_day_begins_without_a_fall():
     assert [event[0] for event in events] == [
         EventKind.CORPORATE_ACTION_APPLIED,
         EventKind.ORDERS_CANCELED,
-        EventKind.ORDER_CANCELED,
-        EventKind.BOOK_DELETED,
+        EventKind.ORDER_ADJUSTED,
+        EventKind.BOOK_REPLACED,
     ]
-    assert events[1][5] == 1
-    assert events[2][18] == CancelReason.CORPORATE_ACTION
+    assert events[1][5] == 0
+    assert events[2][9:11] == (40, 23_7500)
     listing = machine.state.listings["AAPL"]
     assert (listing.last_price, listing.previous_close) == (25_5000, 25_5000)
     assert listing.instrument.reference_price == 25_0000

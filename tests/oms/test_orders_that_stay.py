@@ -1,5 +1,5 @@
-"""Waiting stop-losses and the orders that follow a dividend, in pieces and at the gateways. The
-stories stop_losses.txt and dividend_orders.txt tell the rules."""
+"""Waiting stop-losses and the orders that follow an action, in pieces and at the gateways. The
+stories stop_losses.txt, dividend_orders.txt and split_orders.txt tell the rules."""
 
 from __future__ import annotations
 
@@ -37,6 +37,10 @@ SCRIPTS = {
         *(*HOLDER, *LISTS, *BIDS, "trading AAPL CLOSED", "dividend of AAPL: 1.00"),
         *("correct dividend 1 of AAPL: 0.25", "trading AAPL TRADING"),
         "CLIENT2 sell 120 AAPL at 89.80 as Z1",
+    ],
+    "split": [
+        *(*HOLDER, *LISTS, *(each for each in BIDS if "day" not in each), "trading AAPL CLOSED"),
+        *("split AAPL 3 for 2", "trading AAPL TRADING", "CLIENT2 sell 180 AAPL at 60.50 as Z1"),
     ],
 }
 
@@ -83,17 +87,20 @@ def test_small_pieces_with_restores_adjust_and_trade_like_one_step(script, monke
     assert {each.kind for each in whole} == set(kinds)
 
 
-def test_an_opening_waits_for_the_orders_that_follow_a_dividend(monkeypatch):
+@pytest.mark.parametrize(
+    ("action", "adjusted"), [("dividend of AAPL: 1.00", 24), ("split AAPL 2 for 1", 36)]
+)
+def test_an_opening_waits_for_the_orders_that_follow_an_action(action, adjusted, monkeypatch):
     monkeypatch.setattr(work, "UNITS_TOGETHER", 60)
     monkeypatch.setattr("replicated_exchange.oms.trading.market_change_stages.SMALL_BOOKS", 0)
     before = Player()
     before.play([*HOLDER, *LISTS, *BIDS, "trading AAPL CLOSED"])
     player = ScriptPlayer()
     player.machine, player._now_ns = before.machine, before._now_ns
-    player.play(["bare", "dividend of AAPL: 1.00", "trading AAPL TRADING", *["next part"] * 60])
+    player.play(["bare", action, "trading AAPL TRADING", *["next part"] * 90])
     kinds = [each[0] for each in player._told]
     opening = kinds.index(EventKind.TRADING_ACTION)
-    assert kinds[:opening].count(EventKind.ORDER_ADJUSTED) == 24
+    assert kinds[:opening].count(EventKind.ORDER_ADJUSTED) == adjusted
     assert kinds[:opening].count(EventKind.ORDER_CANCELED) == 4
 
 
@@ -111,6 +118,21 @@ def test_earlier_rules_cancel_these_orders(monkeypatch):
     script = [OCO.format(1, "95.00"), *TRADE_AT_95, BIDS[0], "trading AAPL CLOSED"]
     canceled = Player().events([*script, "dividend of AAPL: 1.00"], EventKind.ORDER_CANCELED)
     assert [each.cl_ord_id for each in canceled] == ["P1", "S1", "B0"]
+
+
+def test_earlier_rules_cancel_all_orders_in_a_split(monkeypatch):
+    monkeypatch.setattr(CURRENT_RULES, "splits_adjust_orders", False)
+    script = [OCO.format(1, "95.00"), BIDS[0], "trading AAPL CLOSED", "split AAPL 2 for 1"]
+    canceled = Player().events(script, EventKind.ORDER_CANCELED)
+    assert [each.cl_ord_id for each in canceled] == ["P1", "S1", "B0"]
+
+
+@pytest.mark.parametrize("version", DIALECTS)
+def test_fix_restates_the_open_shares_after_a_split(version):
+    script = ["CLIENT1 buy 10 AAPL at 95.00 as B1 gtc", TRADE_AT_95[1], "end of day"]
+    (event,) = Player().events([*script, "split AAPL 2 for 1"], EventKind.ORDER_ADJUSTED)
+    expected = {"150": "D", "378": "0", "44": "47.50", "38": "19", "14": "1", "151": "18"}
+    assert fix_fields(event, version).items() >= expected.items()
 
 
 def fix_fields(event, version):

@@ -104,10 +104,12 @@ def _with_guards(function: Function) -> Function:
 def split(config: Config, symbol: str, new: Fraction, old: Fraction, **guards: bool) -> None:
     """Split OLD shares into NEW shares.
 
-    SYMBOL must be closed, as it is after the trading day. Its open orders are canceled. Positions,
-    position limits and all reference prices are converted, so that the price band and the circuit
-    breakers see no decline. Fractions of a share are paid in cash. A stock dividend of 5 % is a
-    split of 1.05 for 1.
+    SYMBOL must be closed, as it is after the trading day. Positions, position limits and all
+    reference prices are converted, so that the price band and the circuit breakers see no decline.
+    Fractions of a share are paid in cash. A stock dividend of 5 % is a split of 1.05 for 1.
+
+    GTC and GTD orders are converted, too. Day orders and pegged orders are canceled, and a reverse
+    split cancels all orders.
     """
     _apply(config, ActionTerms(symbol, int(ActionKind.SPLIT), "", *_ratio(new, old), 0), **guards)
 
@@ -320,8 +322,9 @@ def _apply(config: Config, terms: ActionTerms, *, dry_run: bool, force: bool) ->
     counts = (e.canceled for e in events if e[:4] == (EventKind.ORDERS_CANCELED, "", "", symbol))
     if (canceled := next(counts, None)) is None:
         canceled = effect["open_orders"]
-        if terms.action == ActionKind.DIVIDEND:  # the smallest dividend is possible at any price
-            canceled -= _effect_of(config, terms._replace(cash=1)).get("open_orders", 0)
+        if _keeps_orders(terms):  # the smallest dividend is possible at any price
+            probe = ActionTerms(symbol, int(ActionKind.DIVIDEND), "", 0, 1, 1)
+            canceled -= _effect_of(config, probe).get("open_orders", 0)
     positions = counted(done.positions, "position")
     sentence = f"{positions}; {format_exactly(done.paid)} paid, net of short positions"
     if terms.action == ActionKind.SPLIT:
@@ -332,6 +335,10 @@ def _apply(config: Config, terms: ActionTerms, *, dry_run: bool, force: bool) ->
     facts = {"symbol": symbol, "positions": done.positions, "paid": done.paid, "canceled": canceled}
     calls = breaches(config, events)
     report(facts | {"effect": effect, "in_breach": calls}, sentence, *breach_lines(calls))
+
+
+def _keeps_orders(terms: ActionTerms) -> bool:
+    return terms.action == ActionKind.DIVIDEND or terms.is_forward_split
 
 
 def _effect_parts(terms: ActionTerms, effect: answers.ActionEffect) -> list[str | Table]:
@@ -352,6 +359,6 @@ def _effect_parts(terms: ActionTerms, effect: answers.ActionEffect) -> list[str 
         for name in effect["long"]
         if terms.into or name != "shares_received"
     ]
-    what = "keep, adjust or cancel" if terms.action == ActionKind.DIVIDEND else "cancel"
+    what = "keep, adjust or cancel" if _keeps_orders(terms) else "cancel"
     orders = f"open orders to {what}: {effect['open_orders']:,}"
     return [Table(f"holders get {terms.describe()}", rows), prices, orders]

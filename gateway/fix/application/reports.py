@@ -407,13 +407,15 @@ def _restated(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
 
 
 def _adjusted(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
-    """A dividend has changed the prices, or a triggered stop-loss starts or stops waiting."""
+    """A corporate action has changed the order, or a triggered stop starts or stops waiting."""
     cause = OrderAdjusted(*event).cause
     reason, text = dialect.unsolicited_reason, "The stop-loss enters the book with its limit"
     if cause == AdjustmentCause.WAITS:
         text = "The stop-loss stays open, and waits for shares within the price band"
     elif cause == AdjustmentCause.DIVIDEND:
         reason, text = _CORPORATE_ACTION, "The prices of the order are adjusted for a dividend"
+    elif cause == AdjustmentCause.SPLIT:
+        reason, text = _CORPORATE_ACTION, "The prices and the open shares are adjusted for a split"
     more = f"{_plain(dialect)}378={reason}\x0158={text}\x01"
     return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
 

@@ -123,10 +123,10 @@ def _check_open_order(state: ExchangeState, order: Order, listing: Listing) -> N
     assert order.ord_status == expected, f"{what} has status {order.ord_status}"
     assert 0 < order.order_id <= number <= state.last_order_reference_number, f"{what}: {number}"
     if isinstance(order, LinkedOrder):
-        _check_link(order, session, listing)
+        _check_link(order, session, listing, state.tasks.adjusted == listing.symbol)
 
 
-def _check_link(order: LinkedOrder, session: Session, listing: Listing) -> None:
+def _check_link(order: LinkedOrder, session: Session, listing: Listing, is_in_action: bool) -> None:
     """Assert that at most one order of a list can trade, and that only this one holds anything."""
     what, role = f"linked order {order.order_id}", order.link.role
     found = map(session.open_orders.get, order.link.order_ids)
@@ -148,7 +148,8 @@ def _check_link(order: LinkedOrder, session: Session, listing: Listing) -> None:
     if is_paired:
         assert order.is_waiting_stop, f"{what} is triggered, and its take-profit is open"
         leaves_qty = by_role[LinkRole.TAKE_PROFIT].leaves_qty
-        assert order.leaves_qty == leaves_qty, f"{what} has {order.leaves_qty}, not {leaves_qty}"
+        agrees = order.leaves_qty == leaves_qty or is_in_action  # a split converts them in turn
+        assert agrees, f"{what} has {order.leaves_qty}, not {leaves_qty}"
     assert order.holds_nothing == bool(is_paired or order.link.is_held), f"{what} holds wrongly"
 
 

@@ -59,9 +59,14 @@ class Row(NamedTuple):
     special: tuple[Any, ...]  # Order.special_values
 
 
+class _OfLink(NamedTuple):
+    link: tuple[bytes, Count, Count, Count, Count]
+    holds_nothing: bool
+    split_qty: Count = 0
+
+
 _Special: TypeAlias = tuple[tuple[int, ...], Count, Count, int, bool]
 """Under rules 3 to 5, a trail can leave a stop price below 0."""
-_OfLink: TypeAlias = tuple[tuple[bytes, Count, Count, Count, Count], bool]
 _SPECIAL_FIELDS: Final = 5
 
 _encode: Final = msgspec.msgpack.Encoder().encode

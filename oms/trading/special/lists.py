@@ -73,10 +73,10 @@ class Lists(Changes):
         is_entry = order.link.role == LinkRole.ENTRY
         has_ended = not order.leaves_qty
         releases = is_entry and order.ord_status == OrdStatus.FILLED
-        most = order.quantity if is_entry else order.leaves_qty
+        most = order.quantity + order.split_qty if is_entry else order.leaves_qty
         has_shares = order.cum_qty > 0 and keeps_exits(self.state, order)
         if has_shares and has_ended and of_list == LINKED:
-            releases, most = True, order.cum_qty
+            releases, most = True, order.cum_qty + order.split_qty
         for other in others_of(self.state, order):
             self._room -= MEETING_UNITS
             if has_ended and not releases:
