@@ -64,6 +64,7 @@ class Payout(TypedDict, total=False):
     buying_power: int
     withdrawable: int
     settled_cash: int
+    withheld: list[int]  # as in AccountReported
 
 
 class Rates(TypedDict, total=False):

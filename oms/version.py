@@ -180,6 +180,10 @@ class Rules:
         also holds for a house account, and for the debts of a firm. Shares from a corporate action
         are as unsettled as the old ones, and the nodes take the ledger's receivables. A delivery
         that adds to a short position is a payout."""
+        self.lends_at_marks = since_7
+        """Orders get credit at the mark, and a purchase with own cash needs none. Payouts count
+        positions at their credit values. In place of the cost and the debts of a firm, they leave
+        the gains that uncovered accounts may have lost. `Ledger.lends_at_marks` has a copy."""
         self.states_margin_calls = since_6
         """A statement of all balances names the accounts below their margin. From the first such
         statement on, the ledger of clearing pays creditors only what debtors have covered."""

@@ -134,6 +134,12 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
             lines.append(f"WARNING: {sentence}")
         lines += [f"WARNING: {sentence}" for sentence in node.get("call_warnings", ())]
         lines += _mark_warnings(**node.get("far_marks", {}))
+        if debtors := node.get("gains_wait_for"):
+            lines.append(
+                f"WARNING: gains of other accounts cannot be withdrawn until the debts of "
+                f"{', '.join(debtors)} are covered: collect them, or bear the loss, and book that "
+                "with `exchange accounts deposit`"
+            )
     lines += hold_warnings(answering)
     lines += [
         f"WARNING: {node['signer_warning']}" for node in answering if "signer_warning" in node

@@ -61,6 +61,7 @@ from replicated_exchange.oms.state.snapshots.snapshot import (
 from replicated_exchange.oms.state.work import JobKind
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
 from replicated_exchange.oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
+from replicated_exchange.oms.trading import gain_holds
 from replicated_exchange.oms.trading.dates import due_run
 from replicated_exchange.oms.trading.marks import far_marks
 from replicated_exchange.oms.trading.records import opening_commands, opening_is_due
@@ -82,6 +83,7 @@ _CHANGE_DATE: Final = int(JobKind.CHANGE_DATE), ""
 _ROUTINE: Final = frozenset({(int(JobKind.TICK), ""), (int(JobKind.REVALUE), "")})
 _SMALL_PIECE_UNITS: Final = 400
 
+_DEBTORS_NAMED: Final = 10
 _FAR_MARKS_NAMED: Final = 5
 _OF_A_PASSKEY = NewCommand(6, 0, lambda command: (int(CommandKind.USE_CODE), *command[1:5], 0, b""))
 """No code has the step 0, so the substitute changes nothing."""
@@ -205,16 +207,18 @@ class ExchangeService(Service):
     def status(self) -> Mapping[str, Any]:
         """The zone is "" on an exchange that has none yet, and None before the first entry."""
         dates, far = self.state.dates, far_marks(self.state)
+        debtors = gain_holds.debtors_behind_holds(self.state)[:_DEBTORS_NAMED]
         return {
             "time_zone": dates.zone if self.state.is_loaded else None,
             "trade_date": dates.date,
             "call_warnings": call_warnings(self.state, system.time_ns()),
             "far_marks": {"total": len(far), "symbols": far[:_FAR_MARKS_NAMED]},
+            **({"gains_wait_for": debtors} if debtors else {}),
             **({"partition": partition_facts(self.state)} if self.state.partitions.peers else {}),
         }
 
     def follow_rules(self, version: int) -> None:
-        self.state.rules = RULES[version]
+        gain_holds.follow_rules(self.state, RULES[version])
 
     def followed_rules(self) -> int:
         return self.state.rules.version

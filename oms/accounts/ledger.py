@@ -7,7 +7,7 @@ orders hold shares and value at the price at which they were accepted.
     account.equity        cash plus positions at their marks
     account.need          initial margin of the worst positions that open orders can produce
     account.maintenance   margin that the present positions must keep
-    account.haircut       the part of the equity that stems from marks better than the credit values
+    account.haircut       under rules 5 and 6, the part of the equity beyond the credit values
 
 A mark is the price at which positions count: Listing.mark_price as of the latest revaluation
 (oms/trading/margin_revaluation.py). One order therefore does not change the sums of all accounts.
@@ -218,6 +218,9 @@ class AccountState(DaySums):
     need: int = 0
     maintenance: int = 0
     haircut: int = 0
+    lends_at_marks: bool = False  # Ledger.lends_at_marks
+    margin_of_moves: int = 0
+    """What the moves of marks since the close have added to the initial margin of held shares."""
     number: int = 0  # its place in Ledger.roster
     is_called: bool = False  # it is in Ledger.calls.open
     is_in_doubt: bool = False  # it has a call, or had an unconfirmed one at its last review
@@ -294,11 +297,9 @@ class AccountState(DaySums):
         """The position in an instrument, created if necessary."""
         position = self.positions.get(security.symbol)
         if position is None:
-            mark, close, rates, sector = security.values_for(self)
-            long, short = security.credit_values_for(self)
-            position = Position(self, security, rates, sector)
-            position.mark, position.low, position.high = mark, min(mark, long), max(mark, short)
-            position.least_owed = position.high if short > close else 0
+            mark, _, rates, sector = security.values_for(self)
+            position = Position(self, security, rates, sector, mark=mark)
+            position.choose_prices()
             self.positions[security.symbol] = security.positions[self.name] = position
         return position
 
@@ -323,7 +324,7 @@ class AccountState(DaySums):
     def end_day(self) -> None:
         """Record the equity as the base of the next day, and clear today's locates. Later locates
         apply to the next day."""
-        self.equity_before = self.equity
+        self.equity_before, self.margin_of_moves = self.equity, 0
         self.count_result()
         DaySums.end_day(self)
         for position in self.positions.values():
@@ -388,11 +389,9 @@ class Position:
     sold_short: int = 0  # today, while the instrument was hard to borrow
     traded_qty: int = 0  # today
     mark: int = 0  # the price at which it counts in the equity
-    low: int = 0  # the lower of mark and long value, at which held shares give credit
-    high: int = 0  # the higher of mark and short value, at which owed shares take credit
-    least_owed: int = (
-        0  # while the short value lags above the close: `high`, for the initial margin
-    )
+    low: int = 0  # these two: the prices at which held and owed shares count for an order's credit
+    high: int = 0
+    least_owed: int = 0  # the least price of an owed share for the initial margin
     need: int = 0  # from here to `sell_loss`: 0 unless the account tracks margin
     maintenance: int = 0
     haircut: int = 0
@@ -406,6 +405,8 @@ class Position:
     history: bytearray | None = None  # the latest changes, while a bust can reach them (cost.py)
     recorded_qty: int = 0  # these two: `quantity` and `paid` without the `unrecorded` trades
     recorded_paid: int = 0
+    base_qty: int = 0  # these two: the same without the `day_trades`
+    base_paid: int = 0
     exits: Exits | None = None  # None without active exits
 
     @property
@@ -540,6 +541,7 @@ class Position:
         self.note_transfer(quantity, cost)
         self.book(quantity, cost)
         self.leave_out(quantity, cost)
+        self.shift_base(quantity, cost)
         account = self.account
         account.cash += cost
         account.equity += cost
@@ -558,6 +560,21 @@ class Position:
         self.recorded_qty += quantity
         self.recorded_paid += paid
 
+    def day_trades(self) -> tuple[int, int]:
+        """The net shares and money of the trades, busts and allocations since the close."""
+        return self.quantity - self.base_qty, self.base_paid - self.paid
+
+    def shift_base(self, quantity: int, paid: int) -> None:
+        """Keep a change of `quantity` and `paid` out of `day_trades`."""
+        self.base_qty += quantity
+        self.base_paid += paid
+
+    def end_trades(self, credit_values: tuple[int, int]) -> int:
+        """Clear the `day_trades`, and return the higher of their results at these two values."""
+        shares, money = self.day_trades()
+        self.base_qty, self.base_paid = self.quantity, self.paid
+        return money + shares * credit_values[shares > 0]
+
     def split(self, new_shares: int, old_shares: int, price: int) -> None:
         """See Security.split, which then revalues the new shares."""
         account = self.account
@@ -573,24 +590,42 @@ class Position:
         account.cash += cash
         account.equity += quantity * self.mark + cash
 
-    def revalue(self) -> None:
-        """Count the position at the latest prices of its instrument. O(prices of open orders)."""
-        account, security = self.account, self.security
+    def choose_prices(self) -> None:
+        """Orders get credit at the mark. Under rules 5 and 6 the credit values bound it."""
+        self.low = self.high = mark = self.mark
+        self.least_owed = 0
+        if not self.account.lends_at_marks:
+            long, short = self.security.credit_values_for(self.account)
+            self.low, self.high = min(mark, long), max(mark, short)
+            self.least_owed = self.high if short > self.close else 0
+
+    def revalue(self, is_move: bool = True) -> None:
+        """Count the position at the latest prices of its instrument. With `is_move`, the change is
+        a result of the day. O(prices of open orders)."""
+        account, security, shares = self.account, self.security, self.quantity
         mark, close = security.mark, security.close
-        account.equity += self.quantity * (mark - self.mark)
+        account.equity += shares * (mark - self.mark)
+        if account.lends_at_marks:
+            self.low = self.high = mark
+            if account.account_type == _MARGIN and shares > 0 and is_move:
+                margin = self.rates.initial_long
+                account.margin_of_moves += margin(shares * mark) - margin(shares * self.mark)
+        else:
+            self.low = min(mark, close, security.long_limit)
+            self.high = max(mark, close, security.short_limit)
+            self.least_owed = self.high if security.short_limit > close else 0
         self.mark = mark
-        low, high = (mark, close) if mark < close else (close, mark)
-        self.low = low if low < security.long_limit else security.long_limit
-        self.high = high if high > security.short_limit else security.short_limit
-        self.least_owed = self.high if security.short_limit > close else 0
         if account.has_loss_limit:
             account.touched.append(account)
         if prices := self.worst_prices:
-            self.buy_loss = self.sell_loss = 0
-            for price, shares in prices.items():
-                self._count_loss(price, shares)
-        if account.tracks_margin and (self.quantity or prices or self.exposure):
+            self.count_losses()
+        if account.tracks_margin and (shares or prices or self.exposure):
             self.update_margin()
+
+    def count_losses(self) -> None:
+        self.buy_loss = self.sell_loss = 0
+        for price, shares in self.worst_prices.items():
+            self._count_loss(price, shares)
 
     def set_terms(self, rates: Rates, sector: str) -> None:
         """Count with these rates and in this sector. `update_margin` must follow."""
@@ -600,10 +635,10 @@ class Position:
             self.sector = sector
             self.count_in_sector(self.exposure)
 
-    def take_terms(self) -> None:
+    def take_terms(self, is_move: bool = False) -> None:
         """Like `revalue`, and with the latest rates and sector of the instrument."""
         self.set_terms(self.security.rates.with_own(self.account.own_margin), self.security.sector)
-        self.revalue()
+        self.revalue(is_move)
 
     @property
     def close(self) -> int:
@@ -614,6 +649,11 @@ class Position:
     def credit_value(self) -> int:
         """The credit value of its side, whatever the mark is."""
         return self.security.credit_values_for(self.account)[self.quantity < 0]
+
+    @property
+    def payout_price(self) -> int:
+        """The worse one of its mark and its credit value."""
+        return (max if self.quantity < 0 else min)(self.mark, self.credit_value)
 
     def unconfirmed_gain(self) -> int:
         """The part of the value at the mark that the credit value does not confirm."""
@@ -663,7 +703,7 @@ class Position:
             return 0, loss
         exposure = after * self.mark
         above = value - shares * self.mark
-        if above > 0:
+        if above > 0 or (above and is_buy and self.account.lends_at_marks):
             exposure += above * after // shares if held < 0 else above
         if is_buy:
             return exposure, self.rates.initial_long(exposure) + loss
@@ -742,6 +782,7 @@ class Ledger:
     """The order of sweeps. It is that of definition, until a customer becomes idle."""
     sweep: Sweep | None = None
     stepped_date: int = 0  # the last date whose close has allowed the credit values a step
+    lends_at_marks: bool = False  # the rule of that name, by which the sums are counted
     has_cycles: bool = False
     """Proceeds may settle after a new purchase. It is False unless payouts wait for the ledger."""
     changing: list[Security] = field(default_factory=list)
@@ -756,7 +797,7 @@ class Ledger:
             int(Scope.ACCOUNT), name, firm=firm, touched=self.touched, fees=self.fees
         )
         account.tariff = self.fees.tariff_of(name)
-        account.number = len(self.roster)
+        account.number, account.lends_at_marks = len(self.roster), self.lends_at_marks
         account.set_type(account_type)
         account.pay(cash)
         account.note_loss_limit()
@@ -896,6 +937,18 @@ class Ledger:
         if differs or sector != security.sector:
             self.keep_terms(security)
         security.rates, security.sector = rates, sector
+
+    def set_lending(self, at_marks: bool) -> None:
+        """Count all sums by another version of the rules. O(positions)."""
+        self.lends_at_marks = at_marks
+        for account in self.roster:
+            account.lends_at_marks, account.margin_of_moves = at_marks, 0
+            for position in account.positions.values():
+                position.base_qty, position.base_paid = position.quantity, position.paid
+                position.choose_prices()
+                position.count_losses()
+                if account.tracks_margin:
+                    position.update_margin()
 
     def usual_rates(self, account: AccountState) -> Rates:
         """The rates of an account in an instrument that has none of its own."""

@@ -19,7 +19,8 @@ class AccountReported(NamedTuple):
     withdrawn. `own_margin` is () for an account with the rates of the exchange. Otherwise it has
     the initial, maintenance and short rate in an instrument without rates of its own, and the
     minimum equity. Only a partition states `moved`: the cash that this part of the account has ever
-    received from the others, less all that it has sent.
+    received from the others, less all that it has sent. `withheld` is (), or three amounts that
+    cannot leave yet: the gain of the day, the lag of the credit values, and the held gains.
 
     `positions` are rows of (symbol, quantity, cost, paid, mark, shares of open buy orders, of open
     sell orders, traded today). `remaining` more follow in later events.
@@ -51,6 +52,7 @@ class AccountReported(NamedTuple):
     unsettled: int = -1
     own_margin: tuple[int, ...] = ()
     moved: int = 0
+    withheld: tuple[int, ...] = ()
 
 
 class AccountDescribed(NamedTuple):

@@ -130,7 +130,7 @@ def start_ledger(state: ExchangeState, command: Command) -> list[Event]:
 
 def open_ledger(state: ExchangeState, command: Command) -> list[Event]:
     _, revalue_ns, rows = command
-    state.ledger = Ledger(max(revalue_ns, 0))
+    state.ledger = Ledger(max(revalue_ns, 0), lends_at_marks=state.rules.lends_at_marks)
     state.note_limit_shares()
     state.bookings.is_opened = False  # the accounts get types, and their balances start here
     opened = add_to_ledger(state, state.accounts.values(), rows)

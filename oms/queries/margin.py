@@ -12,6 +12,7 @@ from replicated_exchange.oms.accounts.margin import OF_THE_EXCHANGE, OwnMargin
 from replicated_exchange.oms.accounts.margin_calls import CallReason, Calls
 from replicated_exchange.oms.price import format_cents
 from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.credit import withheld
 from replicated_exchange.oms.trading.margin_calls import call_facts, credit_facts
 from replicated_exchange.oms.trading.margin_liquidation import obstacle
 from replicated_exchange.oms.trading.marks import far_marks
@@ -29,6 +30,8 @@ def payout_facts(state: ExchangeState, account: AccountState) -> answers.Payout:
     settled: answers.Payout = (
         {"settled_cash": clamped(account.cash - unsettled[0])} if is_held else {}
     )
+    if waiting := withheld(state, account):
+        settled["withheld"] = list(map(clamped, waiting))
     return {"buying_power": power, "withdrawable": free, **settled}
 
 

@@ -86,6 +86,7 @@ _OF_ACCOUNT: Final[dict[str, Rule]] = {
     **_sums(*_WITH_CASH, "moved", "margin", "maintenance", "day_result", "realized", "unrealized"),
     **_sums("gross_value", "net_value", "bought_value", "sold_value", "orders", "order_count"),
     **dict.fromkeys(("available", "buying_power", "unsettled"), _sum_if_stated),
+    "withheld": lambda parts: tuple(map(sum, zip(*filter(None, parts), strict=True))),
     "has_call": any,
     "call": first_set,
     "status": _strictest,

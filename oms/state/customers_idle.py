@@ -114,7 +114,7 @@ def _account(state: ExchangeState, name: str) -> AccountState | None:
         account.split_share_limits(*split)
     for symbol, paid in idle.paid:
         position = account.position_in(ledger.securities[symbol])
-        position.paid = position.recorded_paid = paid
+        position.paid = position.recorded_paid = position.base_paid = paid
         if not customers.wakes:
             del position.security.positions[name]
     if customers.wakes:
@@ -184,6 +184,7 @@ def _is_at_rest(state: ExchangeState, account: AccountState) -> bool:
         *(calls.open, calls.unconfirmed, state.competition.teams),
         *(clearing.fails, clearing.absent_shares, clearing.allocated_cash),
         *clearing.unsettled.values(),
+        *(state.gain_holds.stakes, state.gain_holds.uncovered),
         *(receivables.due, receivables.stated, receivables.late, receivables.marked),
     )
     counts_trades = receivables.accounts is not None
@@ -191,6 +192,7 @@ def _is_at_rest(state: ExchangeState, account: AccountState) -> bool:
         if_awake(state.sessions_of, name) is None
         and all(_is_flat(each, counts_trades) for each in account.positions.values())
         and not (_has_totals(account) or account.quotes or account.own_margin)
+        and not account.margin_of_moves
         and 0 <= account.cash == account.equity_before
         and account.fees_paid == account.fees_before
         and not any(name in each for each in tables)
@@ -201,7 +203,8 @@ def _is_flat(position: Position, counts_trades: bool) -> bool:
     of_day = position.located or position.sold_short or position.traded_qty
     is_unrecorded = counts_trades and position.unrecorded() != (0, 0)
     has_shares = position.quantity or position.cost or position.history is not None
-    return not (has_shares or of_day or is_unrecorded)
+    has_traded = position.account.lends_at_marks and position.day_trades() != (0, 0)
+    return not (has_shares or of_day or has_traded or is_unrecorded)
 
 
 def _has_totals(sums: DaySums) -> bool:

@@ -60,6 +60,7 @@ from replicated_exchange.oms.state.dividends import Dividends
 from replicated_exchange.oms.state.expiries import Expiries
 from replicated_exchange.oms.state.fair_access import FairAccess, LockedHalts
 from replicated_exchange.oms.state.firm_actions import FirmActions
+from replicated_exchange.oms.state.gain_holds import GainHolds
 from replicated_exchange.oms.state.halted_orders import Leaving
 from replicated_exchange.oms.state.identifiers import Identifiers
 from replicated_exchange.oms.state.indices import Indices
@@ -172,6 +173,7 @@ class ExchangeState:
     auctions: Auctions = field(default_factory=Auctions)
     clearing: Clearing = field(default_factory=Clearing)
     receivables: Receivables = field(default_factory=Receivables)
+    gain_holds: GainHolds = field(default_factory=GainHolds)
     kyc: Kyc = field(default_factory=Kyc)
     kyc_findings: KycFindings = field(default_factory=KycFindings)
     routing: Routing = field(default_factory=Routing)

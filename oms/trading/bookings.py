@@ -37,6 +37,7 @@ _CAPITAL: Final = (
     BookingReason.CORRECTION,
 )
 """These bookings are no part of a team's result."""
+_OF_TRADES: Final = (BookingReason.ALLOCATION, BookingReason.BUST_ADJUSTMENT)
 _PAYMENTS: Final = (BookingReason.DEPOSIT, BookingReason.TRANSFER)
 
 
@@ -68,6 +69,8 @@ def book(
         position.cost += cost
         position.paid += cost - realized
         position.leave_out(quantity, cost - realized)
+        if reason not in _OF_TRADES:
+            position.shift_base(quantity, cost - realized)
         value += quantity * position.mark
         if account.tracks_margin:
             position.update_margin()
@@ -77,6 +80,8 @@ def book(
     account.equity += value
     if not is_result:
         account.equity_before += value
+    if amount > 0 and (reason in _CAPITAL or reason == BookingReason.PARTITION_MOVE):
+        state.gain_holds.note_deposit(account.name, amount)
     moved = amount, security, quantity, cost
     return report_booking(state, account, reason, *moved, reference=reference, note=note)
 

@@ -129,6 +129,7 @@ def book_start(
     competition.teams[name].capital = clamped(account.equity)
     account.equity_before = account.equity  # a loss of the last round must not reach a limit
     del state.closes.results[account.name]
+    account.margin_of_moves = 0
     account.count_result()
     account.review()
     return events, True

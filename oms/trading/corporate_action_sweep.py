@@ -146,6 +146,10 @@ def _apply_some(state: ExchangeState, symbol: str, cursor: Cursor, room: int) ->
         if (other := held_into.get(account.name)) is not None:
             units += _end_period(action, other)
         if (position := held.get(account.name)) is not None:
+            if position.day_trades() != (0, 0) and security.before is not None:
+                # Their shares change, so only their result stays. It is never 0, because the close
+                # must see that the account has traded.
+                position.shift_base(0, position.end_trades(security.before.credit_values) or -1)
             # A move of the price since the last revaluation is a result of the day. So is the
             # difference between the mark and the payout of an instrument that ends.
             result = account.equity - account.equity_before

@@ -1,19 +1,27 @@
-"""What an account can buy, and what may leave it. Gains of the day stay in the account until the
-close confirms them. See docs/reference/margin.md."""
+"""What an account can buy, and what may leave it. Orders get credit at the marks, and payouts only
+at the credit values. See docs/reference/margin.md."""
 
 from __future__ import annotations
 
-from itertools import chain
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final
 
-from replicated_exchange.oms.accounts.cost import share
-from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position
+from replicated_exchange.oms.accounts.ledger import AccountState, Position
 from replicated_exchange.oms.accounts.limits import AccountType
-from replicated_exchange.oms.price import BASIS_POINTS, format_amount, format_due, format_exactly
+from replicated_exchange.oms.accounts.payout_texts import withheld_rows
+from replicated_exchange.oms.price import (
+    BASIS_POINTS,
+    format_amount,
+    format_due,
+    format_exactly,
+    format_price,
+)
 from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading import credit_old_rules as old_rules
 from replicated_exchange.oms.trading.account_checks import available_cash, available_to_buy
-from replicated_exchange.oms.trading.margin_checks import credit_of
-from replicated_exchange.oms.trading.payout_values import credit_beyond_cost, value_of, worth_of
+from replicated_exchange.oms.trading.gain_holds import cover_of, gain_of_the_day, held_gains
+from replicated_exchange.oms.trading.margin_checks import borrows_shares, credit_of, unborrowed_cash
 from replicated_exchange.oms.trading.settlement_pending import (
     refusal_of_cash,
     refusal_of_shares,
@@ -23,11 +31,9 @@ from replicated_exchange.oms.trading.settlement_receivables import (
     credit_of_awaited_shares,
     follows_ledger,
 )
-from replicated_exchange.oms.version import Rules
 
 _CASH: Final = int(AccountType.CASH)
 _MARGIN: Final = int(AccountType.MARGIN)
-_HOUSE: Final = int(AccountType.HOUSE)
 _PLENTY: Final = 2**96
 
 
@@ -35,7 +41,8 @@ def buying_power(state: ExchangeState, account: AccountState) -> int:
     """The value that an account can buy at the usual rate; -1 if it is not checked."""
     ledger, rules = state.ledger, state.rules
     assert ledger is not None, "nobody counts"
-    if _has_margin_call(account):
+    is_called = account.is_called and account.account_type == _CASH and account.lends_at_marks
+    if is_called or _has_margin_call(account):
         return 0
     available = available_to_buy(state, account)
     if account.account_type != _MARGIN:
@@ -43,61 +50,82 @@ def buying_power(state: ExchangeState, account: AccountState) -> int:
     rates = ledger.usual_rates(account)
     power = available * BASIS_POINTS // rates.initial_long_bps
     if credit_of(account, rules) < rates.min_equity:
-        return min(power, max(account.cash - account.held_buys - account.held_fees(), 0))
-    return power
+        power = min(power, max(account.cash - account.held_buys - account.held_fees(), 0))
+    return max(power, unborrowed_cash(account)) if account.lends_at_marks else power
 
 
-def worth_at_the_close(account: AccountState) -> int:
-    """Cash plus today's positions at their credit values. O(positions)."""
+def _worth(account: AccountState) -> int:
+    """Cash plus positions at their payout prices. O(positions)."""
     held = account.positions.values()
-    return account.cash + sum(each.quantity * each.credit_value for each in held)
+    return account.cash + sum(each.quantity * each.payout_price for each in held)
 
 
-def _cautious_equity(account: AccountState) -> int:
-    """Cash plus positions at the worse of mark and previous close. O(positions)."""
-    return account.equity - sum(each.unconfirmed_gain() for each in account.positions.values())
+def _counted(position: Position, price: int) -> int:
+    """The value of a position at this price, less the margin that a payout leaves for it."""
+    shares, rates = position.quantity, position.rates
+    if position.account.account_type != _MARGIN:
+        return cover_of(position, price)
+    if shares < 0:
+        return shares * price - rates.initial_short(-shares, -shares * price)
+    return shares * price - rates.initial_long(shares * price)
 
 
-def _gain_of_the_day(state: ExchangeState, account: AccountState) -> int:
-    """The gain that an account without margin must keep. A rise of held shares is no part of it,
-    whether trades have caused it or an operator's mark. O(positions)."""
-    gain = _cautious_equity(account) - account.equity_before
-    for symbol, each in account.positions.items():
-        if each.quantity > 0 and (close := state.listings[symbol].replaced_close):
-            gain -= each.quantity * max(each.low - close, 0)
-    return max(gain, 0)
+def _lag(position: Position) -> int:
+    """How much less a position counts for a payout than it would at its mark."""
+    if not position.quantity or (price := position.payout_price) == position.mark:
+        return 0
+    return max(_counted(position, position.mark) - _counted(position, price), 0)
+
+
+def _withheld(state: ExchangeState, account: AccountState) -> tuple[int, int, int]:
+    """The gain of the day, the lag of the credit values, and the held gains. O(positions)."""
+    lag = sum(map(_lag, account.positions.values()))
+    return gain_of_the_day(account), lag, held_gains(state, account.name)
+
+
+def withheld(state: ExchangeState, account: AccountState) -> tuple[int, ...]:
+    """`AccountReported.withheld`. It has the lag only where that lowers the withdrawable cash."""
+    if not account.lends_at_marks:
+        return ()
+    gain, lag, held = _withheld(state, account)
+    if lag:
+        lag = _free_cash(state, account, gain, 0, held) - _free_cash(
+            state, account, gain, lag, held
+        )
+    return (gain, lag, held) if gain or lag or held else ()
+
+
+def _excess(account: AccountState) -> int:
+    """The equity beyond the margin, at the marks."""
+    if account.account_type == _MARGIN:
+        return account.equity - account.need - account.held_fees()
+    return account.cash + sum(cover_of(each, each.mark) for each in account.positions.values())
+
+
+def _above_minimum(state: ExchangeState, account: AccountState) -> int:
+    assert state.ledger is not None, "nobody counts"
+    return _worth(account) - state.ledger.usual_rates(account).min_equity
+
+
+def _free_cash(state: ExchangeState, account: AccountState, gain: int, lag: int, held: int) -> int:
+    own = account.cash - account.held_buys - account.held_fees()
+    if account.account_type == _MARGIN:
+        most = max(_above_minimum(state, account), 0 if borrows_shares(account) else own)
+    elif account.account_type == _CASH:  # after a bust it may owe shares, which its cash covers
+        most = own + _owed_shares(account) - gain
+    else:
+        most = account.cash - gain
+    return max(min(most, _excess(account) - gain - lag - held, account.equity_before), 0)
 
 
 def withdrawable(state: ExchangeState, account: AccountState) -> int:
-    """The cash that an account does not need, and has not gained today. O(positions)."""
-    ledger, rules = state.ledger, state.rules
-    assert ledger is not None, "nobody counts"
+    """The cash that an account does not need, and that is not withheld. O(positions)."""
     if _has_margin_call(account):
         return 0
-    free, at_cost = available_cash(account, rules), rules.pays_out_at_cost
-    held = account.positions.values()
-    is_house = account.account_type == _HOUSE
-    if is_house:  # it may spend freely, but can withdraw only its cash
-        free = max(account.cash, 0)
-    if account.account_type != _MARGIN:
-        if not rules.withholds_gains:
-            return free
-        gain = _gain_of_the_day(state, account)
-        if is_house:
-            most = min(worth_of(account), account.equity_before) if at_cost else free
-        else:  # after a bust it may owe shares, which its cash covers
-            owed = [each for each in held if each.quantity < 0]
-            most = free + sum(map(value_of, owed)) if at_cost else free
-            free += sum(each.quantity * each.high for each in owed)
-        return max(min(free - gain, most), 0)
-    credit = credit_of(account, rules)
-    if at_cost:
-        needed = account.need + account.held_fees() + sum(map(credit_beyond_cost, held))
-        free = min(free, max(_cautious_equity(account) - needed, 0))
-        credit = min(credit, worth_of(account))
-    above_minimum = credit - ledger.usual_rates(account).min_equity
-    own = 0 if _borrows_shares(account) else account.cash - account.held_buys - account.held_fees()
-    return min(free, max(above_minimum, own, 0))
+    if not account.lends_at_marks:
+        return old_rules.withdrawable(state, account)
+    free = _free_cash(state, account, *_withheld(state, account))
+    return min(free, available_cash(account)) if account.account_type == _MARGIN else free
 
 
 def settled_part(state: ExchangeState, account: AccountState, free: int, unsettled: int) -> int:
@@ -128,7 +156,15 @@ def _own_cash(state: ExchangeState, account: AccountState) -> int:
     secure its short positions, while their proceeds leave."""
     if account.account_type != _MARGIN or not follows_ledger(state):
         return account.cash
-    return account.cash + sum(min(value_of(each), 0) for each in account.positions.values())
+    return account.cash + _owed_shares(account)
+
+
+def _owed_shares(account: AccountState) -> int:
+    """The value of the short positions for a payout, which is below 0."""
+    owed = (each for each in account.positions.values() if each.quantity < 0)
+    if account.lends_at_marks:
+        return sum(each.quantity * each.payout_price for each in owed)
+    return sum(map(old_rules.value_of, owed))
 
 
 def _has_margin_call(account: AccountState) -> bool:
@@ -138,10 +174,6 @@ def _has_margin_call(account: AccountState) -> bool:
 
 def _refusal_by_the_call(account: AccountState) -> str:
     return f"{account.name} has a call, so assets cannot be withdrawn: see `exchange risk calls`"
-
-
-def _borrows_shares(account: AccountState) -> bool:
-    return any(each.open_sell > each.quantity for each in account.positions.values())
 
 
 def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) -> str:
@@ -155,7 +187,7 @@ def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) 
     if settled < (amount if is_all_cash else min(amount, free)):
         return refusal_of_cash(state, account, amount, settled)
     if amount <= free:
-        return _refusal_by_the_firm(ledger, account, amount, rules)
+        return old_rules.refusal_by_the_firm(ledger, account, amount, rules)
     if _has_margin_call(account):
         return _refusal_by_the_call(account)
     text = format_exactly if rules.withholds_gains else format_amount
@@ -165,24 +197,22 @@ def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) 
     )
     if state.partitions.peers and state.clearing.switches.settled_cash:
         problem += ". Proceeds in other partitions count when they have settled"
-    if rules.pays_out_at_cost and _is_held_by_cost(account, amount):
-        return f"{problem}. A position counts at its cost until it is closed"
-    has_gain = account.equity > min(_cautious_equity(account), account.equity_before)
-    if rules.pays_out_at_cost and account.account_type != _MARGIN:
-        has_gain = _gain_of_the_day(state, account) > 0
-    if rules.withholds_gains and has_gain:
-        return f"{problem}. Gains of the day can be withdrawn after the close"
-    return problem
+    if account.lends_at_marks:
+        return problem + _causes(state, account, withheld(state, account))
+    return old_rules.with_cause(state, account, amount, problem)
 
 
-def _is_held_by_cost(account: AccountState, amount: int) -> bool:
-    """Whether counting positions at their cost is a cause for which `amount` cannot leave."""
-    if account.account_type == _MARGIN:
-        return worth_of(account) < _cautious_equity(account)
-    if account.account_type == _HOUSE:
-        return worth_of(account) < min(amount, account.cash, _cautious_equity(account))
-    owed = (each for each in account.positions.values() if each.quantity < 0)
-    return any(value_of(each) < each.quantity * each.high for each in owed)
+def _causes(state: ExchangeState, account: AccountState, amounts: tuple[int, ...]) -> str:
+    """The sentences about withheld amounts, with the credit value that lags most."""
+    text = "".join(f". {sentence}" for _, _, sentence in withheld_rows(amounts))
+    if amounts and amounts[1]:
+        most = max(account.positions.values(), key=lambda each: (_lag(each), each.security.symbol))
+        text += (
+            f". {most.security.symbol} counts at {format_price(most.payout_price)} instead of "
+            f"{format_price(most.mark)}, and a step is "
+            f"{format_amount(state.mark_rules.credit_step_bps * 100)} %"
+        )
+    return text
 
 
 def _refusal_until_paid(state: ExchangeState, account: AccountState, means: int) -> str:
@@ -200,7 +230,7 @@ def refusal_of_removal(
     state: ExchangeState, account: AccountState, symbol: str, shares: int
 ) -> str:
     """Return why so many shares of an instrument cannot move to another account, or "". They must
-    be free and settled, and leave enough for the margin and for the gains of the day."""
+    be free and settled, and leave enough for the margin and for all that is withheld."""
     ledger, rules = state.ledger, state.rules
     assert ledger is not None, "nobody counts"
     position = account.positions.get(symbol)
@@ -209,95 +239,50 @@ def refusal_of_removal(
         return f"{account.name} has {free:,} {symbol} that no open sale holds, not {shares:,}"
     if problem := refusal_of_shares(state, position, shares):
         return problem
-    is_margin, at_cost = account.account_type == _MARGIN, rules.pays_out_at_cost
+    is_margin = account.account_type == _MARGIN
     if not is_margin and (problem := _refusal_until_paid(state, account, account.cash)):
         return problem
-    if account.account_type == _HOUSE and not at_cost:
-        return ""
-    credit, need = _credit_without(ledger, position, shares, rules)
-    if credit < need:
-        return (
-            f"without {shares:,} {symbol}, {account.name} has {format_amount(credit)} of equity "
-            f"apart from the gains of the day, and needs {format_due(need)}: move fewer shares, "
-            "or wait for the close"
-        )
+    if account.lends_at_marks:
+        with _without(position, shares):
+            problem, spare = _judge_rest(state, account, f"without {shares:,} {symbol}")
+    else:
+        problem, spare = old_rules.judge_removal(ledger, position, shares, rules)
+    if problem:
+        return problem
     if _has_margin_call(account):
         return _refusal_by_the_call(account)
-    if not at_cost:
-        return _refusal_by_the_firm(ledger, account, shares * position.close, rules)
-    value = share(value_of(position), shares, position.quantity)
-    spare = _spare_at_cost(ledger, position, shares, value)
-    if spare < 0:
-        return (
-            f"without {shares:,} {symbol}, {account.name} lacks {format_due(-spare)}, because its "
-            "positions count at no more than their cost: move fewer shares, or deposit that"
-        )
-    lent = min(spare, credit - need) - credit_of_awaited_shares(state, account)
-    means = max(_own_cash(state, account), lent)
-    problem = _refusal_until_paid(state, account, means) if is_margin else ""
-    return problem or _refusal_by_the_firm(ledger, account, value, rules)
+    if is_margin and rules.pays_out_at_cost:
+        means = max(_own_cash(state, account), spare - credit_of_awaited_shares(state, account))
+        problem = _refusal_until_paid(state, account, means)
+    return problem or old_rules.refusal_of_shares_by_the_firm(ledger, position, shares, rules)
 
 
-def _credit_without(
-    ledger: Ledger, position: Position, shares: int, rules: Rules
-) -> tuple[int, int]:
-    """The credit of an account without so many shares, and the least that it needs."""
-    account = position.account
-    if account.account_type == _HOUSE:
-        return 0, 0
-    credit = account.equity - shares * position.mark
-    if rules.withholds_gains:
-        confirmed = _cautious_equity(account) - shares * position.low
-        credit = min(confirmed, account.equity_before - shares * max(position.mark, position.high))
-    return credit, max(_needs_without(ledger, position, shares))
+@contextmanager
+def _without(position: Position, shares: int) -> Iterator[None]:
+    """Count an account as if so many shares had left it."""
+
+    def add(more: int) -> None:
+        position.quantity += more
+        position.shift_base(more, 0)
+        position.account.equity += more * position.mark
+        if position.account.tracks_margin:
+            position.update_margin()
+
+    add(-shares)
+    try:
+        yield
+    finally:
+        add(shares)
 
 
-def _needs_without(ledger: Ledger, position: Position, shares: int) -> tuple[int, int]:
-    """The initial margin of an account without so many shares, and its minimum equity."""
-    account = position.account
-    if account.account_type != _MARGIN:
-        return 0, 0
-    freed = position.outcome(True)[1] - position.rates.initial_long(shares * position.mark)
-    need = account.need - position.need + max(freed, position.outcome(False)[1])
-    borrows = account.held_buys > account.cash or _borrows_shares(account)
-    return need + account.held_fees(), ledger.usual_rates(account).min_equity if borrows else 0
-
-
-def _spare_at_cost(ledger: Ledger, position: Position, shares: int, value: int) -> int:
-    """What an account has beyond its needs without so many shares, which count for `value`."""
-    account = position.account
-    worth = worth_of(account) - value
-    if account.account_type != _MARGIN:
-        return worth
-    need, minimum = _needs_without(ledger, position, shares)
-    beyond = sum(map(credit_beyond_cost, account.positions.values()))
-    beyond -= share(credit_beyond_cost(position), shares, position.quantity)
-    spare = _cautious_equity(account) - shares * position.low - beyond - need
-    return min(spare, worth - minimum) if minimum else spare
-
-
-def _refusal_by_the_firm(ledger: Ledger, account: AccountState, value: int, rules: Rules) -> str:
-    """Keep in a firm what covers the debts of its accounts. Otherwise one account could lose to
-    another on purpose, and leave the debt behind. An account in debt has a call, unless it is a
-    house account. O(calls + accounts of the firm), and the positions of those that it counts."""
-    at_cost, firm, calls = rules.pays_out_at_cost, account.firm, ledger.calls
-    if not rules.withholds_gains or (account.account_type == _HOUSE and not at_cost):
-        return ""
-    worth, members = worth_of if at_cost else worth_at_the_close, ledger.accounts_in(firm)
-    in_doubt = [ledger.accounts[name] for name in chain(calls.open, calls.unconfirmed)]
-    if at_cost:
-        in_doubt = [*{*in_doubt, *(each for each in members if each.account_type == _HOUSE)}]
-    debts = -sum(min(worth(each), 0) for each in in_doubt if each.firm is firm)
-    if not debts:
-        return ""
-    cover = 0
-    for each in members:
-        if at_cost or each.account_type != _HOUSE:
-            cover += max(worth(each), 0)
-            if cover >= debts + value:
-                return ""
-    return (
-        f"accounts of firm {firm.name} owe {format_due(debts)}, and its other accounts are "
-        f"worth {format_amount(cover)}: {format_exactly(value)} cannot leave. "
-        "`exchange risk calls` lists the debts"
-    )
+def _judge_rest(state: ExchangeState, account: AccountState, head: str) -> tuple[str, int]:
+    """Return why an account has too little after shares have left, or "", and what it can spare."""
+    amounts = _withheld(state, account)
+    spare = _excess(account) - sum(amounts)
+    borrows = account.held_buys > account.cash or borrows_shares(account)
+    if account.account_type == _MARGIN and borrows:
+        spare = min(spare, _above_minimum(state, account))
+    if spare >= 0:
+        return "", spare
+    problem = f"{account.name} lacks {format_due(-spare)}: move fewer shares, or deposit that"
+    return f"{head}, {problem}{_causes(state, account, amounts)}", spare

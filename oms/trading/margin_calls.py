@@ -29,8 +29,9 @@ from replicated_exchange.oms.trading.credit import (
     settled_part,
     surplus,
     withdrawable,
-    worth_at_the_close,
+    withheld,
 )
+from replicated_exchange.oms.trading.credit_old_rules import worth_at_the_close
 from replicated_exchange.oms.trading.exit_sizes import is_tied, tie_stop, without_exits
 from replicated_exchange.oms.trading.margin_liquidation import obstacle
 from replicated_exchange.oms.trading.partition_cash_shortfall import ask_for_margin, lack_of_margin
@@ -265,6 +266,8 @@ def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]
         optional = [*(optional or [-1]), tuple(rates.of_account)]
     if state.partitions.peers:
         optional += [*(-1, ())[len(optional) :], clamped(state.partitions.moved(account.name))]
+    if waiting := withheld(state, account):
+        optional += [*(-1, (), 0)[len(optional) :], tuple(map(clamped, waiting))]
     # Any other block may belong to an investigation, which the account must not learn of.
     is_play_money = state.bookings.blocks.get(account.name) == BLOCK_NOTE
     free = settled_part(state, account, withdrawable(state, account), unsettled)
@@ -274,7 +277,9 @@ def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]
         clamped(account.maintenance if is_margin else 0),
         clamped(buying_power(state, account)),
         rates.initial_long_bps if is_margin else BASIS_POINTS,
-        0 if is_play_money else clamped(free),
+        0
+        if is_play_money or (account.lends_at_marks and debt_of(state, account.name))
+        else clamped(free),
         call_facts(state, account),
         *optional,
     )

@@ -21,10 +21,25 @@ _MARGIN: Final = int(AccountType.MARGIN)
 
 
 def credit_of(account: AccountState, rules: Rules) -> int:
-    """The equity that new orders and payouts of an account that tracks margin can draw on."""
+    """The equity that new orders and payouts of an account that tracks margin can draw on. A gain
+    of the day gives no credit, and a rise of held shares covers the margin that it adds."""
     if not rules.withholds_gains:
         return account.equity
-    return min(account.equity - account.haircut, account.equity_before)
+    return min(account.equity - account.haircut, account.equity_before + account.margin_of_moves)
+
+
+def borrows_shares(account: AccountState) -> bool:
+    return any(each.open_sell > each.quantity for each in account.positions.values())
+
+
+def unborrowed_cash(account: AccountState) -> int:
+    """The cash with which a margin account can buy without a loan: all that neither its open
+    purchases nor its short sales need. O(positions) if it has any."""
+    cash = account.cash - account.held_buys - account.held_fees()
+    for each in account.positions.values() if cash > 0 else ():
+        if each.open_sell > each.quantity:
+            cash -= each.outcome(False)[1] - min(each.quantity, 0) * each.mark
+    return cash
 
 
 def need_of(account: AccountState, rules: Rules) -> int:
@@ -68,7 +83,9 @@ def refusal_of_margin(
         total += fees
         rises = total > account.need + account.held_fees()
         if total > credit and (rises or (shares > 0 and need > 0)):
-            return _margin_refused(account, total, credit)
+            cost = value + fees - account.held_fees()
+            if not (is_buy and account.lends_at_marks and cost <= unborrowed_cash(account)):
+                return _margin_refused(account, total, credit)
         least = position.rates.min_equity
         is_paid = is_buy and account.held_buys + value + fees <= account.cash
         if least and credit < least and not is_paid and (shares > 0 or is_buy):

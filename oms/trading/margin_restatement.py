@@ -69,7 +69,7 @@ def _restate(state: ExchangeState, account: AccountState, closes: Mapping[str, i
     for position in account.positions.values():
         is_behind = position.security.before is not None
         if is_behind:
-            position.take_terms()
+            position.take_terms(is_move=not closes)
         if position.quantity or not position.is_empty:
             units += position_units(position) + 1 if is_behind else 1
             has_changed |= is_behind

@@ -20,6 +20,7 @@ from replicated_exchange.oms.local_time import local_date
 from replicated_exchange.oms.settlement_dates import as_number
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading import gain_holds
 from replicated_exchange.oms.trading.daily_results import keep_result
 from replicated_exchange.oms.trading.partition_cash_shortfall import ask_for_margin
 from replicated_exchange.oms.trading.work import Piece, room_left, spend, start_job, step_of
@@ -158,6 +159,8 @@ def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:
                 has_changed |= is_behind
         if sweep.closes:
             keep_result(state, account)
+            if ledger.lends_at_marks:
+                units += gain_holds.close_account(state, account)
             account.end_day()
             for symbol, position in account.positions.items():
                 if position.quantity and state.rules.busts_correct_the_close:
@@ -168,6 +171,8 @@ def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:
     spend(state, units)
     if place < len(roster):
         return False
+    if sweep.closes:
+        gain_holds.end_close(state)
     ledger.end_sweep()
     return True
 

@@ -20,13 +20,13 @@ from replicated_exchange.oms.state.work import JobKind
 from replicated_exchange.oms.trading.account_checks import available_cash, available_to_buy
 from replicated_exchange.oms.trading.bookings import book
 from replicated_exchange.oms.trading.credit import surplus, withdrawable
+from replicated_exchange.oms.trading.credit_old_rules import worth_of
 from replicated_exchange.oms.trading.margin_calls import amount_of_call, review
 from replicated_exchange.oms.trading.margin_checks import credit_of
 from replicated_exchange.oms.trading.partition_cash_shortfall import (
     ask_for_margin,
     credit_of_limits,
 )
-from replicated_exchange.oms.trading.payout_values import worth_of
 from replicated_exchange.oms.trading.payouts import refusal_by_block
 from replicated_exchange.oms.trading.work import queue_job, spend
 
@@ -42,7 +42,7 @@ def sub_account_of(state: ExchangeState, name: str) -> AccountState | None:
 
 
 def standing_of(state: ExchangeState, account: AccountState | None) -> Standing:
-    """O(positions of the firm's accounts)."""
+    """O(positions). Under rules 6 it has the worth of the firm, from all its positions."""
     number = state.partitions.number
     if state.partitions.comparing:
         problem = f"partition {number} has yet to compare its cash with that of the others"
@@ -55,7 +55,8 @@ def standing_of(state: ExchangeState, account: AccountState | None) -> Standing:
             f"{account.name} has a call in partition {number}, so assets cannot be withdrawn: see "
             "`exchange risk calls`"
         )
-    worths = [worth_of(each) for each in state.ledger.accounts_in(account.firm)]
+    of_firm = () if account.lends_at_marks else state.ledger.accounts_in(account.firm)
+    worths = [worth_of(each) for each in of_firm]
     own = clamped(surplus(state, account)), clamped(state.partitions.moved(account.name))
     return Standing(*own, clamped(sum(worths)), min(worths, default=0) < 0, problem)
 

@@ -77,11 +77,12 @@ def refusal_of_shorts(state: ExchangeState, rows: Iterable[tuple[Position, int]]
     needs, shorts = Counter[AccountState](), dict[AccountState, str]()
     for position, quantity in changes.items():
         account = position.account
-        needs[account] += max(-quantity, 0) * position.high  # no share that leaves covers another
+        price = max(position.mark, position.security.credit_values_for(account)[1])
+        needs[account] += max(-quantity, 0) * price  # no share that leaves covers another
         if (short := -quantity - max(position.quantity, 0)) > 0:
             shorts.setdefault(account, f"{short:,} {position.security.symbol}")
             if account.account_type == AccountType.MARGIN:
-                needs[account] += position.rates.initial_short(short, short * position.high)
+                needs[account] += position.rates.initial_short(short, short * price)
     for account, shares in shorts.items():
         if problem := refusal_of_cash_out(state, account, needs[account]):
             return (

@@ -106,7 +106,7 @@ def credit_of_awaited_shares(state: ExchangeState, account: AccountState) -> int
         if asset == CASH:
             credit[batch, symbol] += min(amount, 0)
         elif amount > 0 and (position := account.positions.get(asset)) is not None:
-            value = min(amount, max(position.quantity, 0)) * position.low
+            value = min(amount, max(position.quantity, 0)) * position.payout_price
             credit[batch, symbol] += max(value - position.rates.initial_long(value), 0)
     return (+credit).total()
 

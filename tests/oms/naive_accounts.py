@@ -451,7 +451,7 @@ class NaiveAccounts:
 
     def take_marks(self, at_least):
         """Let positions count at the last prices, where they did not for so long."""
-        for instrument in self.instruments.values():
+        for symbol, instrument in self.instruments.items():
             price = self.mark_price(instrument)
             is_due = self.now - instrument["marked_at"] >= at_least
             if (
@@ -459,6 +459,7 @@ class NaiveAccounts:
                 and is_due
                 and (not at_least or price != instrument["mark"])
             ):
+                self.note_move(symbol, price)
                 instrument.update(mark=price, marked_at=self.now)
         if self.revalue is not None:
             self.after_marks(is_close=not at_least)
@@ -472,6 +473,7 @@ class NaiveAccounts:
         if self.revalue is not None:
             self.results = {name: self.equity(name) - was for name, was in self.equities.items()}
             self.equities = {account: self.equity(account) for account in self.accounts}
+            self.moved_margin = {}
 
     def borrows(self, account):
         """Whether an account lacks cash or shares, if its open orders trade."""
@@ -517,10 +519,11 @@ class NaiveAccounts:
             return [(86, "", "?")]
         if abs(self.cash(account) + amount) > MOST:
             return [(86, "", "?")]
-        if amount < 0 and not self.may_pay_out(account, -amount):
+        if amount < 0 and -amount > self.withdrawable(account):
             return [(86, "", "?")]
         self.cash_moves.append((account, amount))
         self.equities[account] += amount
+        self.cover_with(account, max(amount, 0))
         return [(81, "", account, amount, self.cash(account))]
 
     def adjust_positions(self, rows):
@@ -535,7 +538,9 @@ class NaiveAccounts:
         for account, symbol, quantity, cost in rows:
             whose = {"account": account, "symbol": symbol, "day": self.days}
             size = {"buys": True, "quantity": quantity, "value": cost}
+            traded = self.day_trades(account, symbol)
             self.entries.append({"what": "moved", **whose, **size})
+            self.set_day_trades(account, symbol, *traded)
             self.cash_moves.append((account, cost))  # nobody here has paid it
             self.equities[account] += quantity * self.instruments[symbol]["mark"]
             self.note_delivery(account, symbol, quantity)

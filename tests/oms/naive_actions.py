@@ -323,7 +323,10 @@ class NaiveActions:
             return 0, 0
         symbol, holders = action["symbol"], self.holders(action["symbol"])
         before = {each: (self.cash(each), self.replay(each)[1]) for each in holders}
+        trades = self.trades_after(action)
         self.entries.append(action)
+        for whose, traded in trades.items():
+            self.set_day_trades(*whose, *traded)
         if action["kind"] in (MERGER, EXPIRY):
             self.ended.add(symbol)
         self.closes[symbol] = self.closes[symbol] * action["after"] // action["before"]

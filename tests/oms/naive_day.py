@@ -203,6 +203,7 @@ class NaiveDay:
             events.append((22, "", 4))
         if self.loaded and not self.night:
             self.night = True
+            values = {symbol: self.credit_values(symbol) for symbol in self.closes}
             if self.revalue is not None:
                 self.step_values()
                 for instrument in self.instruments.values():
@@ -211,6 +212,7 @@ class NaiveDay:
                     if instrument["unquoted"]:
                         instrument["unquoted"] = self.mark_price(instrument)
             self.take_marks(0)
+            self.hold_gains(values)
             self.note_equities()
             self.note_evening()
             events += [(51, name) for name in self.sessions]

@@ -7,14 +7,10 @@ looked at after every command.
 
 from __future__ import annotations
 
-CASH, MARGIN, HOUSE = 1, 2, 3
+from naive_payouts import HOUSE, MARGIN, NaivePayouts, rounded_up
 
 
-def rounded_up(value, rate_bps):
-    return -(-value * rate_bps // 10_000)
-
-
-class NaiveMargin:
+class NaiveMargin(NaivePayouts):
     """What accounts can draw on, and what follows if it is not enough."""
 
     def without_calls(self):
@@ -23,6 +19,8 @@ class NaiveMargin:
         self.closes: dict = {}  # the marks of the day before, by symbol
         self.reach: dict = {}  # the best values for held and owed shares on the last date
         self.stepped_on = None
+        self.moved_margin: dict = {}  # since the close, by account
+        self.without_gains()
 
     def credit_values(self, symbol):
         close = self.closes[symbol]
@@ -72,15 +70,25 @@ class NaiveMargin:
     def spare_cash(self, account):
         return self.cash(account) - self.open_orders([account], True)[1]
 
-    def low_and_high(self, symbol):
-        mark, (long, short) = self.instruments[symbol]["mark"], self.credit_values(symbol)
-        return min(mark, long), max(mark, short)
+    def own_cash(self, account):
+        """The cash that neither open purchases nor short sales need."""
+        cash = self.spare_cash(account)
+        for symbol, shares in self.holdings(account).items():
+            sales = self.rows_of(account, symbol, False)
+            if sum(row[0] for row in sales) > shares:
+                cash -= self.outcome(account, symbol, False, sales)[1]
+                cash -= max(-shares, 0) * self.instruments[symbol]["mark"]
+        return cash
 
-    def cautious_equity(self, account):
-        return self.cash(account) + sum(
-            min(self.shares(account, symbol) * price for price in self.low_and_high(symbol))
-            for symbol in self.instruments
-        )
+    def note_move(self, symbol, price):
+        """Before the mark moves: the margin that this adds to held shares costs no credit."""
+        each = self.instruments[symbol]
+        for account in self.accounts:
+            if self.accounts[account]["type"] == MARGIN:
+                shares = max(self.shares(account, symbol), 0)
+                rate = self.rate_of(account, each, True, True)
+                more = rounded_up(shares * price, rate) - rounded_up(shares * each["mark"], rate)
+                self.moved_margin[account] = self.moved_margin.get(account, 0) + more
 
     def worth_at_the_close(self, account):
         return self.cash(account) + sum(
@@ -89,7 +97,7 @@ class NaiveMargin:
         )
 
     def credit(self, account):
-        return min(self.cautious_equity(account), self.equities[account])
+        return min(self.equity(account), self.equities[account] + self.moved_margin.get(account, 0))
 
     def maintenance(self, account):
         held = ((self.shares(account, symbol), each) for symbol, each in self.instruments.items())
@@ -116,26 +124,21 @@ class NaiveMargin:
         return limit or (order["granted"] if order.get("where") == "delayed" else 0)
 
     def loss_of(self, symbol, buys, rows):
-        low, high = self.low_and_high(symbol)
-        return sum(n * max(held - low if buys else high - lowest, 0) for n, held, lowest in rows)
+        mark = self.instruments[symbol]["mark"]
+        return sum(n * max(held - mark if buys else mark - lowest, 0) for n, held, lowest in rows)
 
     def outcome(self, account, symbol, buys, rows):
         """The value and the margin of the position on one side, if these orders trade."""
         instrument = self.instruments[symbol]
-        low, high = self.low_and_high(symbol)
         ordered = sum(row[0] for row in rows)
         held = self.shares(account, symbol) * (1 if buys else -1)
         closing = min(ordered, max(-held, 0))
-        loss = max(self.loss_of(symbol, buys, rows) - closing * (high - low), 0)
-        above = max(sum(n * (price - instrument["mark"]) for n, price, _ in rows), 0)
+        loss = self.loss_of(symbol, buys, rows)
+        above = sum(n * (price - instrument["mark"]) for n, price, _ in rows)
+        above = above if buys else max(above, 0)
         value = max(held + ordered, 0) * instrument["mark"]
         value += above * (ordered - closing) // ordered if ordered else 0
-        base = value if buys else max(value, (held + ordered) * self.lagging_price(symbol))
-        return value, rounded_up(base, self.rate_of(account, instrument, buys, True)) + loss
-
-    def lagging_price(self, symbol):
-        lags = self.credit_values(symbol)[1] > self.closes[symbol]
-        return self.low_and_high(symbol)[1] if lags else 0
+        return value, rounded_up(value, self.rate_of(account, instrument, buys, True)) + loss
 
     def weight(self, account, symbol):
         """The worse value and the worse margin of the two sides."""
@@ -184,7 +187,8 @@ class NaiveMargin:
         credit = self.credit(account)
         adds = more_margin > 0 or (sums[1][0] > sums[0][0] and own[1] > 0)
         is_margin = self.accounts[account]["type"] == MARGIN
-        if is_margin and adds and self.margin(account) + more_margin > credit:
+        borrows = not buys or sums[1][1] - sums[0][1] > self.own_cash(account)
+        if is_margin and adds and borrows and self.margin(account) + more_margin > credit:
             return 50
         if is_margin and credit < self.own(account)[3] > 0:
             is_paid = sums[1][1] - sums[0][1] <= self.spare_cash(account)
@@ -200,101 +204,9 @@ class NaiveMargin:
                     return reason
         return None
 
-    # Payouts
-
-    def counted(self, account, symbol):
-        """The least of a position's values, among them its cost."""
-        shares, cost, _ = self.position(account, symbol)
-        values = [shares * price for price in self.low_and_high(symbol)]
-        return min(*values, max(cost, 0) if shares > 0 else cost) if shares else 0
-
-    def counted_worth(self, account):
-        return self.cash(account) + sum(self.counted(account, each) for each in self.instruments)
-
-    def lent_beyond_cost(self, account, symbol):
-        """How much more a position lends at its prices than at its counted value."""
-        shares, each = self.shares(account, symbol), self.instruments[symbol]
-        value = min(shares * price for price in self.low_and_high(symbol))
-        counted = self.counted(account, symbol)
-        rate = self.rate_of(account, each, shares > 0, True)
-        now = value - rounded_up(
-            max(abs(shares) * each["mark"], -shares * self.lagging_price(symbol)), rate
-        )
-        at_cost = counted - rounded_up(abs(counted), rate)
-        return max(now - at_cost, 0) if counted < value else 0
-
-    def equity_at_cost(self, account):
-        lent = (self.lent_beyond_cost(account, symbol) for symbol in self.instruments)
-        return self.cautious_equity(account) - sum(lent)
-
-    def withdrawable(self, account):
-        kind = self.accounts[account]["type"]
-        if kind == MARGIN:
-            unborrowed = 0 if self.borrows_shares(account) else self.spare_cash(account)
-            credit = min(self.credit(account), self.counted_worth(account))
-            most = max(credit - max(self.own(account)[3], 0), unborrowed, 0)
-            at_cost = max(self.equity_at_cost(account) - self.margin(account), 0)
-            return 0 if account in self.calls else min(self.available(account), most, at_cost)
-        gain = max(self.cautious_equity(account) - self.equities[account], 0)
-        if kind != HOUSE:
-            return max(self.available(account) - gain, 0)
-        limits = self.cash(account) - gain, self.counted_worth(account), self.equities[account]
-        return max(min(limits), 0)
-
-    def may_pay_out(self, account, amount):
-        return amount <= self.withdrawable(account) and not self.is_kept(account, amount)
-
-    def may_remove(self, account, symbol, shares):
-        """Free shares can leave if the rest covers the margin, at its cost and without the gains of
-        the day."""
-        held = self.shares(account, symbol)
-        if shares > held - self.open_orders([account], False, symbol)[0]:
-            return False
-        kind, instrument = self.accounts[account]["type"], self.instruments[symbol]
-        value = self.counted(account, symbol) * shares // held
-        low, high = self.low_and_high(symbol)
-        worth, need = self.counted_worth(account) - value, 0
-        if kind == MARGIN:
-            if account in self.calls:
-                return False
-            long, short = (
-                self.outcome(account, symbol, buys, self.rows_of(account, symbol, buys))[1]
-                for buys in (True, False)
-            )
-            long -= rounded_up(
-                shares * instrument["mark"], self.rate_of(account, instrument, True, True)
-            )
-            need = self.margin(account) - self.weight(account, symbol)[1] + max(long, short)
-            leaving = shares * low - self.lent_beyond_cost(account, symbol) * shares // held
-            if self.equity_at_cost(account) - leaving < need:
-                return False
-            borrows = self.spare_cash(account) < 0 or self.borrows_shares(account)
-            minimum = max(self.own(account)[3], 0) * borrows
-            if minimum and worth < minimum:
-                return False
-            need = max(need, minimum)
-        elif worth < 0:
-            return False
-        credit = min(
-            self.cautious_equity(account) - shares * low, self.equities[account] - shares * high
-        )
-        return (kind == HOUSE or credit >= need) and not self.is_kept(account, value)
-
-    def is_kept(self, account, amount):
-        """What covers the debts of a firm stays in the firm."""
-        worths = {name: self.counted_worth(name) for name in self.parties(account)[1][2]}
-        debts = [
-            worths[name]
-            for name in worths
-            if name in (*self.calls, *self.doubts) or self.accounts[name]["type"] == HOUSE
-        ]
-        debt = -sum(min(worth, 0) for worth in debts)
-        cover = sum(max(worth, 0) for worth in worths.values())
-        return debt and cover < debt + amount
-
     def credit_facts(self, account):
         """The last fields of an account's report."""
-        is_called = self.accounts[account]["type"] == MARGIN and account in self.calls
+        is_called = account in self.calls
         free = 0 if is_called else self.available(account)
         first, last = (0, free, 10_000), ()
         if self.accounts[account]["type"] == MARGIN:
@@ -303,8 +215,11 @@ class NaiveMargin:
             power, least = free * 10_000 // rates[0], max(self.own(account)[3], 0)
             if self.credit(account) < least:
                 power = min(power, max(self.spare_cash(account), 0))
+            power = 0 if is_called else max(power, self.own_cash(account))
             first = (self.maintenance(account), power, rates[0])
             last = (-1, (*rates, least)) if max(self.own(account)) >= 0 else ()
+        if any(withheld := self.shown_as_withheld(account)):
+            last = (*(last or (-1, ())), 0, withheld)
         return (*first, self.withdrawable(account), self.call_facts(account), *last)
 
     # Calls

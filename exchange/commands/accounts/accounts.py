@@ -50,6 +50,7 @@ from replicated_exchange.exchange.config.risk import PositionRow
 from replicated_exchange.exchange.output import Table, counted, report, say, warn
 from replicated_exchange.oms import commands
 from replicated_exchange.oms.accounts.limits import AccountType, Scope
+from replicated_exchange.oms.accounts.payout_texts import withheld_rows
 from replicated_exchange.oms.commands import Command, CommandKind
 from replicated_exchange.oms.events import CashAdjusted, Event, EventKind
 from replicated_exchange.oms.handlers.accounts import HIGHEST_TRANSFER, NOT_COUNTED, no_such
@@ -128,9 +129,13 @@ def show(config: Config, account: str) -> None:
         | {name.replace("_", " "): f"{one[name]:,}" for name in counts}
         for one in positions
     ]
-    shown = {name: _text(name, value) for name, value in found.items() if name != "raised_from"}
+    apart = "raised_from", "withheld"
+    shown = {name: _text(name, value) for name, value in found.items() if name not in apart}
     tables = Table.of_values(account, shown), Table("positions", rows)
-    report({**found, "positions": positions}, *tables)
+    waiting = withheld_rows(found.get("withheld", ()))
+    withheld = {reason.lower(): amount for reason, amount, _ in waiting}
+    notes = (f"withheld: {sentence}" for _, _, sentence in waiting)
+    report({**found, "withheld": withheld, "positions": positions}, *tables, *notes)
 
 
 _quantity_option = click.option(

@@ -20,8 +20,10 @@ from replicated_exchange.gateway.web.v1.models import (
     Portfolio,
     TimeText,
     TradeList,
+    Withheld,
     trade_of,
 )
+from replicated_exchange.oms.accounts.payout_texts import withheld_rows
 from replicated_exchange.oms.events import AccountReported
 from replicated_exchange.oms.local_time import time_text
 from replicated_exchange.oms.price import money_text
@@ -95,6 +97,10 @@ def portfolio_of(report: AccountReported) -> Portfolio:
         maintenanceMargin=money_text(report.maintenance),
         marginRates=_rates(*report.own_margin) if report.own_margin else None,
         withdrawable=money_text(report.withdrawable),
+        withheld=[
+            Withheld(reason, money_text(amount), message)
+            for reason, amount, message in withheld_rows(report.withheld)
+        ],
         settledCash=None if report.unsettled < 0 else money_text(report.cash - report.unsettled),
         call=call_in(report),
         timestamp=time_text(system.time_ns()),

@@ -263,6 +263,15 @@ class MarginRates(Struct):
     minEquity: str
 
 
+class Withheld(Struct):
+    """An amount that must stay in the account for now. `reason` is GAIN_OF_THE_DAY, CREDIT_VALUES
+    or UNCOVERED_TRADES, and `message` says when that ends."""
+
+    reason: str
+    amount: str
+    message: str
+
+
 class Portfolio(Struct):
     """Cash and holdings. `totalValue` is cash and holdings, `dayPnL` its change since the end of
     the day before, without deposits. `buyingPower` is the value that the account can buy at the
@@ -280,6 +289,7 @@ class Portfolio(Struct):
     maintenanceMargin: str
     marginRates: MarginRates | None
     withdrawable: str
+    withheld: list[Withheld]
     settledCash: str | None
     call: MarginCall | None
     timestamp: str

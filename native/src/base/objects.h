@@ -32,6 +32,7 @@
     X(AccountState, needs_review) X(Order, worst_price) X(Position, buy_loss)                      \
     X(Position, haircut) X(Position, high) X(Position, low) X(Position, maintenance)               \
     X(Position, mark) X(Position, sell_loss) X(Position, counted_prices) X(Position, rates)        \
+    X(AccountState, lends_at_marks) X(AccountState, margin_of_moves)                               \
     X(Position, recent_prices) X(Position, least_owed)                                             \
     X(Rates, initial_long_bps) X(Rates, initial_short_bps) X(Rates, long_bps)                      \
     X(Rates, low_price_minimum) X(Rates, min_equity) X(Rates, short_bps) X(Rates, short_minimum)   \

@@ -90,8 +90,12 @@ static inline __attribute__((always_inline)) Weight outcome(Weighed *it, bool is
         loss = larger(loss - smaller(shares, -held) * (it->high - it->low), 0);
     if (after <= 0)
         return (Weight){0, loss};
-    wide above = larger(value - shares * it->mark, 0);
-    wide exposure = after * it->mark + (held < 0 && above ? above * after / shares : above);
+    wide above = value - shares * it->mark;
+    if (above < 0 &&
+        !(is_buy && IS_TRUE(FIELD(position, Position, account), AccountState, lends_at_marks)))
+        above = 0;
+    wide exposure =
+        after * it->mark + (held < 0 && above ? floor_divide(above * after, shares) : above);
     if (is_buy)
         return (Weight){exposure, part_of(exposure, rate_bps) + loss};
     wide least = after * NUMBER(position, Position, least_owed); /* 0 or `high`, so it fits */
@@ -122,7 +126,8 @@ bool margin_passes(PyObject *position, bool is_buy, Held before, Held after)
     Weight own = outcome(&it, is_buy, shares, value, loss), other = outcome(&it, !is_buy, 0, 0, 0);
     wide credit =
         smaller(NUMBER(account, AccountState, equity) - NUMBER(account, AccountState, haircut),
-                NUMBER(account, AccountState, equity_before));
+                NUMBER(account, AccountState, equity_before) +
+                    NUMBER(account, AccountState, margin_of_moves));
     if (NUMBER(account, AccountState, account_type) == MARGIN_ACCOUNT) {
         wide total = NUMBER(account, AccountState, need) - NUMBER(position, Position, need) +
                      larger(own.need, other.need);

@@ -62,6 +62,7 @@ def check_invariants(state: ExchangeState) -> None:
         _check_ledger(state.ledger, state.sessions.values())
         idle = list(filter(None, state.customers.accounts.values()))
         _check_places(state, state.ledger, len(idle))
+        state.gain_holds.check()
         _check_fees(state.ledger, sum(each.fees_paid for each in idle))
 
 
@@ -226,6 +227,7 @@ def _check_ledger(ledger: Ledger, sessions: Iterable[Session]) -> None:
                 worst_prices[position][worst_price] += order.held_qty
     firms: Counter[str] = Counter()
     for name, account in ledger.accounts.items():
+        assert account.lends_at_marks == ledger.lends_at_marks, f"{name} follows other rules"
         held_buys, held_sells = held_values[name, True], held_values[name, False]
         assert account.held_buys == held_buys, f"{name} holds {account.held_buys}, not {held_buys}"
         traded = account.bought_value + account.sold_value
@@ -284,6 +286,8 @@ def _check_weights(position: Position, worst_prices: Counter[int]) -> None:
     where = f"{account.name} in {security.symbol}"
     mark, close, rates, sector = security.values_for(account)
     long, short = security.credit_values_for(account)
+    if account.lends_at_marks:
+        long = short = close = mark
     assert (position.rates, position.sector) == (rates, sector), f"{where} has other terms"
     prices = position.mark, position.low, position.high
     assert prices == (mark, min(mark, long), max(mark, short)), f"{where} counts at {prices}"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from replicated_exchange.oms.accounts.ledger import Before, Ledger, Sweep
@@ -108,3 +108,24 @@ def restore_own_margins(
         security = ledger.securities[symbol]
         assert security.before is not None, f"{symbol} has old rates without a sweep"
         security.before = security.before._replace(rates=Rates.of(MarginRules(*rules), *rates))
+
+
+def day_rows(ledger: Ledger | None) -> Iterator[tuple[str, ...]]:
+    """The trades since the close. A row without a symbol has an account's `margin_of_moves`."""
+    for account in ledger.roster if ledger and ledger.lends_at_marks else ():
+        if account.margin_of_moves:
+            yield account.name, "", "0", str(account.margin_of_moves)
+        traded = ((symbol, each.day_trades()) for symbol, each in account.positions.items())
+        for symbol, (shares, money) in sorted(row for row in traded if row[1] != (0, 0)):
+            yield account.name, symbol, str(shares), str(money)
+
+
+def restore_day(ledger: Ledger | None, rows: Iterable[Sequence[Any]]) -> None:
+    """Complete a ledger that has its positions with the result of `day_rows`."""
+    assert ledger is not None, "there are trades of accounts without a ledger"
+    for name, symbol, shares, money in rows:
+        account = ledger.accounts[name]
+        if symbol:
+            account.position_in(ledger.securities[symbol]).shift_base(-int(shares), int(money))
+        else:
+            account.margin_of_moves = int(money)

@@ -68,6 +68,7 @@ from replicated_exchange.oms.state.dividends import Dividends
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.fair_access import FairAccess, LockedHalts
 from replicated_exchange.oms.state.firm_actions import FirmActions
+from replicated_exchange.oms.state.gain_holds import GainHolds
 from replicated_exchange.oms.state.identifiers import Identifiers
 from replicated_exchange.oms.state.indices import Indices
 from replicated_exchange.oms.state.kyc import Kyc
@@ -96,9 +97,11 @@ from replicated_exchange.oms.state.snapshots.customer_rows import customer_rows,
 from replicated_exchange.oms.state.snapshots.fee_rows import fee_values, restore_fees
 from replicated_exchange.oms.state.snapshots.margin_rows import (
     credit_steps,
+    day_rows,
     margin_values,
     own_margins,
     restore_credit_steps,
+    restore_day,
     restore_margin,
     restore_own_margins,
 )
@@ -182,6 +185,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "clearing": Clearing,
     "arrears": Arrears,
     "receivables": Receivables,
+    "gain_holds": GainHolds,
     "kyc": Kyc,
     "kyc_findings": KycFindings,
     "routing": Routing,
@@ -574,11 +578,12 @@ def _restore_records(
 
 
 def _sections(state: ExchangeState) -> dict[str, list[tuple[Any, ...]]]:
-    """The rows of the SECTIONS that have any, and of the three that other objects hold."""
+    """The rows of the SECTIONS that have any, and of those that other objects hold."""
     found = {name: getattr(state, name).rows() for name in SECTIONS}
     found["marks"] = mark_rows(state.listings)
     if len(state.users) > ROWS_PER_PART and state.rules.version > _USERS_IN_FIRST_PART:
         found["users"] = state.users.rows()
+    found["day_trades"] = day_rows(state.ledger)
     found["customers"] = customer_rows(state)
     return {name: rows for name, each in found.items() if (rows := list(each))}
 
@@ -590,6 +595,8 @@ def _restore_sections(state: ExchangeState, parts: Iterator[Part], lengths: Part
         rows = _section_rows(parts, name, count)
         if name == "marks":
             restore_marks(state.listings, rows)
+        elif name == "day_trades":
+            restore_day(state.ledger, rows)
         else:
             setattr(state, name, (Users if name == "users" else SECTIONS[name])(rows))
         deque(rows, maxlen=0)
@@ -676,6 +683,7 @@ def _ledger_values(ledger: Ledger, rules: Rules) -> tuple[Any, ...]:
             "fees": fee_values(ledger),
             "margin": margin_values(ledger),
             "own_margins": own_margins(ledger),
+            "lends_at_marks": ledger.lends_at_marks,
         }.items()
         if each[1]
     )
@@ -695,7 +703,7 @@ def _restore_ledger(
 ) -> Ledger:
     """`later` are (name, values) of what rules 4 lack; each is absent while it is unused."""
     named = {name: values for name, values in later}  # noqa: C416
-    ledger = Ledger(revalue_ns)
+    ledger = Ledger(revalue_ns, lends_at_marks="lends_at_marks" in named)
     for symbol, *fields, volume, is_hard_to_borrow, splits in securities:
         ledger.securities[symbol] = security = Security(symbol, 0, splits=list(map(tuple, splits)))
         _SECURITY.restore(security, fields)
@@ -760,6 +768,7 @@ def _restore_positions(ledger: Ledger, rows: Iterable[Part]) -> None:
         account = ledger.accounts[name]
         position = account.position_in(ledger.securities[symbol])
         position.quantity, position.paid, position.cost = int(quantity), int(paid), int(cost)
+        position.base_qty, position.base_paid = position.quantity, position.paid
         numbers = (locate, 0) if isinstance(locate, int | str) else locate
         position.located, position.sold_short = map(int, numbers)
         position.traded_qty = int(traded_qty)
