@@ -151,3 +151,25 @@ def test_the_first_positions_of_an_embedded_exchange_pass_the_limit():
     with Exchange(instruments=["XYZ"], positions=large, start="2027-03-01T12:00:00Z") as exchange:
         assert exchange.run("accounts payment-limit")["payment_limit"] < 100_000_000_0000
         assert exchange.run("accounts show ACC1")["positions"][0]["quantity"] == 1_000_000
+
+
+@pytest.mark.slow
+def test_a_correction_into_debt_or_above_the_limit_needs_force(tmp_path):
+    accounts = {name: {"type": "margin", "cash": 1_000} for name in ("ANN", "BOB", "CY")}
+    options = {"accounts": accounts, "positions": {"BOB": {"XYZ": 100}}}
+    with Exchange(instruments=["XYZ"], start="2027-03-01T12:00:00Z", **options) as exchange:
+        run, file = exchange.run, tmp_path / "f.csv"
+        rows = (
+            "ANN,CASH,-71324 ANN,XYZ,-5 BOB,CASH,-20 BOB,XYZ,0 CY,CASH,9000000000 CY,XYZ,90000000"
+        )
+        file.write_text("\n".join(["account,asset,quantity", *rows.split()]))
+        with pytest.raises(Exception, match="6 breaks are open"):
+            run(f"clearing reconcile {file} --date 2027-03-01")
+        refusals = {"ANN cash": "from 1,000.00 to -71,324.00", "ANN XYZ": "from 0 to -5"}
+        for what, cause in (refusals | dict.fromkeys(("CY cash", "CY XYZ"), "limit")).items():
+            with pytest.raises(Exception, match=f"{cause}.*--force"):
+                run(f"clearing correct {what} --note wrong")
+        run("clearing correct BOB cash --note charge")  # its shares secure this loan
+        run("clearing correct ANN cash --note right --force")
+        cash = [run(f"accounts show {name}")["cash"] // 10_000 for name in accounts]
+        assert cash == [-71_324, -20, 1_000]

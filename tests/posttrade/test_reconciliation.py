@@ -119,6 +119,7 @@ class Desk:
         monkeypatch.setattr(clearing_reader.LedgerReader, "catch_up", lambda *_: True)
         monkeypatch.setattr(reconcile, "act", self._act)
         monkeypatch.setattr(reconcile, "act_or_fail", self._act)
+        monkeypatch.setattr(reconcile, "payment_facts", lambda *_: {"by_limit": ""})
 
     def _act(self, config, *commands, on_answer=proposals_in):
         for command in commands:

@@ -20,6 +20,7 @@ from replicated_exchange.exchange.commands.dates import DATE
 from replicated_exchange.exchange.commands.nodes import (
     act,
     act_or_fail,
+    ask,
     operator_name,
     proposals_in,
 )
@@ -35,6 +36,7 @@ from replicated_exchange.exchange.commands.options import (
     named_partition,
     reraised,
 )
+from replicated_exchange.exchange.commands.payments import payment_facts
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.output import (
@@ -55,6 +57,7 @@ from replicated_exchange.oms.accounts.corporate_action_entitlements import Actio
 from replicated_exchange.oms.commands import CommandKind, NoteClearing
 from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.price import asset_text
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import Calendar, date_text
 from replicated_exchange.oms.state.identifiers import Identifiers
 from replicated_exchange.posttrade import tables
@@ -394,8 +397,20 @@ def assign(config: Config, account: str, asset: str, source: str, owner: str, no
 @_text_option("--to", "The account to book it to, where the source has other names.", "ACCOUNT")
 @_accounts_option
 @_text_option("--note", "Why the ledger is wrong. Required.", "TEXT")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Accept a debt, a short position, or an amount above the payment limit.",
+)
 def correct(
-    config: Config, account: str, asset: str, source: str, to: str, accounts: Path | None, note: str
+    config: Config,
+    account: str,
+    asset: str,
+    source: str,
+    to: str,
+    accounts: Path | None,
+    note: str,
+    force: bool,
 ) -> None:
     """Close a break with a transfer, because the ledger is wrong.
 
@@ -425,6 +440,8 @@ def correct(
         )
     _check_same_shares(found, books.ledger)
     _check_still_open(found, books.holdings(found.seen_on, names))
+    if not force:
+        _check_plausible(config, books, to, found.asset, amount)
     # Two operators who correct the same break at once book it once.
     booking = to, found.asset, amount, _tag_of(found.source) + digest_of(found[:5], found.since)
     ours, theirs = (asset_text(found.asset, each) for each in (found.ours, found.theirs))
@@ -439,6 +456,24 @@ def correct(
     report(
         facts | {"booked_to": to, "amount": amount}, f"booked {what} to {to}: the break is closed"
     )
+
+
+def _check_plausible(config: Config, books: _Books, account: str, asset: str, amount: int) -> None:
+    """A wrong statement must not book what no deposit or withdrawal could. Raises Failed."""
+    held = books.holdings(books.today, None).get((account, asset), Holding())
+    before = held.settled + held.unsettled
+    if -amount > max(before, 0):
+        facts = ask(config, catalog.ACCOUNT, account) if asset == CASH else None
+        if facts is None or -amount > facts.get("withdrawable", 0):
+            old, new = (asset_text(asset, each) for each in (before, before + amount))
+            raise Failed(
+                f"this would take the {_asset_name(asset)} of {account} from {old} to {new}, so "
+                "nothing was booked: check the statement, and add --force if it is right"
+            )
+    of_shares = CommandKind.ADJUST_POSITIONS, account, asset, amount
+    payment = of_shares if asset else (CommandKind.ADJUST_CASH, account, amount)
+    if refusal := payment_facts(config, payment, "")["by_limit"]:
+        raise Failed(refusal)
 
 
 def _check_same_shares(found: Break, ledger: LedgerReader) -> None:
