@@ -222,7 +222,7 @@ COMMANDS = {
     "market protect": ("replicated_exchange.exchange.commands.market.market", "Apply the price protection in exchange.toml."),
     "market resume": ("replicated_exchange.exchange.commands.market.market", "Resume trading."),
     "market routes": ("replicated_exchange.exchange.commands.market.routes", "Show other venues, their prices and the open child orders."),
-    "market routes bust": ("replicated_exchange.exchange.commands.market.routes", "Void a fill at another venue, of this or the previous trading day."),
+    "market routes bust": ("replicated_exchange.exchange.commands.market.routes", "Void a recent or unsettled fill at another venue."),
     "market routes correct": ("replicated_exchange.exchange.commands.market.routes", "Give a fill at another venue other shares or another price."),
     "market routes fills": ("replicated_exchange.exchange.commands.market.routes", "List the fills at other venues that can still be busted or corrected."),
     "market routes resolve": ("replicated_exchange.exchange.commands.market.routes", "Close an overdue child order with the result that its venue has confirmed."),

@@ -13,7 +13,7 @@ from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.gateway.all_partitions.nodes import Partitions
 from replicated_exchange.gateway.all_partitions.nodes import is_refusal as is_refusal  # noqa: PLC0414
-from replicated_exchange.gateway.days import DAY_EVENTS, start_of_two_days
+from replicated_exchange.gateway.days import DAY_EVENTS, start_of_day
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.state.replicated_configuration import (
     ReplicatedConfiguration,
@@ -68,19 +68,19 @@ async def read_events(
     on_event: Callable[[int, Event], None],
     *,
     kinds: Collection[int] | None = None,
-    two_days: bool = False,
+    days_back: int = 0,
     timeout_s: float = admin.TIMEOUT_S,
     tls: ssl.SSLContext | None = None,
 ) -> None:
     """Call `on_event(event_seq, event)` for the events that the nodes still have, until now, as an
-    operator. `two_days`: only for those of today and the previous trading day. Raises Unreachable,
+    operator. `days_back`: only for those of today and so many earlier days. Raises Unreachable,
     and NoQuorum when no node has served for `timeout_s`."""
     reader = partial(EventReader, admin.tool_name(), addresses, tls=tls, patience_s=timeout_s)
     days, after = reader(**DAY_EVENTS), None
     try:
         end = (await days.extent()).end
-        if two_days:
-            after = await _start_of_two_days(days)
+        if days_back:
+            after = await _start_of_day(days, days_back)
         async for batch in reader(kinds=kinds).batches(after, end):
             for event_seq, event in batch.events:
                 on_event(event_seq, event)
@@ -88,8 +88,8 @@ async def read_events(
         raise Unreachable(f"the cluster refuses this tool: {error}") from error
 
 
-async def _start_of_two_days(reader: EventReader) -> Position | None:
+async def _start_of_day(reader: EventReader, back: int) -> Position | None:
     try:
-        return await start_of_two_days(reader)
+        return await start_of_day(reader, back)
     except ValueError as error:  # the certificate has no role
         raise Unreachable(f"the cluster refuses this tool: {error}") from error

@@ -1,4 +1,4 @@
-"""The number of the trading day, and the events with which the last two days have started.
+"""The number of the trading day, and the events with which the last days have started.
 
 A process that needs the events of today and the previous day starts reading there, so it never
 needs the first event of the log, which an old exchange has deleted.
@@ -45,12 +45,12 @@ async def find_today(reader: EventReader, sessions: Collection[str] = ()) -> Tod
     return Today(day, first, end.number, dict(holders))
 
 
-async def find_day_starts(reader: EventReader, today: Today) -> dict[int, int]:
-    """Return day -> the event from which to read it, for today and the previous day. A day whose
+async def find_day_starts(reader: EventReader, today: Today, back: int = 1) -> dict[int, int]:
+    """Return day -> the event from which to read it, for today and `back` earlier days. One whose
     start is deleted is left out. A follower searches backwards, so the cost is that of these days'
     events. Raises as EventReader.batches."""
-    starts = {1: 1} if today.day <= 2 and today.first == 1 else {}
-    missing = [day for day in (today.day, today.day - 1) if day > 1]
+    starts = {1: 1} if today.day <= back + 1 and today.first == 1 else {}
+    missing = [day for day in range(today.day, today.day - back - 1, -1) if day > 1]
     last, step, gaps = today.last, _FIRST_STEP_EVENTS, await reader.gaps()
     while missing and last >= today.first:
         before = max(gaps.at_or_before(last - step), today.first - 1)
@@ -66,11 +66,11 @@ async def find_day_starts(reader: EventReader, today: Today) -> dict[int, int]:
     return starts
 
 
-async def start_of_two_days(reader: EventReader) -> Position | None:
-    """Return the position before the previous trading day; None if that is before the oldest event
-    that the nodes keep. Raises as EventReader.ask."""
+async def start_of_day(reader: EventReader, back: int) -> Position | None:
+    """Return the position before the trading day so many days `back`; None if that is before the
+    oldest event that the nodes keep. Raises as EventReader.ask."""
     today = await find_today(reader)
-    start = (await find_day_starts(reader, today)).get(today.day - 1)
+    start = (await find_day_starts(reader, today, back)).get(today.day - back)
     return None if start is None else Position(number=start - 1)
 
 

@@ -427,6 +427,7 @@ class Busts(TypedDict):
     busted: Sequence[int]
     too_old: int
     oldest_remembered: int
+    days_back: NotRequired[int]
 
 
 class Session(TypedDict):

@@ -10,6 +10,8 @@ LONGEST_CYCLE: Final = 2
 DEFAULT_CYCLE: Final = 1
 DEFAULT_PENALTY_PPM: Final = 100
 HIGHEST_PENALTY_PPM: Final = 10_000
+BUST_DAYS: Final = 6
+"""Most trading days before the current one that a bust reaches: T+2 over Easter."""
 MOST_DAYS_AHEAD: Final = 14
 """No run can go back to an earlier date, so a mistyped year must not pass."""
 MOST_HOLIDAYS: Final = 1_000

@@ -141,6 +141,8 @@ class Rules:
         """A bust also reverses what corporate actions have made of the trade."""
         self.busts_correct_the_close = since_5
         """A bust after the close corrects its prices, and the base of the next day's result."""
+        self.busts_reach_unsettled_days = since_7
+        """Trades from before the previous day can be busted until their day has settled."""
         self.busts_follow_allocations = since_6
         """A bust takes its trade out of the allocation of the order, also on the next day."""
         self.checks_corporate_actions = since_5
@@ -174,7 +176,9 @@ class Rules:
         """The state keeps the settlement dates of the last days, and the day's first order."""
         self.guarantees_settlement = since_7
         """From the first such run on, each account settles with the central counterparty alone,
-        its money is netted over all instruments, and a margin account borrows despite a call."""
+        its money is netted over all instruments, and a margin account borrows despite a call. A
+        fail that equity covers restricts nothing, a house account fetches its cash from other
+        partitions, and one run reaches the present date, however long ago the last one was."""
         self.pays_out_at_cost = since_6
         """A payout counts no position above its cost, and no proceeds of a short position. That
         also holds for a house account, and for the debts of a firm. Shares from a corporate action

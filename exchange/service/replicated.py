@@ -47,7 +47,7 @@ from replicated_exchange.oms.partitions.queries import (
     partition_warnings,
 )
 from replicated_exchange.oms.partitions.summaries import breaker_warnings
-from replicated_exchange.oms.queries.clearing import payout_warnings
+from replicated_exchange.oms.queries.clearing import fail_warnings, payout_warnings
 from replicated_exchange.oms.queries.margin import call_metrics, call_warnings
 from replicated_exchange.oms.queries.signup import signup_metrics
 from replicated_exchange.oms.queries.table import OPERATOR_QUERIES, QUERIES
@@ -343,7 +343,12 @@ class ExchangeService(Service):
     def warnings(self, now_ns: int) -> Sequence[str]:
         state = self.state
         of_partitions = *partition_warnings(state), *breaker_warnings(state, now_ns)
-        return [*payout_warnings(state, now_ns), *of_partitions, *state.quarantine.warnings()]
+        return [
+            *payout_warnings(state, now_ns),
+            *fail_warnings(state),
+            *of_partitions,
+            *state.quarantine.warnings(),
+        ]
 
     def short_disks(self) -> tuple[int, ...]:
         return self.state.short_disks.nodes

@@ -6,7 +6,7 @@ from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 
-from replicated_exchange.gateway.days import DAY_EVENTS, start_of_two_days
+from replicated_exchange.gateway.days import DAY_EVENTS, start_of_day
 from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.operations.actions import Actions, Outcome, Reason
@@ -63,13 +63,13 @@ class Busts:
             except _Refused as refused:
                 if not refused.is_unknown:
                     raise
-        command = await self._with_sides(number, reason) or short
+        command = await self._with_sides(number, reason, busts.get("days_back", 1)) or short
         return await self._actions.give(call, command, _done, _check)
 
-    async def _with_sides(self, number: int, reason: str) -> Command | None:
+    async def _with_sides(self, number: int, reason: str, days_back: int) -> Command | None:
         history, days = TradeHistory({number}), self._readers(**DAY_EVENTS)
         async with self._lookup.searching(_READING_S):
-            end, after = (await days.extent()).end, await start_of_two_days(days)
+            end, after = (await days.extent()).end, await start_of_day(days, days_back)
             async for batch in self._readers(kinds=KINDS).batches(after, end):
                 for event_seq, event in batch.events:
                     history.take(event_seq, event)

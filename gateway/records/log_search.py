@@ -27,6 +27,7 @@ from replicated_exchange.gateway.records.rows import (
 from replicated_exchange.oms.events import EventKind, OrderExecuted, OrdStatus, SystemEventCode
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.queries import catalog
+from replicated_exchange.oms.settlement_dates import BUST_DAYS
 
 Readers: TypeAlias = Callable[..., EventReader]
 """Makes a reader from the keywords `owners` and `kinds`."""
@@ -144,7 +145,7 @@ class LogSearch:
             row["is_busted"] = row["match_number"] in self._old_busts
 
     async def _read_old_busts(self, first_seq: int, last_seq: int) -> None:
-        """A trade can be busted until the second start of a day behind it. Later pages have older
+        """A trade can be busted for at most BUST_DAYS after its own day. Later pages have older
         trades, and need only the events that precede those of the earlier pages."""
         reader = self._readers(kinds=(EventKind.TRADE_BUSTED, EventKind.SYSTEM_EVENT))
         until, days = min(self._end, self._old_busts_from), 0
@@ -152,7 +153,7 @@ class LogSearch:
             async for seq, _, event in events:
                 if event.kind == EventKind.TRADE_BUSTED:
                     self._old_busts.add(event.match_number)
-                elif _starts_day(event) and seq > last_seq and (days := days + 1) == 2:
+                elif _starts_day(event) and seq > last_seq and (days := days + 1) > BUST_DAYS:
                     break
         self._old_busts_from = min(first_seq, self._old_busts_from)
 

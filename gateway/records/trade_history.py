@@ -1,5 +1,5 @@
-"""Finds trades of today and the previous day in the event history, so that they can be busted. The
-nodes keep only the latest trades in their state.
+"""Finds trades in the event history, so that they can be busted. The nodes keep only the latest
+trades in their state.
 
 The result is a pure function of the events.
 """
@@ -30,12 +30,13 @@ from replicated_exchange.oms.events import (
     TradeBusted,
 )
 from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.settlement_dates import BUST_DAYS
 
 TRADES_TOGETHER: Final = 16
 """Trades per bust command, which bounds the delay for other commands."""
 
 EARLIER_TRADES: Final = 100
-"""A command names so many of the last trades of an instrument in each period of the two days."""
+"""A command names so many of the last trades of an instrument in each period of two days."""
 EARLIER_TOGETHER: Final = 500
 """The same for all its instruments together, which bounds the size of the command."""
 
@@ -47,7 +48,7 @@ KINDS: Final = frozenset({
 
 WHY_NOT: Final[dict[int, str]] = {
     BustRefusal.UNKNOWN_TRADE: (
-        "is unknown: it does not exist or is older than the previous trading day"
+        "is unknown: it does not exist, or has settled and is older than the previous trading day"
     ),
     BustRefusal.BUSTED_ALREADY: "is already busted",
     BustRefusal.RIGHTS_EXERCISED: (
@@ -89,6 +90,8 @@ class TradeHistory:
         self._prices: dict[str, dict[int, int]] = {}
         self._periods: list[dict[str, dict[int, EarlierTrade]]] = [{}]
         """The trades that stand, by instrument. Each day and its market hours start a period."""
+        self._starts = [0]
+        """The last match number before each period."""
         self._last_match_number = 0
 
     def take(self, event_seq: int, event: Event) -> None:
@@ -106,9 +109,13 @@ class TradeHistory:
                 self._drop(symbol, number)
             case SystemEvent(code=SystemEventCode.START_OF_MARKET_HOURS):
                 self._prices.clear()
-                self._periods.append({})
+                self._start_period()
             case SystemEvent(code=SystemEventCode.START_OF_SYSTEM_HOURS):
-                self._periods.append({})
+                self._start_period()
+
+    def _start_period(self) -> None:
+        self._periods.append({})
+        self._starts.append(self._last_match_number)
 
     def _drop(self, symbol: str, number: int) -> None:
         self._prices.get(symbol, {}).pop(number, None)
@@ -148,12 +155,17 @@ class TradeHistory:
             symbols = dict.fromkeys(side.symbol for side in sides)
             prices = tuple(self._prices_of(symbol) for symbol in symbols)
             most = min(EARLIER_TRADES, EARLIER_TOGETHER // len(symbols))
-            earlier = tuple(each for symbol in symbols for each in self._last_trades(symbol, most))
+            earlier = tuple(
+                each for symbol in symbols for each in self._last_trades(symbol, most, numbers[0])
+            )
             yield (*BustTrades(CommandKind.BUST_TRADES, tuple(sides), prices, reason), earlier)
 
-    def _last_trades(self, symbol: str, most: int) -> Iterator[EarlierTrade]:
-        for period in self._periods[-_PERIODS:]:
-            yield from islice(reversed(period.get(symbol, {}).values()), most)
+    def _last_trades(self, symbol: str, most: int, busted: int) -> Iterator[EarlierTrade]:
+        """The further periods since an older `busted` trade share the same number of rows."""
+        since = 2 + sum(start >= busted for start in self._starts)
+        count = min(since, 2 * BUST_DAYS + 2) if since > _PERIODS + 1 else _PERIODS
+        for period in self._periods[-count:]:
+            yield from islice(reversed(period.get(symbol, {}).values()), most * _PERIODS // count)
 
     def _side(self, event_seq: int, side: OrderExecuted) -> ExecutedSide:
         last = self._last[side.order_id]

@@ -49,10 +49,11 @@ from replicated_exchange.marketdata.trades import (
     without,
 )
 from replicated_exchange.oms.calendar import Calendar, ZoneChange
+from replicated_exchange.oms.settlement_dates import BUST_DAYS
 
 NS_PER_MINUTE: Final = 60_000_000_000
-TRADED_DATES_KEPT: Final = 3
-"""Trades of the current and the previous trading day can be busted, also in the following night."""
+TRADED_DATES_KEPT: Final = BUST_DAYS + 2
+"""A bust reaches the current trading day and BUST_DAYS before it, also in the following night."""
 
 _ZONES: Final = "CREATE TABLE IF NOT EXISTS zones (since_ns INTEGER, first_date INTEGER, zone TEXT)"
 """Only the file of an exchange with a zone has this table. A restore reads it without the nodes."""

@@ -53,7 +53,7 @@ class EarlierTrade(NamedTuple):
 
 
 class BustTrades(NamedTuple):
-    """Operator command: void trades of the current or the previous day, which the state may no
+    """Operator command: void recent or unsettled trades, which the state may no
     longer hold. Each trade is answered as for BustTrade.
 
     `sides` holds two ExecutedSide tuples per trade. `prices` corrects the day's statistics:

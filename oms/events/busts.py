@@ -13,7 +13,7 @@ from replicated_exchange.oms.events.order_fields import OrderFields, named_tuple
 @named_tuple
 class ExecutionBusted(OrderFields):
     """One side of a voided trade, with the state of the order without that trade. `execution_seq`
-    is the event number of its OrderExecuted. `days_before` is 1 for a trade of the previous day,
+    is the event number of its OrderExecuted. `days_before` is 1 for a trade of an earlier day,
     whose order's number may have been reused. `fee` is that of the OrderExecuted, and has been
     refunded to the account.
 

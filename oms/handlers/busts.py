@@ -25,6 +25,7 @@ from replicated_exchange.oms.trading import reports
 from replicated_exchange.oms.trading.account_descriptions import report_positions
 from replicated_exchange.oms.trading.allocations import follow_busts
 from replicated_exchange.oms.trading.bust_day_prices import Counted, DayPrices, count_further
+from replicated_exchange.oms.trading.bust_days import is_before_the_session
 from replicated_exchange.oms.trading.bust_past_prices import correct_past_prices
 from replicated_exchange.oms.trading.bust_reversal import refusal_of_reversal, reverse_trade
 from replicated_exchange.oms.trading.corporate_action_checks import price_after
@@ -237,7 +238,7 @@ def _bust(state: ExchangeState, sides: list[ExecutedSide], reason: str) -> list[
     busted: list[Event] = []
     changed: list[Position] = []
     for side in sides:
-        busted.append(reports.with_fee(_bust_order(state, side, is_of_today), side.fee))
+        busted.append(reports.with_fee(_bust_order(state, side), side.fee))
         if state.ledger is not None:
             bookings, positions = _bust_position(state, state.ledger, side, is_of_today)
             busted += bookings
@@ -264,11 +265,11 @@ def _bust_position(
     return [], [position]
 
 
-def _bust_order(state: ExchangeState, side: ExecutedSide, is_of_today: bool) -> Event:
+def _bust_order(state: ExchangeState, side: ExecutedSide) -> Event:
     """Remove the trade from an order and report it. The total of a live order falls by the busted
     shares, which are not reopened."""
     end: tuple[int, ...] = (side.last_qty, side.last_price, side.match_number, side.event_seq)
-    if not (is_of_today or state.dates.continues_day):  # the days of the session count
+    if is_before_the_session(state, side.match_number):
         end = (*end, 1)
     order = state.sessions[side.owner].known_order(side.order_id)
     if order is None:

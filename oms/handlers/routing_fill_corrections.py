@@ -37,6 +37,7 @@ from replicated_exchange.oms.state.venue_fills import (
 from replicated_exchange.oms.trading import reports
 from replicated_exchange.oms.trading.account_descriptions import report_positions
 from replicated_exchange.oms.trading.allocations import follow_busts
+from replicated_exchange.oms.trading.bust_days import is_before_the_session
 from replicated_exchange.oms.trading.bust_reversal import refusal_of_reversal, reverse_trade
 from replicated_exchange.oms.trading.routing import fee_of
 from replicated_exchange.oms.trading.work import spend
@@ -125,7 +126,7 @@ def correct_fill(state: ExchangeState, fill: Fill, quantity: int, price: int) ->
     without = with_more_executed(before, -old.last_qty, old.last_price)
     after = with_more_executed(without, quantity, price)
     terms, link, *_ = *(reports.terms_and_link(order) if order else ()), (), ()
-    days_before = int(not (is_of_today or state.dates.continues_day))
+    days_before = int(is_before_the_session(state, fill.number))
     where = child.venue, child.child_id
     voided = old.last_qty, old.last_price, 0, fill.execution_seq, days_before, terms, old.fee, link
     more = *where, fill.number, quantity > 0, _adjustments(bookings)

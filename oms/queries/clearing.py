@@ -11,7 +11,7 @@ from replicated_exchange.oms.settlement_dates import DEFAULT_PENALTY_PPM
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.receivables import REACHED
 from replicated_exchange.oms.trading.dates import current_date, may_run_ahead, next_run_date
-from replicated_exchange.oms.trading.settlement_fails import is_restricted
+from replicated_exchange.oms.trading.settlement_fails import close_outs, overdue_symbols
 
 if TYPE_CHECKING:
     from replicated_exchange.oms import answers
@@ -39,6 +39,21 @@ def withheld_page(state: ExchangeState, after: str) -> list[tuple[Any, ...]] | N
 def takes_receivables(state: ExchangeState) -> bool:
     """Whether the active rules know StateReceivables."""
     return state.rules.pays_out_at_cost
+
+
+def fail_warnings(state: ExchangeState) -> list[str]:
+    """For the status of a node. It looks at the accounts of the first ROWS_LISTED fails."""
+    seen = 0
+    for name, fails in state.clearing.fails.items():
+        if symbols := overdue_symbols(state, name):
+            shares = f"{fails[min(symbols)].lacking:,} {min(symbols)}"
+            return [
+                f"{name} has failed to deliver {shares} by its close-out date, and needs a buy-in: "
+                "`exchange clearing fails` lists all fails"
+            ]
+        if (seen := seen + len(fails)) >= ROWS_LISTED:
+            break
+    return []
 
 
 def payout_warnings(state: ExchangeState, now_ns: int) -> list[str]:
@@ -70,12 +85,7 @@ def clearing_facts(state: ExchangeState) -> answers.Clearing:
             (symbol, state.dividends.record_dates.get(symbol, 0), date)
             for symbol, date in clearing.announced.items()
         ),
-        "close_outs": (
-            (name, symbol, fail.lacking, fail.close_out_date, is_restricted(state, fail))
-            for name, fails in clearing.fails.items()
-            for symbol, fail in fails.items()
-            if fail.lacking
-        ),
+        "close_outs": ((name, *row) for name in clearing.fails for row in close_outs(state, name)),
     }
     listed = {name: list(islice(rows, ROWS_LISTED)) for name, rows in tables.items()}
     return {

@@ -158,10 +158,15 @@ def _known(what: str, name: str, state: ExchangeState) -> str:
 def busts_among(state: ExchangeState, *match_numbers: int) -> answers.Busts:
     """Which of these trades are busted. The state knows that only for the trades behind match
     number `too_old`, which are those that can still be busted. From `oldest_remembered` on, a
-    bust needs only the number."""
-    trades = state.trades
+    bust needs only the number. `days_back` counts the days of the sessions since `too_old`."""
+    trades, days = state.trades, state.clearing.past_days
     busted = [number for number in match_numbers if number in trades.busted]
-    return {"busted": busted, "too_old": trades.last_numbers[0], "oldest_remembered": trades.oldest}
+    return {
+        "busted": busted,
+        "too_old": trades.last_numbers[0],
+        "oldest_remembered": trades.oldest,
+        "days_back": max(state.days_before - days[0].session_day, 1) if days else 1,
+    }
 
 
 def session_facts(state: ExchangeState, name: str) -> answers.Session | None:

@@ -78,6 +78,18 @@ class Allocation(NamedTuple):
         return self[:-3] if self[-3:] == (0, 0, None) else tuple(self)
 
 
+class PastDay(NamedTuple):
+    """A day of the books whose trades can still be busted."""
+
+    number: int  # ExchangeState.books_before on that day
+    session_day: int  # ExchangeState.days_before on that day
+    match_before: int  # the last match number before it
+    last_match: int
+    dates: dict[str, int]  # as Clearing.ended_day
+    allocations: dict[str, dict[str, Allocation]]
+    allocated_orders: dict[int, str]
+
+
 _FLAT: Final = ("penalty_rates", "announced", "ended_day", "day_before", "references")
 _NESTED: Final = ("cycles", "unsettled", "unsettled_shares", "allocated_cash", "absent_shares")
 _Key = TypeVar("_Key")
@@ -124,8 +136,10 @@ class Clearing:
         self.allocations: dict[str, dict[str, Allocation]] = {}  # of the day, by account and id
         self.allocated_orders: dict[int, str] = {}  # an index of those that stand
         self.earlier_allocations: dict[str, dict[str, Allocation]] = {}
-        """Those of the previous day, whose trades can still be busted."""
+        """Those of the previous day, unless `past_days` has it."""
         self.earlier_orders: dict[int, str] = {}
+        self.past_days: list[PastDay] = []
+        """The oldest first. It is empty up to rules 6, and without a time zone."""
         for name, *values in rows:
             self._restore(name, as_tuples(values))
 
@@ -147,6 +161,13 @@ class Clearing:
                 self.keep_allocation(values[0], values[1], Allocation(*values[2:]))
             case "earlier_allocations":
                 self.keep_allocation(values[0], values[1], Allocation(*values[2:]), False)
+            case "past_day":
+                self.past_days.append(PastDay._make((*values, {}, {}, {})))
+            case "past_date":
+                self.past_days[-1].dates[values[0]] = values[1]
+            case "past_allocation":
+                last = self.past_days[-1].last_match
+                self.keep_allocation(values[0], values[1], Allocation(*values[2:]), False, last)
             case _ if name in _FLAT:
                 getattr(self, name)[values[0]] = values[1]
             case _:
@@ -173,6 +194,23 @@ class Clearing:
         for name in ("allocations", "earlier_allocations"):
             for account, inner in getattr(self, name).items():
                 yield from ((name, account, key, *each.values()) for key, each in inner.items())
+        for day in self.past_days:
+            yield "past_day", *day[:4]
+            yield from (("past_date", *row) for row in day.dates.items())
+            for account, inner in day.allocations.items():
+                for key, each in inner.items():
+                    yield "past_allocation", account, key, *each.values()
+
+    def past_day_of(self, match_number: int) -> PastDay | None:
+        days = self.past_days
+        return next(
+            (one for one in days if one.match_before < match_number <= one.last_match), None
+        )
+
+    @property
+    def closes_needed(self) -> int:
+        """A bust after the next close needs that close, those of the past days, and one more."""
+        return max(len(self.past_days), 1) + 2
 
     def cycle(self, symbol: str, trade_date: int) -> int:
         """The settlement days after which a trade settles."""
@@ -197,7 +235,7 @@ class Clearing:
             due: rows for due, rows in self.unsettled_shares.items() if due > date
         }
         self.due_dates = {due for due in self.due_dates if due > date}
-        for dates in (self.ended_day, self.day_before):
+        for dates in (self.ended_day, self.day_before, *(day.dates for day in self.past_days)):
             dates.update({symbol: SETTLED for symbol, due in dates.items() if due <= date})
         self.progress = self.progress._replace(
             run_date=date,
@@ -208,17 +246,24 @@ class Clearing:
         )
 
     def allocations_of(
-        self, is_of_today: bool
+        self, is_of_today: bool, match_number: int = 0
     ) -> tuple[dict[str, dict[str, Allocation]], dict[int, str]]:
-        """The allocations of this or of the previous day, and their index by order."""
+        """The allocations of today or of the day of a trade, and their index by order."""
         if is_of_today:
             return self.allocations, self.allocated_orders
+        if day := self.past_day_of(match_number):
+            return day.allocations, day.allocated_orders
         return self.earlier_allocations, self.earlier_orders
 
     def keep_allocation(
-        self, account: str, alloc_id: str, allocation: Allocation, is_of_today: bool = True
+        self,
+        account: str,
+        alloc_id: str,
+        allocation: Allocation,
+        is_of_today: bool = True,
+        match_number: int = 0,
     ) -> None:
-        allocations, by_order = self.allocations_of(is_of_today)
+        allocations, by_order = self.allocations_of(is_of_today, match_number)
         allocations.setdefault(account, {})[alloc_id] = allocation
         if not allocation.ended_by:
             by_order.update(dict.fromkeys(allocation.order_ids, alloc_id))

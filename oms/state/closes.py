@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 from replicated_exchange.oms.state.trading_state import Listing
-
-CLOSES_KEPT: Final = 3
-"""Between two days, a bust reaches two closes, and needs the prices of the one before."""
 
 _CLOSE, _PRICES, _SHARES, _ENDED, _RESULT = range(5)
 

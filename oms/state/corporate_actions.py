@@ -38,7 +38,7 @@ class Rights(NamedTuple):
 @dataclass(slots=True, eq=False)
 class RecentActions:
     applied: list[AppliedAction] = field(default_factory=list)
-    """Those of the current and the previous trading day, the oldest first."""
+    """Those of the days that a bust reaches, the oldest first."""
     rights: dict[str, Rights] = field(default_factory=dict)  # by the symbol of the rights
     exercised: dict[tuple[str, str], int] = field(default_factory=dict)
     """By account and symbol of rights: the last match number before the latest exercise."""
@@ -52,10 +52,10 @@ class RecentActions:
             if each.payment_date <= date:
                 each.payment_date = 0
 
-    def start_day(self, day: int, last_final: int) -> None:
+    def start_day(self, first_day: int, last_final: int) -> None:
         """Forget what no bust can reach, now that the trades up to match number `last_final` are
         final. `start_day_of` must follow for each account."""
-        self.applied = [each for each in self.applied if each.day >= day - 1]
+        self.applied = [each for each in self.applied if each.day >= first_day]
         self.exercised = {
             whose: last for whose, last in self.exercised.items() if last > last_final
         }

@@ -30,8 +30,6 @@ UNDATED: Final = 9999_12_31
 """The date of the trades of a day that has not ended."""
 STATED: Final = 0
 """In place of a batch: the open items of the ledger's last statement."""
-_DAYS_KEPT: Final = 3
-"""A bust reaches the last two days that have ended. The one before gives their first trade."""
 
 Amounts: TypeAlias = dict[tuple[int, str, str], int]
 """By batch, traded instrument and asset: what an account receives; below 0 it gives."""
@@ -172,10 +170,10 @@ class Receivables:
         batch = next((batch for last, batch in self.days if match_number <= last), self.today)
         return batch if self.date_of(batch, symbol) >= NEXT_RUN else self.batch_for(NEXT_RUN)
 
-    def end_day(self, last_match_number: int, dates: dict[str, int]) -> None:
+    def end_day(self, last_match_number: int, dates: dict[str, int], days_kept: int) -> None:
         """If nobody settles or confirms, further days join the latest one."""
         self.days.append((last_match_number, self.today))
-        if len(self.days) > _DAYS_KEPT:
+        while len(self.days) > days_kept:
             self.days[:2] = [(self.days[1][0], STATED)]
         if len(self.dates) < DATES_KEPT:
             self.dates[self.today] = dict(dates)

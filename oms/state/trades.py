@@ -70,8 +70,8 @@ class Trades:
     """Remembered executions and busted trades. `busted` is keyed by match number, in bust order,
     and includes trades whose executions are forgotten.
 
-    `last_numbers` are the last match numbers before the previous day, before the current day, and
-    before the trades that count for the current day's statistics.
+    `last_numbers` are the last match numbers before the oldest day that a bust reaches, before the
+    current day, and before the trades that count for the current day's statistics.
     """
 
     __slots__ = ("_count", "_events_kept", "_made", "_taken_off", "busted", "last_numbers")
@@ -110,14 +110,13 @@ class Trades:
         self._made.clear()
         self._count = 0
 
-    def begin_day(self, last_match_number: int) -> None:
-        """Start a new day. Trades of the previous day can still be busted; older ones cannot."""
+    def begin_day(self, last_match_number: int, last_final: int) -> None:
+        """Start a new day. The trades up to `last_final` can no longer be busted."""
         self._forget_executions()
-        _, last_number, last_uncounted = self.last_numbers
-        self.last_numbers = (last_number, last_match_number, last_uncounted)
+        self.last_numbers = (last_final, last_match_number, self.last_numbers[2])
         busted, self.busted, self._taken_off = self.busted, {}, {}
         for number, bust in busted.items():
-            if number > last_number:
+            if number > last_final:
                 self.add_bust(number, bust)
 
     def add_bust(self, match_number: int, bust: Bust) -> None:

@@ -59,7 +59,7 @@ def _book(
     rows, symbol = changes(source, allocation, sign), allocation.symbol
     if not rows:
         return []
-    day = state.books_before + (not busted or busted > state.trades.last_numbers[1])
+    day = _day_of(state, busted) if busted else state.books_before + 1
     facts = alloc_id, source, allocation.order_ids, symbol, day, sign < 0, rows[1:]
     totals = sum(row[1] for row in allocation.standing), sum(row[2] for row in allocation.standing)
     cause = (busted,) if busted else ()
@@ -80,6 +80,13 @@ def _book(
             row_number=0 if busted else -allocation.last_match_number,
         )
     return events
+
+
+def _day_of(state: ExchangeState, match_number: int) -> int:
+    """The day of a trade that can be busted, counted from 1."""
+    if day := state.clearing.past_day_of(match_number):
+        return day.number + 1
+    return state.books_before + (match_number > state.trades.last_numbers[1])
 
 
 def _undo(
@@ -113,18 +120,19 @@ def book_allocation(
 def follow_busts(state: ExchangeState, sides: Iterable[ExecutedSide]) -> list[Event]:
     """Take the trades that one command has busted out of the allocations of their orders. Each
     allocation is corrected once. O(sides + accounts of these allocations)."""
-    busted: dict[tuple[str, str, bool], tuple[Allocation, list[ExecutedSide]]] = {}
+    busted: dict[tuple[str, str, int], tuple[Allocation, list[ExecutedSide]]] = {}
     for side in sides:
         if found := allocation_of(state, side):
-            key = side.account, found[0], side.match_number > state.trades.last_numbers[1]
+            key = side.account, found[0], _day_of(state, side.match_number)
             busted.setdefault(key, (found[1], []))[1].append(side)
     events: list[Event] = []
-    for (source, alloc_id, is_of_today), (old, trades) in busted.items():
+    for (source, alloc_id, day), (old, trades) in busted.items():
         quantity = sum(each.last_qty for each in trades)
         value = sum(each.last_qty * each.last_price for each in trades)
         new = old._replace(left=_without(old.standing, quantity, value))
-        state.clearing.keep_allocation(source, alloc_id, new, is_of_today)
-        events += _correct(state, source, alloc_id, old, new, trades[-1].match_number)
+        number = trades[-1].match_number
+        state.clearing.keep_allocation(source, alloc_id, new, day > state.books_before, number)
+        events += _correct(state, source, alloc_id, old, new, number)
     return events
 
 
@@ -161,7 +169,7 @@ def _correct(
             shares = shares_of_today(state, symbol, number, abs(quantity - after[0]))
             note_allocation(state, name, symbol, -shares if quantity > 0 else shares, cash)
         else:
-            note_bust(state, name, symbol, cash, is_of_today=False)
+            note_bust(state, name, symbol, cash, busted)
     cause = f"the bust of trade {busted}"
     events = _book(state, source, alloc_id, old, -1, f"{alloc_id} reversed by {cause}", busted)
     events += _book(state, source, alloc_id, new, 1, f"{alloc_id} after {cause}", busted)

@@ -10,7 +10,7 @@ from replicated_exchange.oms.accounts.ledger import Ledger
 from replicated_exchange.oms.commands import EarlierTrade, ExecutedSide
 from replicated_exchange.oms.events import Event, OrderExecuted
 from replicated_exchange.oms.price import HIGHEST_PRICE
-from replicated_exchange.oms.state.closes import CLOSES_KEPT, Close, Prices
+from replicated_exchange.oms.state.closes import Close, Prices
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.trading_state import Listing, average_price
 from replicated_exchange.oms.trading.corporate_action_checks import price_after
@@ -44,7 +44,7 @@ def record_close(state: ExchangeState) -> None:
             if found.mark(state.listings[symbol]) != security.close:
                 prices[symbol] = found._replace(kept=security.close)
     closes.recent.append(Close(state.match_numbers.last, prices))
-    del closes.recent[:-CLOSES_KEPT]
+    del closes.recent[: -state.clearing.closes_needed]
     closes.ended = []
 
 

@@ -50,7 +50,7 @@ def refusal_of_reversal(state: ExchangeState, sides: list[ExecutedSide]) -> Bust
 def allocation_of(state: ExchangeState, side: ExecutedSide) -> tuple[str, Allocation] | None:
     """The id and the record of the allocation that a bust of this side must follow."""
     is_of_today = side.match_number > state.trades.last_numbers[1]
-    allocations, by_order = state.clearing.allocations_of(is_of_today)
+    allocations, by_order = state.clearing.allocations_of(is_of_today, side.match_number)
     alloc_id = by_order.get(side.order_id, "")
     found = allocations.get(side.account, {}).get(alloc_id)
     if found is None or found.symbol != side.symbol or not state.rules.busts_follow_allocations:
@@ -256,7 +256,7 @@ def reverse_trade(
     moved = sign * (new_qty - side.last_qty)
     traded.leave_out(moved, -money)
     settlement_receivables.note_bust(state, traded, number, side.symbol, (moved, money))
-    note_bust(state, account.name, side.symbol, money, is_of_today=is_of_today)
+    note_bust(state, account.name, side.symbol, money, number)
     return reversal.adjust(number), list(reversal.revised)
 
 

@@ -170,7 +170,8 @@ def _problem_of_rights(state: ExchangeState, terms: ActionTerms, holders: Holder
 def doubts_about(state: ExchangeState, terms: ActionTerms, holders: Holders) -> list[str]:
     """The reasons for which a possible action is probably a mistake."""
     doubts = [_doubt_about_value(state, terms, holders)]
-    if any(_is_same(each.terms, terms) for each in state.recent_actions.applied):
+    latest = (each for each in state.recent_actions.applied if each.day >= state.books_before - 1)
+    if any(_is_same(each.terms, terms) for each in latest):
         doubts.append(f"{terms.symbol} has had the same action on this trading day or the last")
     if terms.action == ActionKind.DIVIDEND:
         doubts.append(_doubt_about_used_dates(state, terms.symbol))

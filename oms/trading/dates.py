@@ -79,7 +79,8 @@ def next_run_date(state: ExchangeState) -> int:
 def _latest_run(state: ExchangeState) -> int:
     progress = state.clearing.progress
     last = max(progress.ended_date, progress.run_date)
-    return state.clearing.calendar.after(plus_days(last, MOST_DAYS_AHEAD), 0)
+    today = state.dates.date if state.rules.guarantees_settlement else 0
+    return state.clearing.calendar.after(max(plus_days(last, MOST_DAYS_AHEAD), today), 0)
 
 
 def refusal_of_dates(*dates: int) -> str:

@@ -9,7 +9,7 @@ from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.events import TradingState
 from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.trading.settlement_fails import is_restricted
+from replicated_exchange.oms.trading.settlement_fails import close_outs
 
 if TYPE_CHECKING:
     from replicated_exchange.oms import answers
@@ -58,11 +58,7 @@ def entry_status(state: ExchangeState, session_name: str, symbol: str) -> answer
             if (status := status_of(party)) != Status.ACTIVE
         ],
         "verification": KycState(kyc.shown).name,
-        "close_outs": [
-            (name, fail.lacking, fail.close_out_date, is_restricted(state, fail))
-            for name, fail in state.clearing.fails.get(called.name, {}).items()
-            if fail.lacking and symbol in ("", name)
-        ],
+        "close_outs": [row for row in close_outs(state, called.name) if symbol in ("", row[0])],
         "is_short_of_disk": session.is_short_of_disk,
         "instrument": instrument,
         "next_phase": next_phase and (next_phase[0], TradingState(next_phase[1]).name),

@@ -22,7 +22,10 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.work import Cursor, JobKind
 from replicated_exchange.oms.trading import gain_holds
 from replicated_exchange.oms.trading.daily_results import keep_result
-from replicated_exchange.oms.trading.partition_cash_shortfall import ask_for_margin
+from replicated_exchange.oms.trading.partition_cash_shortfall import (
+    ask_for_margin,
+    ask_for_settlement,
+)
 from replicated_exchange.oms.trading.work import Piece, room_left, spend, start_job, step_of
 
 POSITIONS_TOGETHER: Final = 5_000
@@ -180,6 +183,8 @@ def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:
 def _look_at(state: ExchangeState, ledger: Ledger, account: AccountState, marked_ns: int) -> int:
     """Act on the new equity of an account, and return the units that this costs. One wrong price
     must not cause a call, so it waits for the next revaluation, except at the close (time 0)."""
+    if state.partitions.peers and not marked_ns and ask_for_settlement(state, account):
+        return CALL_UNITS // 2
     if account.account_type != _MARGIN or not state.rules.calls_accounts:
         return 0
     if state.partitions.peers and ask_for_margin(state, account):

@@ -85,3 +85,12 @@ def ask_for_margin(state: ExchangeState, account: AccountState, least: int = 0) 
     if asks:
         state.partitions.want(Purpose.MARGIN, account.name, amount, state.last_time_ns)
     return asks
+
+
+def ask_for_settlement(state: ExchangeState, account: AccountState) -> bool:
+    """The orders of a house account wait for no cash. So at the close it asks for the cash that
+    pays for its purchases and secures its short sales. Return whether it asks. O(positions)."""
+    if account.account_type != AccountType.HOUSE or not state.rules.guarantees_settlement:
+        return False
+    owed = sum(max(-each.quantity, 0) * each.mark for each in account.positions.values())
+    return ask_for_margin(state, account, max(-account.cash, owed - account.equity))

@@ -175,11 +175,16 @@ def begin_day(state: ExchangeState) -> None:
         clearing.progress = clearing.progress._replace(last_order_id=last)
 
 
+def _before_the_previous_day(state: ExchangeState) -> int:
+    days = state.clearing.past_days
+    return days[-1].match_before if days else state.trades.last_numbers[0]
+
+
 def start_day_of(state: ExchangeState, account: AccountState) -> int:
     """Record an account's money of the previous day before its sums are reset. Return the units."""
     clearing, units = state.clearing, 0
     if clearing.switches.settled_cash:
-        due, units = _money_of_the_day(state, account, state.trades.last_numbers[0])
+        due, units = _money_of_the_day(state, account, _before_the_previous_day(state))
         for date in sorted(due):
             clearing.add_unsettled(date, account.name, due[date])
         units += _record_shares(state, account)
@@ -197,7 +202,7 @@ def _record_shares(state: ExchangeState, account: AccountState) -> int:
     date_of, total = dates_of_the_day(state), 0
     for symbol in traded:
         position = account.positions[symbol]
-        shares, units = shares_of_the_day(position, state.trades.last_numbers[0])
+        shares, units = shares_of_the_day(position, _before_the_previous_day(state))
         total += units
         if shares > 0 or position.quantity < 0:
             state.clearing.add_unsettled_shares(date_of(symbol), account.name, symbol, shares)
@@ -215,11 +220,14 @@ def short_position(account: AccountState, symbol: str) -> int:
 
 
 def note_bust(
-    state: ExchangeState, account: str, symbol: str, amount: int, *, is_of_today: bool
+    state: ExchangeState, account: str, symbol: str, amount: int, match_number: int
 ) -> None:
     """A bust adds `amount` to an account. For a trade that has settled, the next run moves it."""
     clearing = state.clearing
+    is_of_today = match_number > state.trades.last_numbers[1]
     dates = clearing.ended_day if is_of_today else clearing.day_before
+    if day := clearing.past_day_of(match_number):
+        dates = day.dates
     date = dates.get(symbol, dates.get("", SETTLED))
     is_in_the_sums = is_of_today and (date != SETTLED or not dates)
     if clearing.switches.settled_cash and not is_in_the_sums:

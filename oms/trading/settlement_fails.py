@@ -102,9 +102,41 @@ def note_buy_in(state: ExchangeState, name: str, symbol: str, quantity: int) -> 
     return _events(_put(state, name, fails))
 
 
-def is_restricted(state: ExchangeState, fail: Fail) -> bool:
-    is_enforced = fail.lacking > 0 and state.clearing.switches.restrict_fails
-    return is_enforced and has_come(state, fail.close_out_date)
+def _is_secured(state: ExchangeState, name: str, symbol: str = "", more: int = 0) -> bool:
+    """Whether an account's equity covers the shares that the central counterparty borrows for it in
+    the instruments of its fails, after its open sales and `more` of `symbol`. O(its fails)."""
+    if state.ledger is None or not state.rules.guarantees_settlement:
+        return False
+    account, owed = state.ledger.accounts[name], 0
+    for each, fail in state.clearing.fails[name].items():
+        position = account.positions.get(each)
+        short = position.open_sell - position.quantity if position else 0
+        shares = max(short + more * (each == symbol), fail.lacking)
+        owed += shares * state.ledger.securities[each].mark
+    return owed <= account.equity
+
+
+def _is_overdue(state: ExchangeState, symbol: str, fail: Fail, is_secured: bool) -> bool:
+    assert state.ledger is not None, "nobody counts"
+    is_spared = is_secured and not state.ledger.securities[symbol].is_hard_to_borrow
+    return fail.lacking > 0 and not is_spared and has_come(state, fail.close_out_date)
+
+
+def overdue_symbols(state: ExchangeState, name: str) -> set[str]:
+    """The instruments in which an account has missed its close-out, and needs a buy-in."""
+    fails = state.clearing.fails.get(name, {})
+    is_secured = bool(fails) and _is_secured(state, name)
+    return {each for each, fail in fails.items() if _is_overdue(state, each, fail, is_secured)}
+
+
+def close_outs(state: ExchangeState, name: str) -> list[tuple[str, int, int, bool]]:
+    """Rows of (symbol, lacking shares, close-out date, whether the account is restricted)."""
+    restricted = overdue_symbols(state, name) if state.clearing.switches.restrict_fails else ()
+    return [
+        (symbol, fail.lacking, fail.close_out_date, symbol in restricted)
+        for symbol, fail in state.clearing.fails.get(name, {}).items()
+        if fail.lacking
+    ]
 
 
 def has_come(state: ExchangeState, close_out_date: int) -> bool:
@@ -124,7 +156,9 @@ def refusal_by_fail(
     """Reject `more` shares in sales, however they are marked, that neither the account's shares nor
     its locate cover, if it has missed a close-out in the instrument."""
     fail = state.clearing.fails.get(account.name, {}).get(symbol)
-    if fail is None or side == BUY or more <= 0 or not is_restricted(state, fail):
+    if fail is None or side == BUY or more <= 0 or not state.clearing.switches.restrict_fails:
+        return None
+    if not _is_overdue(state, symbol, fail, _is_secured(state, account.name, symbol, more)):
         return None
     position = account.positions.get(symbol)
     most = open_sell = 0

@@ -170,7 +170,8 @@ def close_account(state: ExchangeState, account: AccountState) -> int:
 def end_day(state: ExchangeState) -> None:
     """Call it when the day's trades have got their settlement dates."""
     if follows_ledger(state):
-        state.receivables.end_day(state.match_numbers.last, state.clearing.ended_day)
+        dates, days_kept = state.clearing.ended_day, state.clearing.closes_needed
+        state.receivables.end_day(state.match_numbers.last, dates, days_kept)
         note_cycles(state)
 
 

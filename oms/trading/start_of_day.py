@@ -17,6 +17,7 @@ from replicated_exchange.oms.state.customers_idle import ledger_of_customers, le
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.work import OF_A_TASK, JobKind
 from replicated_exchange.oms.trading import reports, settlement_cash
+from replicated_exchange.oms.trading.bust_days import keep_ended_day
 from replicated_exchange.oms.trading.fee_changes import start_fee_day
 from replicated_exchange.oms.trading.market_change_stages import (
     StageKind,
@@ -89,16 +90,16 @@ def _begin_day(turn: StageRun) -> Stages:
 
 
 def begin_books(state: ExchangeState) -> None:
-    """Start the books of a day, or of a date within it. Trades from before the previous start can
-    no longer be busted. The stage START_ACCOUNTS must follow."""
+    """Start the books of a day, or of a date within it. The stage START_ACCOUNTS must follow."""
+    first_day, last_final = keep_ended_day(state)
     if state.rules.busts_reach_the_previous_day:
-        state.trades.begin_day(state.match_numbers.last)
+        state.trades.begin_day(state.match_numbers.last, last_final)
     else:
         state.trades.forget()
     settlement_cash.begin_day(state)
     state.closes.results.clear()
     if state.rules.keeps_position_history:
-        state.recent_actions.start_day(state.books_before, state.trades.last_numbers[0])
+        state.recent_actions.start_day(first_day, last_final)
         state.dividends.forget_moves(state.recent_actions.symbols())
 
 

@@ -27,7 +27,7 @@ def collect_penalty(state: State, account: str, amount: int) -> bool:
 
 
 def waiting(state: State, symbol: str, day: int = CORRECTIONS) -> Book:
-    """The book for a booking whose other side is a later one. The next run makes claims of both, or
+    """The book for a booking whose other side is a later one. The next run settles both, or
     else the run that nets the trades of `day`."""
     return state.ledger.book(Kind.CONVERSION, CASH, symbol, day)
 
@@ -37,7 +37,7 @@ def admit_waiting(state: State, date: int) -> None:
     for book in ledger.books(Kind.CONVERSION):
         batch = state.batches.get(book.serial, book.symbol)
         if book.asset == CASH and book.symbol and (batch is None or batch.is_due(date)):
-            claims = ledger.book(Kind.CLAIM, CASH, book.symbol)
-            ledger.move_all(int(Code.CONVERSION), book, claims, book.rows())
-    for book in ledger.books(Kind.CLAIM) if state.is_guaranteed else ():
-        pay(state, Code.CLAIM, book)
+            key = (Kind.HELD, CASH) if state.is_guaranteed else (Kind.CLAIM, CASH, book.symbol)
+            ledger.move_all(int(Code.CONVERSION), book, ledger.book(*key), book.rows())
+    if state.is_guaranteed:  # the penalties that rules 6 have left unpaid
+        pay(state, Code.PENALTY_COLLECTED, ledger.book(Kind.CLAIM, CASH))

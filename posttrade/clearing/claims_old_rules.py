@@ -4,6 +4,9 @@ only as far as its debtors have paid.
 The claims of one instrument share a book, and so do those of penalties. Netting hides whose debtor
 has failed, so each creditor waits for as much as is unpaid in its book. A group of accounts can
 therefore never receive what one of them still owes.
+
+The claims that these rules have left go on waiting under later ones, because the nodes do not know
+who has gained from them.
 """
 
 from __future__ import annotations
@@ -56,7 +59,7 @@ def settle(state: State, symbol: str) -> None:
         return
     failing = ledger.book(Kind.OPEN, symbol, symbol).balances if symbol != OF_PENALTIES else {}
     for account, amount in claims.rows():
-        if amount < 0 and account not in failing:
+        if amount < 0 and (state.is_guaranteed or account not in failing):
             collect(state, symbol, account, -amount)
     rows = claims.rows()
     unpaid = -sum(amount for _, amount in rows if amount < 0)

@@ -11,7 +11,8 @@ from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
 from replicated_exchange.posttrade.clearing.state import COUNTERPARTY, State
 
 _MARK, _DELIVERY = int(Code.MARK), int(Code.DELIVERY)
-_AWAITED: Final = Kind.DUE, Kind.CONVERSION, Kind.DIVIDEND_CLAIM, Kind.DIVIDEND_OF_RECORD
+_AWAITED: Final = Kind.DUE, Kind.CONVERSION, Kind.CLAIM
+_DIVIDENDS: Final = Kind.DIVIDEND_CLAIM, Kind.DIVIDEND_OF_RECORD
 
 
 def open_shares(state: State, symbol: str) -> list[tuple[str, int]]:
@@ -22,10 +23,13 @@ def open_shares(state: State, symbol: str) -> list[tuple[str, int]]:
 
 def awaited_cash(state: State, account: str) -> int:
     """The net money that later runs bring an account, without the proceeds of short sales. The
-    account may have spent it already, on a fee or in another partition."""
+    account may have spent it already, on a fee or in another partition. Dividends count only for a
+    cash account, whose purchases the nodes have checked."""
+    is_checked = state.member(account).account_type == AccountType.CASH
+    kinds = _AWAITED + _DIVIDENDS if is_checked else _AWAITED
     ledger, total = state.ledger, 0
     for book in ledger.cash_books_of(account):
-        if book.kind in _AWAITED and (amount := book.of(account)):
+        if book.kind in kinds and (amount := book.of(account)):
             is_short = book.symbol and ledger.position(account, book.symbol) < 0
             total += min(amount, 0) if is_short else amount
     return max(total, 0)

@@ -148,7 +148,9 @@ def _deliver(state: State, run: Run) -> Iterator[Run]:
 
 def _fail(state: State, run: Run) -> Iterator[Run]:
     for symbol in _open_symbols(state, run):
-        if not state.is_guaranteed:
+        if state.is_guaranteed:
+            claims_old_rules.settle(state, symbol)
+        else:
             deliveries_old_rules.collect_marks(state, symbol)
         carry_over(state, symbol, run.date)
         shares = [quantity for _, quantity in deliveries.open_shares(state, symbol)]

@@ -9,13 +9,10 @@ from typing import Final
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionTerms
 from replicated_exchange.oms.events import Event, EventKind, ExecutionBusted, OrderExecuted
+from replicated_exchange.oms.settlement_dates import BUST_DAYS
 from replicated_exchange.posttrade.clearing.actions import shares_after
 from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
 from replicated_exchange.posttrade.clearing.state import CORRECTIONS, Batch, Day, Side, State
-
-BUST_DAYS: Final = 2
-"""A bust reaches the trades of so many days that have ended: the last one, and at night also the
-one before it."""
 
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 _ACCOUNT, _SYMBOL, _SIDE, _QUANTITY, _PRICE, _MATCH_NUMBER, _FEE = map(
@@ -140,7 +137,7 @@ def end_day(state: State, date: int, number: int) -> None:
         if batch.day == state.day:
             state.batches.put(batch._replace(date=dates[cycles.get(batch.symbol, cycles[""])]))
     for action in state.actions:
-        if action.day <= state.day - BUST_DAYS:
+        if action.day < state.day - BUST_DAYS:
             state.actions.drop(action.event_seq)
     state.days.put(Day(state.day, date, state.last_match, number))
     state.day += 1

@@ -255,6 +255,33 @@ def test_the_limits_and_busts_of_the_day_follow_the_date():
     assert market.state.trades.last_numbers[0] >= sale.match_number
 
 
+@pytest.mark.parametrize(
+    ("rules", "last_day"),
+    [
+        ({}, 11),
+        ({"automatic": False}, 11),
+        ({"holidays": (NEXT_MON,)}, 12),
+        ({"cycles": (("ACME", 0, 2),)}, 12),
+        ({"cycles": (("", 0, 0),)}, 9),
+        ({"holidays": tuple(range(NEXT_MON, NEXT_MON + 5))}, 14),
+    ],
+)
+def test_a_trade_of_friday_can_be_busted_until_it_settles_and_for_six_days_at_most(rules, last_day):
+    market = opened(start="2027-01-08T10:00", **rules)
+    sale, _ = market.trade("A", "X", 10)
+    for day in range(9, last_day + 2):
+        market.at(f"2027-01-{day:02}T09:00")
+        assert (market.state.trades.last_numbers[0] < sale.match_number) == (day <= last_day)
+    market.restart()
+    assert len(market.state.clearing.past_days) == 1
+
+
+def test_one_run_catches_up_after_a_month():
+    market = opened()
+    market.trade("A", "X", 10)
+    assert runs(market.at("2027-02-04T09:00")) == [2027_02_03]
+
+
 def test_circuit_breakers_and_restricted_short_sales_count_the_new_date():
     market = opened()
     rules = NO_PROTECTION._replace(

@@ -12,15 +12,17 @@ from replicated_exchange.oms.commands import CHANNEL_BITS, SetClearingRules
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import BookingReason, RejectReason, TradingState
 from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
+from replicated_exchange.oms.queries.clearing import fail_warnings
 from replicated_exchange.oms.trading.entry_status import entry_status
 from replicated_exchange.posttrade.ledger.gaps import acceptance
 
 LOCATE = "SHARES_NOT_LOCATED"
 
 
-def failing(close_out=WED, **rules) -> Settlement:
+def failing(close_out=WED, cash=100, **rules) -> Settlement:
     """X has sold 40 ACME that it does not have, and the run of Tuesday has left them open."""
     market = Settlement(**rules)
+    assert not refusal(market.do(Kind.ADJUST_CASH, "X", money(cash - 100_000)))
     market.open(MON)
     market.trade("X", "Y", 40)
     market.close()
@@ -83,6 +85,21 @@ def test_a_member_sees_its_own_close_out(date, is_restricted):
     assert [entry_status(state, *each)["close_outs"] for each in asked] == [own, own, [], []]
 
 
+def test_a_fail_restricts_and_warns_only_beyond_the_equity():
+    market = failing(cash=1_000)
+    assert [market.rejection("X", SELL, shares) for shares in (61, 60, 1)] == [LOCATE, "", LOCATE]
+    assert entry_status(market.state, "X", "")["close_outs"] == [("ACME", 40, WED, False)]
+    assert fail_warnings(market.state) == fail_warnings(failing(close_out=THU).state) == []
+    assert "X has failed to deliver 40 ACME" in fail_warnings(failing().state)[0]
+
+
+def test_equity_does_not_replace_shares_that_are_hard_to_borrow():
+    market = failing(cash=1_000)
+    market.do(Kind.SET_SECURITIES, (("ACME", None, None, None, True),))
+    assert market.rejection("X", SELL, 1) == LOCATE
+    assert "needs a buy-in" in fail_warnings(market.state)[0]
+
+
 def test_a_split_leaves_the_locate_whole():
     market = failing()
     market.do(Kind.LOCATE_SHARES, "X", "ACME", 10)
@@ -121,7 +138,7 @@ def test_a_buy_in_books_shares_and_cash_once_and_ends_the_restriction():
     assert not refusal(market.do(*buy_in, 20, money(11), "second"))
     assert market.rejection("X", SELL, 1) == ""
     report = market.report("X")
-    assert market.has("X") == (100_000 - 40, 0)
+    assert market.has("X") == (100 - 40, 0)
     assert report.equity - report.equity_before == -money(40)
 
 

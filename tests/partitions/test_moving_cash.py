@@ -196,6 +196,16 @@ def test_proceeds_that_have_moved_cannot_be_withdrawn_before_they_settle():
     assert withdraw(exchange, "ANN", 600) == ""
 
 
+@pytest.mark.parametrize(("side", "cash"), [(BUY, [2_000, 0]), (SELL, [2_000, 16_000])])
+def test_a_house_account_fetches_the_cash_for_its_settlement_at_the_close(side, cash):
+    exchange = Partitioned({"ANN": ("house", 10_000)})
+    assert exchange.trade("ANN", "NVDA", side, 80, 100) == FILLED
+    assert exchange.cash("ANN")[0] == 10_000
+    assert exchange.operate(0, Kind.END_DAY) == ""
+    assert exchange.cash("ANN") == cash
+    exchange.check()
+
+
 def test_only_an_operator_lets_a_partition_trade_that_has_replaced_a_lost_log():
     exchange = Partitioned({"ANN": ("cash", 10_000)})
     assert exchange.trade("ANN", "NVDA", BUY, 10, 100) == FILLED

@@ -327,10 +327,12 @@ class Model:
             for name, shares in ((seller, -quantity), (buyer, quantity)):
                 self.receive(symbol, name, shares)
                 self.owed[symbol][name] -= shares * price
-        self.owed[symbol][buyer] += event.quantity * event.price
+        paid_into = self.settled[MONEY] if self.is_guaranteed else self.owed[symbol]
+        paid_into[buyer] += event.quantity * event.price
         self.settled[symbol][buyer] -= event.quantity
         self.outside.update({MONEY: -event.quantity * event.price, symbol: event.quantity})
-        self.pay_claims(symbol, at_fault=True)
+        if not self.is_guaranteed:
+            self.pay_claims(symbol, at_fault=True)
         self.find_debtors()
 
     def on_Settle(self, given) -> None:
@@ -339,7 +341,8 @@ class Model:
             if key not in self.due or self.dates.get(key, date + 1) <= date:
                 self.waiting[key[1]].update(self.of_busts.pop(key))
         for symbol in list(self.waiting):
-            (self.owed[symbol] if symbol else self.settled[MONEY]).update(self.waiting.pop(symbol))
+            waits = symbol and not self.is_guaranteed
+            (self.owed[symbol] if waits else self.settled[MONEY]).update(self.waiting.pop(symbol))
         self.record(lambda terms: terms.record_date < date)
         for dividend in [each for each in self.dividends if each["terms"].payment_date <= date]:
             self.settled[MONEY].update(dividend["of record"])
@@ -388,6 +391,9 @@ class Model:
     def pass_on(self, symbol: str, amounts: Counter) -> None:
         """A dividend on undelivered shares is paid at once if nothing else is owed, and all can."""
         cash = self.settled[MONEY]
+        if self.is_guaranteed:
+            cash.update(amounts)
+            return
         short = [name for name, n in (-amounts).items() if cash[name] + self.credit[name] < n]
         is_paid = not any(self.owed[symbol].values()) and all(map(self.borrows, short))
         (cash if is_paid else self.owed[symbol]).update(amounts)
@@ -395,11 +401,11 @@ class Model:
 
     def pay_claims(self, symbol: str, at_fault: bool = False) -> None:
         owed, cash = self.owed[symbol], self.settled[MONEY]
-        if self.is_guaranteed:
+        if self.is_guaranteed and not symbol:
             cash.update(self.owed.pop(symbol))
             return
         for name, amount in owed.items():
-            shares = abs(self.open[symbol][name])
+            shares = 0 if self.is_guaranteed else abs(self.open[symbol][name])
             if not shares or (at_fault and self.able(symbol, name, amount) < shares):
                 self.pay(symbol, name, -amount)
         unpaid = (-owed).total()
@@ -474,8 +480,7 @@ class Model:
     # ---- the parts of a run ----
 
     def run(self, symbols: list) -> None:
-        for symbol in list(self.owed):
-            self.pay_claims(symbol)
+        self.pay_claims("")
         for symbol in symbols:
             self.recall(symbol)
             for name in self.types:
@@ -507,8 +512,10 @@ class Model:
     def awaited(self, name: str) -> int:
         rows = [(symbol, due[MONEY][name]) for (_, symbol), due in self.due.items()]
         rows += [(symbol, each[name]) for (_, symbol), each in self.of_busts.items()]
-        rows += [(symbol, each[name]) for symbol, each in self.waiting.items()]
-        for each in self.dividends:
+        rows += [
+            (symbol, each[name]) for symbol, each in (*self.waiting.items(), *self.owed.items())
+        ]
+        for each in self.dividends if self.types.get(name) == 1 else ():
             symbol, recorded = each["terms"].symbol, (each["of record"] or {}).get(name, 0)
             rows += [(symbol, recorded), (symbol, each["all"][name] - recorded)]
         sure = (n for symbol, n in rows if n < 0 or not symbol or self.position(name, symbol) >= 0)
@@ -624,7 +631,8 @@ class Model:
                 last, days = self.charged.get((symbol, name)), 0
                 while last is not None and last < date:
                     days += self.settles_on(last := next_day(last))
-                lacking = abs(failing[name]) - self.able(symbol, name, self.owed[symbol][name])
+                claim = 0 if self.is_guaranteed else self.owed[symbol][name]
+                lacking = abs(failing[name]) - self.able(symbol, name, claim)
                 penalty = floor(lacking * self.prices[symbol] * rate) * (days if last else 1)
                 self.charged[symbol, name] = date
                 self.penalties[name] -= penalty

@@ -58,9 +58,9 @@ def bust(config: Config, trades: tuple[range, ...]) -> None:
     MATCH is a match number: TrdMatchID(880) or SecondaryExecID(527) in FIX, Match Number in OUCH
     and ITCH; a range of them, such as 4711-4720; or the number of an auction, in ITCH's Cross Trade
     (Q), for all its trades. Both sides get a report, their orders do not regain the quantity, and
-    the day's statistics exclude the trade. Trades of today and the previous trading day can be
-    busted, each once. Both accounts get the cash, shares and cost that they would have had without
-    the trade, also after corporate actions. So do the accounts to which it was allocated.
+    the day's statistics exclude the trade. A trade can be busted once: on its trading day, on the
+    next one, and then until it settles. Both accounts get the cash, shares and cost that they would
+    have had without it, also after corporate actions. So do the accounts to which it was allocated.
     """
     is_one = len(trades) == 1 and len(trades[0]) == 1
     events, unknown = list[Any](), list[int]()
@@ -120,8 +120,8 @@ def _bust_all(
     # A bust that waits carries its trade, which the nodes may forget and the approver must see.
     waits = ask_one(config, catalog.PROPOSALS)["approvals"] > 1
     # A bust of a trade that the nodes have forgotten would stand in the audit list as refused.
-    oldest = ask(config, catalog.BUSTS)["oldest_remembered"]
-    by_number = is_one and not waits and 0 < oldest <= trades[0][0]
+    reach = ask(config, catalog.BUSTS)
+    by_number = is_one and not waits and 0 < reach["oldest_remembered"] <= trades[0][0]
     if by_number:
         events = _give(config, [BustTrade(CommandKind.BUST_TRADE, trades[0][0], reason())])
         if (EventKind.BUST_REFUSED, "", trades[0][0], BustRefusal.UNKNOWN_TRADE) not in map(
@@ -130,7 +130,7 @@ def _bust_all(
             return events, []
     singles = {one[0] for one in trades if len(one) == 1}
     history = TradeHistory(_AnyOf(trades), auctions=singles)
-    on_nodes(config, read_events, history.take, kinds=KINDS, two_days=True)
+    on_nodes(config, read_events, history.take, kinds=KINDS, days_back=reach.get("days_back", 1))
     unknown = sorted(singles - {*history.found, *history.auctions_found})
     if is_one and not by_number and unknown:  # the nodes may remember it without its events
         return _give(config, [BustTrade(CommandKind.BUST_TRADE, unknown[0], reason())]), []

@@ -149,7 +149,7 @@ def _fill_row(fill: answers.VenueFill) -> dict[str, Any]:
 @acting_verb(routes, "bust", "exchange market routes bust 815")
 @click.argument("fill", type=click.IntRange(1, 2**63 - 1))
 def bust(config: Config, fill: int) -> None:
-    """Void a fill at another venue, of this or the previous trading day.
+    """Void a recent or unsettled fill at another venue.
 
     FILL is a number of `exchange market routes fills`. The account gets back its cash, shares and
     fee. The shares do not return to the order. The venue is not told: agree the bust with it first.

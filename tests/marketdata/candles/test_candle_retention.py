@@ -14,7 +14,7 @@ from replicated_exchange.oms.state.corporate_action_adjustments import Adjustmen
 
 TRADES = [
     (symbol, second(f"2026-03-{day:02d}T{hour}:00:00-05:00"), 100_0000 + day + hour, 10)
-    for day in range(1, 11)
+    for day in range(1, 14)
     for hour in (10, 22)
     for symbol in ("AAPL", "MSFT")
     if symbol == "AAPL" or day < 4
@@ -42,8 +42,8 @@ def dates_of(store, symbol, interval):
 @pytest.mark.parametrize(
     ("before", "kept"),
     [
-        ("2026-03-05T23:00:00-05:00", [2, 5, 6, 7, 8, 9, 10]),
-        ("2027-01-01T00:00:00-05:00", [2, 7, 8, 9, 10]),
+        ("2026-03-04T23:00:00-05:00", [2, *range(4, 14)]),
+        ("2027-01-01T00:00:00-05:00", [2, *range(5, 14)]),
     ],
 )
 async def test_only_dates_with_an_action_or_with_stored_trades_outlast_it(tmp_path, before, kept):

@@ -154,22 +154,22 @@ def test_what_cannot_be_written_whole_is_not_written_at_all(tmp_path: Path) -> N
 
 def test_trades_are_forgotten_when_they_can_no_longer_be_busted(tmp_path: Path) -> None:
     store = CandleStore(tmp_path / "candles")
-    for day in range(5):
+    for day in range(10):
         store.add(of_aapl([trade(day + 1, day * DAY_S, 100)]), [], day + 2)
     [(count,)] = store._database.execute("SELECT count(*) FROM trades")
-    assert (count, len(candles(store, "1d"))) == (3 + 1, 5), "three dates, and one minute before"
+    assert (count, len(candles(store, "1d"))) == (8 + 1, 10), "eight dates, and one minute before"
 
 
 def test_the_last_trade_outlasts_restarts_busts_and_days_without_trades(tmp_path: Path) -> None:
     store = CandleStore(tmp_path / "candles")
     assert store.last_trade("AAPL") is None
     store.add(of_aapl([trade(1, 0, 100), trade(2, 70, 101), trade(3, 71, 102, 7)]), [], 4)
-    for day in range(1, 6):
+    for day in range(1, 10):
         store.add({"MSFT": packed([trade(10 + day, day * DAY_S, 50)])}, [], 11 + day)
     store.close()
     store = CandleStore(tmp_path / "candles")
     assert store.last_trade("AAPL") == trade(3, 71, 102, 7)
-    auction = [trade(20, 6 * DAY_S, 90, 30, is_part=1), trade(21, 6 * DAY_S, 90, 30)]
+    auction = [trade(20, 10 * DAY_S, 90, 30, is_part=1), trade(21, 10 * DAY_S, 90, 30)]
     store.add(of_aapl(auction), [], 22)
     assert store.last_trade("AAPL") == auction[1]
     store.add({}, [Break(22, "AAPL", 20)], 23)

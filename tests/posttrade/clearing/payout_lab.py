@@ -8,6 +8,7 @@ from replicated_exchange.oms.commands import CommandKind, SetClearingRules
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.queries.margin import payout_facts
 from replicated_exchange.oms.trading.credit import refusal_of_removal
+from replicated_exchange.oms.version import RULES_VERSION
 from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
 from replicated_exchange.posttrade.ledger.fail_statements import commands_for
 
@@ -22,8 +23,17 @@ class PayoutLab(Lab):
     """The ledger reads each event at once, so it shows what a payout does to `held`. To the nodes
     it is paused between two calls of `confirm`."""
 
-    def __init__(self, accounts, prices, readers=(), firms=None, has_ledger=True, **rules) -> None:
-        super().__init__(accounts, prices, readers, firms=firms)
+    def __init__(
+        self,
+        accounts,
+        prices,
+        readers=(),
+        firms=None,
+        has_ledger=True,
+        version=RULES_VERSION,
+        **rules,
+    ) -> None:
+        super().__init__(accounts, prices, readers, firms=firms, version=version)
         self.do(*SetClearingRules(CommandKind.SET_CLEARING_RULES, **{"settled_cash": True} | rules))
         if has_ledger:
             self.confirm()

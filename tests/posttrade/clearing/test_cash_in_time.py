@@ -145,8 +145,8 @@ def test_a_shorter_cycle_slows_purchases_only_while_old_trades_are_due():
 
 
 @pytest.mark.parametrize("close", ["100", "80"])
-def test_failed_proceeds_and_unpaid_claims_cancel_the_purchases_that_needed_them(close):
-    lab = opened()
+def test_in_rules_6_failed_proceeds_and_unpaid_claims_cancel_the_purchases_that_needed_them(close):
+    lab = opened(version=6)
     lab.trade("A", "BAD", 100, "100")
     lab.trade("A", "K", 500, close)
     lab.trade("K", "A", 500, close)
@@ -161,6 +161,20 @@ def test_failed_proceeds_and_unpaid_claims_cancel_the_purchases_that_needed_them
     assert power(lab) == money(10_000)
 
 
+def test_the_proceeds_of_a_sale_to_a_defaulter_pay_for_purchases():
+    lab = opened()
+    lab.trade("A", "BAD", 100, "100")
+    end(lab, TUESDAY)
+    assert power(lab) == money(10_000)
+
+
+def test_without_settled_cash_a_purchase_with_a_later_dividend_settles():
+    lab = with_dividend(settled_cash=False)
+    lab.trade("S", "A", 20, "100", "BOLT")
+    end(lab, WEDNESDAY)
+    assert (lab.held("A", "BOLT"), lab.machine.state.arrears.debts) == (20, {})
+
+
 # --- the call of a debtor -------------------------------------------------------------------------
 
 
@@ -169,7 +183,7 @@ def text_of_call(lab):
     return call_text(AccountCalled(0, "", "A", *call_facts(state, state.ledger.accounts["A"])))
 
 
-@pytest.mark.parametrize(("kind", "settled_cash"), [(HOUSE, True), (CASH_ACCOUNT, False)])
+@pytest.mark.parametrize(("kind", "settled_cash"), [(HOUSE, True), (HOUSE, False)])
 def test_a_debtor_is_sold_out_although_a_later_dividend_would_cover_it(kind, settled_cash):
     lab = with_dividend(FRIDAY + 7, kind=kind, settled_cash=settled_cash, restrict_fails=True)
     lab.do(CommandKind.SET_MARGIN_RULES, *[None] * 5, True, 0, None)

@@ -10,6 +10,7 @@ from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, Lab, money
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import Liquidity
+from replicated_exchange.oms.version import RULES_VERSION
 from replicated_exchange.posttrade.clearing import fails, inputs, views
 from replicated_exchange.posttrade.clearing.house import ClearingHouse
 from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind, Transfer
@@ -18,9 +19,11 @@ MONDAY, TUESDAY, WEDNESDAY, THURSDAY, FRIDAY = range(2027_01_04, 2027_01_09)
 RICH = HOUSE, 10_000
 
 
-def a_lab(**changes) -> Lab:
+def a_lab(version=RULES_VERSION, **changes) -> Lab:
     accounts = dict.fromkeys(("A", "B", "C", "X", "Y"), RICH) | changes
-    return Lab(accounts, {"ACME": 10, "BOLT": 10}, firms=dict.fromkeys("BC", "ONE"))
+    return Lab(
+        accounts, {"ACME": 10, "BOLT": 10}, firms=dict.fromkeys("BC", "ONE"), version=version
+    )
 
 
 def close_at(lab: Lab, price: str) -> None:
@@ -75,34 +78,30 @@ def test_netting_leaves_one_obligation_for_each_account(chain):
     ]
     assert chain.settle(MONDAY).trades == 0
     run = chain.settle(TUESDAY)
-    assert (run.trades, run.netted, run.delivered, run.failed) == (4, 2, 60, 40)
+    assert (run.trades, run.netted, run.delivered, run.failed) == (4, 2, 100, 40)
 
 
-def test_a_part_is_delivered_and_the_buyer_pays_that_part_of_its_mark(chain):
+def test_a_part_is_delivered_and_only_the_seller_has_a_fail(chain):
     chain.settle(TUESDAY)
-    assert cash(chain) == amounts(A=-5 + 603, B=8, C=-3 - 603)
-    assert chain.book(Kind.CLAIM, CASH) == amounts(B=2, C=-2)
-    assert chain.book(Kind.HELD) == {"C": 60}
-    assert chain.book(Kind.OPEN) == {"A": -40, "C": 40}
+    assert cash(chain) == amounts(A=-5 + 603, B=10, C=-5 - 1_005)
+    assert (chain.book(Kind.HELD), chain.book(Kind.OPEN)) == ({"C": 100}, {"A": -40})
     chain.open(TUESDAY)
     close_at(chain, "10.20")
     chain.settle(WEDNESDAY)
-    assert cash(chain) == amounts(A=-5 + 603 - 6, B=10, C=-3 - 603 + 4)
-    assert chain.book(Kind.CLAIM, CASH) == {}
-    assert chain.book(Kind.OPEN) == {"A": -40, "C": 40}
+    assert cash(chain) == amounts(A=-5 + 603 - 6, B=10, C=-1_010)
 
 
 def test_a_fail_costs_a_basis_point_for_each_settlement_day(chain):
     chain.settle(TUESDAY)
-    assert chain.book(Kind.PENALTY, CASH) == amounts(A="-0.0402", C="0.0402")
+    assert chain.book(Kind.PENALTY, CASH) == amounts(A="-0.0402")
     chain.settle(TUESDAY)
-    assert chain.book(Kind.PENALTY, CASH) == amounts(A="-0.0402", C="0.0402")
+    assert chain.book(Kind.PENALTY, CASH) == amounts(A="-0.0402")
     chain.must(inputs.SetHolidays((THURSDAY,)))
     chain.settle(FRIDAY)
-    assert chain.book(Kind.PENALTY, CASH) == amounts(A="-0.1206", C="0.1206")
+    assert chain.book(Kind.PENALTY, CASH) == amounts(A="-0.1206")
     chain.must(inputs.CollectPenalty("A", money("-0.1206")))
     chain.check()
-    assert chain.book(Kind.PENALTY, CASH) == amounts(C="0.1206")
+    assert chain.book(Kind.PENALTY, CASH) == {}
 
 
 def test_a_buy_in_delivers_at_once_and_the_seller_bears_the_difference(chain):
@@ -139,10 +138,7 @@ def test_the_close_out_date(case, date):
         lab.trade("C", "A", 10, "10.00")
     lab.close()
     lab.settle(TUESDAY)
-    assert {name: each.close_out_date for name, each in open_fails(lab).items()} == {
-        "A": date,
-        "B": 0,
-    }
+    assert {name: each.close_out_date for name, each in open_fails(lab).items()} == {"A": date}
     assert fails.restrictions(lab.house.state, date - 1) == []
     assert fails.restrictions(lab.house.state, date) == [("A", "ACME")]
 
@@ -204,8 +200,8 @@ def test_an_instrument_may_have_its_own_cycle_and_t0_waits_for_the_close():
     assert lab.settle(TUESDAY).trades == 2
 
 
-def test_the_oldest_fail_is_served_first_and_then_the_first_name():
-    lab = a_lab()
+def test_in_rules_6_the_oldest_fail_is_served_first_and_then_the_first_name():
+    lab = a_lab(version=6)
     for date, buyers in ((MONDAY, "Y"), (TUESDAY, "CB")):
         lab.open(date)
         for buyer in buyers:
@@ -217,8 +213,8 @@ def test_the_oldest_fail_is_served_first_and_then_the_first_name():
     assert lab.book(Kind.HELD) == {"Y": 10, "B": 10, "C": 5}
 
 
-def test_proceeds_pay_for_purchases_and_a_circle_needs_credit():
-    lab = a_lab(A=(HOUSE, 0), B=(HOUSE, 0))
+def test_in_rules_6_proceeds_pay_for_purchases_and_a_circle_needs_credit():
+    lab = a_lab(A=(HOUSE, 0), B=(HOUSE, 0), version=6)
     lab.give("A", 10, "BOLT")
     lab.give("B", 10)
     lab.open(MONDAY)
@@ -286,14 +282,12 @@ def test_a_dividend_follows_undelivered_shares_and_waits_for_its_payment_date(ch
     chain.must(inputs.AnnounceDividend("ACME", TUESDAY, FRIDAY))
     assert chain.action(ActionKind.DIVIDEND, cash="0.50")
     chain.settle(TUESDAY)
-    assert chain.book(Kind.DIVIDEND_OF_RECORD, CASH) == amounts(C=30)
-    assert chain.book(Kind.DIVIDEND_CLAIM, CASH) == amounts(A=-20, C=20)
+    assert chain.book(Kind.DIVIDEND_OF_RECORD, CASH) == amounts(C=50)
+    assert chain.book(Kind.DIVIDEND_CLAIM, CASH) == amounts(A=-20)
     chain.settle(THURSDAY)
     before = cash(chain)
-    assert chain.book(Kind.CLAIM, CASH) == amounts(A=22, B=10, C=-22)  # the mark is 0.50 lower
     chain.settle(FRIDAY)
-    assert chain.book(Kind.CLAIM, CASH) == amounts(A=2, B=2, C=-2)
-    assert {name: cash(chain)[name] - before[name] for name in "AC"} == amounts(A=0, C=30)
+    assert {name: cash(chain)[name] - before[name] for name in "AC"} == amounts(A=-20, C=50)
 
 
 @pytest.mark.parametrize("when", ["by day", "after the close", "after settlement"])
@@ -335,8 +329,8 @@ def test_a_fraction_of_an_obligation_is_settled_in_cash(sold, left, has_failed):
     assert lab.action(ActionKind.SPLIT, 1, 10)
     assert (lab.book(Kind.HELD), lab.book(Kind.BORROWED)) == ({}, {})
     run = lab.settle(WEDNESDAY)
-    assert (run.delivered, run.failed) == (0, left)
-    assert lab.book(Kind.OPEN, CASH) == (amounts(A=100, B=-100) if left else {})
+    assert (run.delivered, run.failed) == (left, left)
+    assert lab.book(Kind.OPEN, CASH) == (amounts(A=100) if left else {})
 
 
 @pytest.mark.parametrize("trades", [0, 1])

@@ -59,6 +59,17 @@ def test_a_run_frees_nothing_until_the_ledger_confirms_it():
     assert (lab.pay("S", -6_050), lab.take_out("B", 100)) == ("", "")
 
 
+def test_an_account_that_fails_can_take_out_only_what_has_settled():
+    lab = sold(seller=(HOUSE, 10_000), shares=40)
+    lab.confirm()
+    assert (lab.withdrawable("S") <= lab.held("S"), lab.held("S")) == (True, money(12_400))
+    assert "a delivery, a debtor, a loan" in lab.pay("S", -12_401)
+    assert lab.removable("B") == 100
+    lab = sold(buyer=(HOUSE, 0))
+    lab.confirm()
+    assert (lab.removable("B"), lab.withdrawable("S")) == (0, money(6_050))
+
+
 def test_deposits_leave_while_the_ledger_is_away():
     lab = sold()
     lab.pay("S", 700)
@@ -66,8 +77,8 @@ def test_deposits_leave_while_the_ledger_is_away():
     assert (lab.withdrawable("S"), lab.removable("B")) == (money(750), 30)
 
 
-def test_a_refusal_names_the_run_and_then_the_open_item():
-    lab = opened(buyer=(HOUSE, 0), cycles=(("", 0, 2),))
+def test_in_rules_6_a_refusal_names_the_run_and_then_the_open_item():
+    lab = opened(buyer=(HOUSE, 0), cycles=(("", 0, 2),), version=6)
     lab.trade("S", "B", 100, "60")
     assert "wait for the run of 2027-01-06 (`exchange clearing settle`)" in lab.pay("S", -51)
     run(lab, WEDNESDAY)
@@ -77,24 +88,24 @@ def test_a_refusal_names_the_run_and_then_the_open_item():
 
 @pytest.mark.parametrize("is_confirmed", [False, True])
 @pytest.mark.parametrize("seller", [CASH_ACCOUNT, MARGIN, HOUSE])
-def test_the_seller_cannot_take_what_its_buyer_has_not_paid(seller, is_confirmed):
-    lab = sold(seller=(seller, 50), buyer=(HOUSE, 0))
+def test_in_rules_6_the_seller_cannot_take_what_its_buyer_has_not_paid(seller, is_confirmed):
+    lab = sold(seller=(seller, 50), buyer=(HOUSE, 0), version=6)
     if is_confirmed:
         lab.confirm()
     assert lab.withdrawable("S") == lab.held("S") == money(50)
 
 
 @pytest.mark.parametrize("is_confirmed", [False, True])
-def test_the_buyer_cannot_take_what_its_seller_has_not_delivered(is_confirmed):
-    lab = sold(seller=(HOUSE, 10_000), shares=40)
+def test_in_rules_6_the_buyer_cannot_take_what_its_seller_has_not_delivered(is_confirmed):
+    lab = sold(seller=(HOUSE, 10_000), shares=40, version=6)
     if is_confirmed:
         lab.confirm()
     assert lab.removable("B") == 40 * is_confirmed
 
 
 @pytest.mark.parametrize("cash", ["30", "90"])
-def test_a_takeover_frees_no_proceeds_of_a_failed_sale(cash):
-    lab = sold(buyer=(HOUSE, 0))
+def test_in_rules_6_a_takeover_frees_no_proceeds_of_a_failed_sale(cash):
+    lab = sold(buyer=(HOUSE, 0), version=6)
     lab.confirm()
     assert lab.action(ActionKind.EXPIRY, cash=cash)
     for _ in range(2):
@@ -128,8 +139,8 @@ def test_new_shares_wait_with_the_purchase_of_the_old_ones(terms, days, has_ledg
 
 
 @pytest.mark.parametrize("terms", [(ActionKind.SPLIT, 3, 2), (ActionKind.DIVIDEND, 0, 1, "", "2")])
-def test_the_cash_for_undelivered_shares_settles_with_them(terms):
-    lab = sold(101, seller=(HOUSE, 0), shares=0, buyer=(CASH_ACCOUNT, 6_060))
+def test_in_rules_6_the_cash_for_undelivered_shares_settles_with_them(terms):
+    lab = sold(101, seller=(HOUSE, 0), shares=0, buyer=(CASH_ACCOUNT, 6_060), version=6)
     lab.confirm()
     assert lab.action(*terms)
     assert lab.as_traded("B")[""] > 0
@@ -139,8 +150,8 @@ def test_the_cash_for_undelivered_shares_settles_with_them(terms):
     assert lab.withdrawable("B") == lab.as_traded("B")[""]
 
 
-def test_a_statement_between_two_pieces_of_an_action_is_not_converted_again(monkeypatch):
-    lab = sold(seller=(HOUSE, 10_000), shares=0)
+def test_in_rules_6_a_statement_between_two_pieces_of_an_action_is_not_converted_again(monkeypatch):
+    lab = sold(seller=(HOUSE, 10_000), shares=0, version=6)
     lab.give("B", 100)
     lab.confirm()
     monkeypatch.setattr(work, "UNITS_TOGETHER", 1)
@@ -173,8 +184,8 @@ def test_an_announced_dividend_waits_for_the_confirmed_run_of_its_payment_date()
     assert lab.withdrawable("S") == money(150)
 
 
-def test_a_seller_keeps_the_cash_that_an_unconfirmed_mark_may_take():
-    lab = opened(seller=(CASH_ACCOUNT, 1_000), buyer=(HOUSE, 0))
+def test_in_rules_6_a_seller_keeps_the_cash_that_an_unconfirmed_mark_may_take():
+    lab = opened(seller=(CASH_ACCOUNT, 1_000), buyer=(HOUSE, 0), version=6)
     lab.trade("S", "B", 100, "60")
     lab.trade("X", "B", 100, "66")
     run(lab)
@@ -197,8 +208,8 @@ def test_a_margin_account_cannot_borrow_against_shares_that_a_partner_only_promi
     assert "the credit of shares that have not arrived" in refusal(events)
 
 
-def test_an_unpaid_claim_does_not_secure_a_short_sale_whose_proceeds_leave():
-    lab = opened(seller=(MARGIN, 0), buyer=(HOUSE, 0), shares=0)
+def test_in_rules_6_an_unpaid_claim_does_not_secure_a_short_sale_whose_proceeds_leave():
+    lab = opened(seller=(MARGIN, 0), buyer=(HOUSE, 0), shares=0, version=6)
     lab.do(CommandKind.ADJUST_CASH, "S", money(20_000))
     lab.trade("B", "S", 200, "45")
     lab.trade("S", "B", 200, "60")
@@ -211,8 +222,8 @@ def test_an_unpaid_claim_does_not_secure_a_short_sale_whose_proceeds_leave():
     assert (lab.held("S"), lab.withdrawable("S")) == (money(21_200), money(20_000))
 
 
-def test_a_margin_account_cannot_borrow_against_what_unpaid_proceeds_have_bought():
-    lab = opened(seller=(MARGIN, 0), buyer=(HOUSE, 0))
+def test_in_rules_6_a_margin_account_cannot_borrow_against_what_unpaid_proceeds_have_bought():
+    lab = opened(seller=(MARGIN, 0), buyer=(HOUSE, 0), version=6)
     lab.give("S", 10, "BOLT")
     lab.trade("S", "B", 100, "60")
     lab.trade("X", "S", 100, "60", "BOLT")
@@ -223,8 +234,8 @@ def test_a_margin_account_cannot_borrow_against_what_unpaid_proceeds_have_bought
     assert "has spent" in lab.take_out("S", 10, "BOLT")
 
 
-def test_a_partner_cannot_pass_unpaid_proceeds_on():
-    lab = opened(buyer=(HOUSE, 0))
+def test_in_rules_6_a_partner_cannot_pass_unpaid_proceeds_on():
+    lab = opened(buyer=(HOUSE, 0), version=6)
     lab.give("M", 100, "BOLT")
     lab.trade("S", "B", 100, "60")
     lab.trade("M", "S", 100, "60", "BOLT")
@@ -247,8 +258,8 @@ def test_allocated_proceeds_wait_in_the_account_that_gets_them():
     assert lab.withdrawable("M") == money(16_000)
 
 
-def test_the_refund_of_a_bust_waits_until_the_seller_has_paid_it_back():
-    lab = sold()
+def test_in_rules_6_the_refund_of_a_bust_waits_until_the_seller_has_paid_it_back():
+    lab = sold(version=6)
     lab.confirm()
     assert lab.pay("S", -6_050) == ""
     assert lab.bust(lab.machine.state.match_numbers.last)
@@ -314,9 +325,9 @@ def test_more_trades_than_a_history_has_are_netted_exactly(monkeypatch):
 # --- statements that must not count ---
 
 
-def test_an_older_or_incomplete_statement_confirms_nothing(monkeypatch):
+def test_in_rules_6_an_older_or_incomplete_statement_confirms_nothing(monkeypatch):
     monkeypatch.setattr(receivables, "ROWS_TOGETHER", 1)
-    lab = opened(buyer=(HOUSE, 3_000))
+    lab = opened(buyer=(HOUSE, 3_000), version=6)
     lab.trade("S", "B", 100, "60")
     lab.close()
     before_the_run = lab.statement()
@@ -388,8 +399,8 @@ def test_without_a_ledger_the_run_frees_a_covered_sale():
     assert lab.withdrawable("S") == money(6_050)
 
 
-def test_the_setting_turns_the_wait_off_and_on():
-    lab = sold(buyer=(HOUSE, 0))
+def test_in_rules_6_the_setting_turns_the_wait_off_and_on():
+    lab = sold(buyer=(HOUSE, 0), version=6)
     for is_on in (False, True):
         lab.do(*SetClearingRules(CommandKind.SET_CLEARING_RULES, settled_cash=is_on))
         lab.confirm()

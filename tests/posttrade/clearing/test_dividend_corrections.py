@@ -165,8 +165,8 @@ def test_a_holder_who_has_withdrawn_the_dividend_gets_a_call():
     assert "A" in market.machine.state.ledger.calls.open
     held = market.book(Kind.HELD, CASH)["S"]
     market.day(FRI)
-    assert market.book(Kind.CLAIM, CASH)["S"] >= money(80), "S waits until A has paid"
-    assert market.book(Kind.HELD, CASH)["S"] <= held
+    assert market.book(Kind.HELD, CASH)["S"] >= held + money(80), "S does not wait for A"
+    assert market.house.state.debtors.get("A")
 
 
 @pytest.mark.parametrize("wrong", [(TUE, 2028_01_07), (2072_01_05, 2072_01_07)])

@@ -15,6 +15,7 @@ from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.settlement_dates import plus_days
 from replicated_exchange.oms.trading.settlement_cash import unsettled_cash
+from replicated_exchange.oms.version import RULES
 from replicated_exchange.posttrade.clearing import fails, views
 from replicated_exchange.posttrade.clearing.house import ClearingHouse
 from replicated_exchange.posttrade.clearing.inputs import AnnounceDividend, Lend
@@ -124,8 +125,9 @@ def take_out(lab, name, shares):
     return "".join(each.problem for each in events if each.kind == EventKind.COMMAND_REFUSED)
 
 
-def test_shares_that_the_seller_has_not_delivered_cannot_leave():
+def test_in_rules_6_shares_that_the_seller_has_not_delivered_cannot_leave():
     lab = with_settled_cash({"S": (HOUSE, 0), "B": (CASH_ACCOUNT, 1_000)})
+    lab.machine.state.rules = RULES[6]
     lab.give("S", 60)
     lab.trade("S", "B", 100, "10")
     lab.close()
