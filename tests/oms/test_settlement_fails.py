@@ -87,7 +87,9 @@ def test_a_member_sees_its_own_close_out(date, is_restricted):
 
 def test_a_fail_restricts_and_warns_only_beyond_the_equity():
     market = failing(cash=1_000)
-    assert [market.rejection("X", SELL, shares) for shares in (61, 60, 1)] == [LOCATE, "", LOCATE]
+    assert [market.rejection("X", SELL, shares) for shares in (61, 60)] == [LOCATE, ""]
+    assert market.order("X", SELL, 60).leaves_qty == 60
+    assert market.rejection("X", SELL, 1) == LOCATE
     assert entry_status(market.state, "X", "")["close_outs"] == [("ACME", 40, WED, False)]
     assert fail_warnings(market.state) == fail_warnings(failing(close_out=THU).state) == []
     assert "X has failed to deliver 40 ACME" in fail_warnings(failing().state)[0]

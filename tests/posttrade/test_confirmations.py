@@ -78,7 +78,7 @@ def test_the_oldest_trades_settle_first(failing):
         (-50, PART, 20, 0),
         (-20, FAILED, 20, 0),
     ]
-    assert lab.statuses("B") == [(30, SETTLED, 0, TUESDAY), (50, PART, 20, 0)]
+    assert lab.statuses("B") == [(30, SETTLED, 0, TUESDAY), (50, SETTLED, 0, TUESDAY)]
     lab.trade("A", "C", 7, "10.00")
     lab.give("A", 25)
     lab.next_day(WEDNESDAY)
@@ -89,7 +89,7 @@ def test_the_oldest_trades_settle_first(failing):
     ]
     lab.must(BuyIn("A", "ACME", 16, money("10.50")))
     assert lab.statuses("A")[2:] == [(-20, "BOUGHT_IN", 0, WEDNESDAY), (-7, PART, 6, 0)]
-    assert lab.statuses("C") == [(20, SETTLED, 0, WEDNESDAY), (7, PART, 6, 0)]
+    assert lab.statuses("C") == [(20, SETTLED, 0, TUESDAY), (7, SETTLED, 0, WEDNESDAY)]
 
 
 def test_a_purchase_closes_out_a_fail(failing):
@@ -204,7 +204,7 @@ def test_a_buy_in_follows_the_runs_that_were_ahead_of_the_calendar(failing):
     failing.settle(WEDNESDAY), failing.settle(THURSDAY)
     failing.must(BuyIn("A", "ACME", 40, money("10.50")))
     assert failing.statuses("A")[2] == (-20, "BOUGHT_IN", 0, THURSDAY)
-    assert failing.statuses("C") == [(20, SETTLED, 0, THURSDAY)]
+    assert failing.statuses("C") == [(20, SETTLED, 0, TUESDAY)]
     _, *rows = failing.ask("period_statement", account="A", period="2024-05-21")
     assert len({row["reference"] for row in rows if row["section"] == "fails"}) == 3
 

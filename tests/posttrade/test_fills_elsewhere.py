@@ -179,12 +179,12 @@ def test_the_venue_delivers_and_is_paid_and_is_not_reconciled(lab):
     assert not [each for each in ledger.balances() if each.account.startswith("venue=")]
 
 
-def test_a_venue_waits_for_an_account_that_fails_and_is_not_restricted(lab):
+def test_a_venue_does_not_wait_for_an_account_that_fails(lab):
     lab.open(MONDAY)
     lab.away("A", BUY, 20_000, "10.00")  # the house account has cash for half of them
     lab.next_day(TUESDAY)
     fails = open_fails(lab.house.state)
-    assert [(each.account, each.lacking > 0) for each in fails] == [("A", True), (NORTH, False)]
+    assert [(each.account, each.lacking > 0) for each in fails] == [("A", True)]
     assert rows_of(fails, absent_shares(lab.house.state)) == [
         ("A", "ACME", 0, 0, 0, fails[0].quantity)
     ]

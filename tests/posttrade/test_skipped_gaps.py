@@ -169,7 +169,7 @@ async def test_each_reader_passes_a_gap_with_its_rows_and_marks_the_period(tmp_p
         await members.trade("ACC1", "ACC2", 100)
         await settle_a_day(exchange)
         fails = (await exchange.verb("clearing", "fails"))["fails"]
-        assert [each["quantity"] for each in fails] == [40, -40]
+        assert [each["quantity"] for each in fails] == [-40]
         await members.order("ACC3", "BUY", 5)
         await members.order("ACC3", "BUY", 20, "99.00")
         await members.order("ACC3", "BUY", 7, "90.00")

@@ -147,7 +147,7 @@ async def test_debts_and_loans_survive_the_loss_of_all_disks(tmp_path, new_store
         await venue.fail_and_lend()
         await delete_events(venue.exchange)
         original = await venue.views()
-        assert [each["quantity"] for each in original["clearing fails"]] == [40, -40]
+        assert [each["quantity"] for each in original["clearing fails"]] == [-40]
         assert "posttrade" not in (await venue.verb("backup", backup))["elsewhere"]
         verified = await venue.typed("verify", backup)
         for name in ("store", "history", "surveillance"):
@@ -242,7 +242,7 @@ async def test_the_store_of_a_backup_mends_a_ledger_that_lacks_its_start(tmp_pat
         await venue.exchange.terminate("posttrade")
         assert "would set it aside, and use the backup's" in await venue.typed(*words)
         await venue.exchange.start_only("posttrade")
-        assert [each["quantity"] for each in (await venue.views())["clearing fails"]] == [40, -40]
+        assert [each["quantity"] for each in (await venue.views())["clearing fails"]] == [-40]
         assert len(list(venue.data.glob("aside/*/store/store.db"))) == 1
 
 

@@ -87,7 +87,7 @@ export function conditionsOf({ user, outage, status, connected, wasConnected, sy
     if (only !== symbol) continue;
     const effect = isRestricted
       ? `They were due by ${date}. Until you have them, a sale beyond your shares needs a locate.`
-      : `Deposit or borrow them before the opening of ${date}.`;
+      : `Buy, deposit or borrow them. From ${date} on, a fail can restrict your short sales.`;
     add("bad", "Fail", `Your account has failed to deliver ${lacking} ${only}`, effect);
   }
   if (portfolio?.call) add("bad", "Call", "Your account has a margin call and may only reduce positions", portfolio.call);

@@ -98,7 +98,7 @@ async def test_an_operator_settles_buys_in_and_sees_a_break_and_the_risk(lab, tm
         await dialog.get_by_label("Reason").fill("by hand")
         await dialog.get_by_label("Type SETTLE to confirm").fill("settle")
         await page.keyboard.press("Enter")
-        await expect(panel("Last runs")).to_contain_text(f"{day}done120.0 %6040")
+        await expect(panel("Last runs")).to_contain_text(f"{day}done120.0 %10040")
         await page.get_by_role("button", name="Buy in INTC for ACC4").click()
         await expect(dialog.get_by_label("Shares")).to_have_value("40")
         await dialog.get_by_label("Price paid").fill("101,50")

@@ -63,4 +63,4 @@ async def test_only_dates_with_an_action_or_with_stored_trades_outlast_it(tmp_pa
 async def test_nothing_is_removed_while_no_node_reports_the_actions(tmp_path):
     with store_of(tmp_path, TRADES) as store:
         await expire(store, "2027-01-01T00:00:00-05:00", None)
-        assert dates_of(store, "AAPL", "1m") == list(range(1, 11))
+        assert dates_of(store, "AAPL", "1m") == list(range(1, 14))

@@ -8,6 +8,7 @@ from replicated_exchange.matching.types import BUY, SELL
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import BustRefusal, EventKind
+from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
 from replicated_exchange.oms.version import RULES
 from replicated_exchange.posttrade.clearing.inputs import AnnounceDividend
@@ -100,6 +101,29 @@ def test_the_accounts_keep_the_other_trades_at_their_average_price(meanwhile, is
     for lab in (busted, without):
         lab.close(), lab.settle(THU)
     for asset in (CASH, "ACME", "BOLT"):
+        assert busted.book(Kind.HELD, asset) == without.book(Kind.HELD, asset)
+
+
+def test_a_bust_follows_an_allocation_and_actions_from_several_days_ago():
+    """Each day uses the same id for its allocation."""
+    busted, without = opened(), opened()
+    plans = (busted, [(30, "10.00"), (60, "10.30")], 60), (without, [(60, "10.30")], 40)
+    for lab, fills, first in plans:
+        lab.do(CommandKind.START_TRADE_DATE, "UTC", MON, 2**62)
+        order_id = block(lab, *fills)
+        lab.trade("X", "FUND", 100, "10.30")
+        assert lab.allocate("DESK", order_id, (("ONE", first), ("TWO", first // 2)), "J") == ""
+        dividend_and_split(lab)
+        for _ in range(3):
+            assert lab.allocate("DESK", block(lab, (200, "6.70")), (("TWO", 200),), "J") == ""
+            lab.close(), lab.open(TUE), restart(lab)
+    assert busted.bust(1)
+    reports = [decode(each) for each in busted.log if each[0] == EventKind.EXECUTION_BUSTED]
+    assert [each.days_before for each in reports] == [1, 1]
+    assert books(busted) == books(without)
+    for lab in (busted, without):
+        lab.close(), lab.settle(THU)
+    for asset in (CASH, "ACME"):
         assert busted.book(Kind.HELD, asset) == without.book(Kind.HELD, asset)
 
 

@@ -327,9 +327,10 @@ def test_a_fraction_of_an_obligation_is_settled_in_cash(sold, left, has_failed):
     if has_failed:
         lab.settle(TUESDAY)
     assert lab.action(ActionKind.SPLIT, 1, 10)
-    assert (lab.book(Kind.HELD), lab.book(Kind.BORROWED)) == ({}, {})
+    held = {"B": left} if has_failed and left else {}
+    assert (lab.book(Kind.HELD), lab.book(Kind.BORROWED)) == (held, {})
     run = lab.settle(WEDNESDAY)
-    assert (run.delivered, run.failed) == (left, left)
+    assert (run.delivered, run.failed) == (0 if has_failed else left, left)
     assert lab.book(Kind.OPEN, CASH) == (amounts(A=100) if left else {})
 
 

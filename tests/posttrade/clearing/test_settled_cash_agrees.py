@@ -14,6 +14,7 @@ from replicated_exchange.oms.commands import CommandKind, SetClearingRules
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.settlement_dates import plus_days
+from replicated_exchange.oms.trading.gain_holds import follow_rules
 from replicated_exchange.oms.trading.settlement_cash import unsettled_cash
 from replicated_exchange.oms.version import RULES
 from replicated_exchange.posttrade.clearing import fails, views
@@ -127,7 +128,7 @@ def take_out(lab, name, shares):
 
 def test_in_rules_6_shares_that_the_seller_has_not_delivered_cannot_leave():
     lab = with_settled_cash({"S": (HOUSE, 0), "B": (CASH_ACCOUNT, 1_000)})
-    lab.machine.state.rules = RULES[6]
+    follow_rules(lab.machine.state, RULES[6])
     lab.give("S", 60)
     lab.trade("S", "B", 100, "10")
     lab.close()

@@ -284,7 +284,7 @@ def test_an_exchange_without_its_first_events_starts_from_stated_balances(locati
 
 
 @pytest.mark.parametrize(
-    ("asset", "shown"), [("", "cash of C has 9,394.0001"), ("ACME", "of C has 61")]
+    ("asset", "shown"), [("", "cash of C has 8,990.0001"), ("ACME", "of C has 101")]
 )
 def test_a_wrong_balance_is_found_and_alerts_at_the_close(location, asset, shown):
     lab = failing()
@@ -300,7 +300,7 @@ def test_a_wrong_balance_is_found_and_alerts_at_the_close(location, asset, shown
         writer.open()
         assert writer.facts() == {
             "differences": 0,
-            "fails": 2,
+            "fails": 1,
             "is_incomplete": False,
             "debtors": 0,
         }
