@@ -79,7 +79,7 @@ def test_a_call_cancels_an_entry_and_leaves_exits_for_its_shares(filled):
     exits, fate = ["profit", "stop"], "activated" if filled else CALL
     assert story(events) == ["called", f"entry {CALL}", *(f"{each} {fate}" for each in exits)]
     broker.order("X1", BUY, 100, "48.00")
-    assert story(broker.wait(3_600)) == [f"LIQ trades {31 if filled else 10}"]
+    assert story(broker.wait(3_600)) == [f"LIQ trades {38 if filled else 17}", "call ended"]
     assert (broker.shares("MSFT"), open_orders(broker)) == (filled, exits if filled else [])
 
 
@@ -87,8 +87,13 @@ def test_a_call_cancels_an_entry_and_leaves_exits_for_its_shares(filled):
 def test_active_exits_outlast_the_call_and_follow_the_liquidation(session):
     broker = called_with_active_exits(session=session)
     broker.order("X1", BUY, 100, "60.00")
-    assert story(broker.wait(3_600)) == ["LIQ trades 34", "profit has 66", "stop has 66"]
-    assert (broker.shares(), open_orders(broker)) == (66, ["profit", "stop"])
+    assert story(broker.wait(3_600)) == [
+        "LIQ trades 40",
+        "profit has 60",
+        "stop has 60",
+        "call ended",
+    ]
+    assert (broker.shares(), open_orders(broker)) == (60, ["profit", "stop"])
 
 
 def test_a_liquidation_cancels_the_other_orders_and_leaves_the_exits():
@@ -100,7 +105,7 @@ def test_a_liquidation_cancels_the_other_orders_and_leaves_the_exits():
     assert story(broker.stays_at("60.00")) == ["called"]
     broker.order("X1", BUY, 100, "60.00")
     canceled, *others = story(broker.wait(3_600))
-    assert (canceled.split()[1], others) == (CALL, ["LIQ trades 34"])
+    assert (canceled.split()[1], others) == (CALL, ["LIQ trades 40", "call ended"])
     assert open_orders(broker) == ["profit", "stop"]
 
 
@@ -111,8 +116,8 @@ def test_a_liquidation_below_the_stop_price_leaves_the_rest_to_it_when_it_works_
     broker.order("X1", BUY, 200, "57.00")
     monkeypatch.setattr(cancels, "CANCELED_TOGETHER", 1)
     monkeypatch.setattr(work, "UNITS_TOGETHER", 40)
-    lowered, sold = ["stop has 66", "profit has 66"], ["profit LINKED", "stop trades 66"]
-    assert story(broker.wait(3_600)) == ["LIQ trades 34", *lowered, *sold, "call ended"]
+    lowered, sold = ["stop has 60", "profit has 60"], ["profit LINKED", "stop trades 60"]
+    assert story(broker.wait(3_600)) == ["LIQ trades 40", *lowered, *sold, "call ended"]
 
 
 @pytest.mark.parametrize("obstacle", ["no bid within the collar", "halt"])
@@ -145,8 +150,8 @@ def test_a_called_short_position_is_bought_back_only_once(by):
         assert story(events) == ["profit LINKED", "stop trades 100", "call ended"]
     else:
         lines = story(broker.wait(3_600))
-        lowered, bought = ["stop has 83", "profit has 83"], ["profit LINKED", "stop trades 83"]
-        assert lines == ["LIQ trades 17", *lowered, *bought, "call ended"]
+        lowered, bought = ["stop has 75", "profit has 75"], ["profit LINKED", "stop trades 75"]
+        assert lines == ["LIQ trades 25", *lowered, *bought, "call ended"]
     assert (broker.shares(), open_orders(broker)) == (0, [])
 
 
@@ -157,7 +162,7 @@ def test_a_liquidation_leaves_the_exits_in_another_instrument():
     broker.order("X1", SELL, 10, symbol="MSFT")
     assert story(broker.stays_at("60.00")) == ["called"]
     broker.order("X1", BUY, 100, "60.00")
-    assert story(broker.wait(3_600)) == ["LIQ trades 17"]
+    assert story(broker.wait(3_600)) == ["LIQ trades 26", "call ended"]
     assert open_orders(broker) == ["profit", "stop"]
 
 
@@ -170,7 +175,12 @@ def test_exits_that_the_closing_auction_has_left_held_outlast_a_call_at_the_clos
     assert story(broker.say("security AAPL: margin 6000")) == ["called"]
     assert story(broker.open()) == ["profit activated", "stop activated"]
     broker.order("X1", BUY, 100)
-    assert story(broker.wait(3_600)) == ["LIQ trades 17", "profit has 83", "stop has 83"]
+    assert story(broker.wait(3_600)) == [
+        "LIQ trades 25",
+        "profit has 75",
+        "stop has 75",
+        "call ended",
+    ]
 
 
 def test_the_bust_of_a_whole_entry_ends_its_exits_and_names_them():

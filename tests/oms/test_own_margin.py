@@ -102,7 +102,7 @@ def test_a_change_starts_and_ends_a_call_and_the_liquidation_counts_with_it():
     broker.order("X1", BUY, 200, "100.00")
     broker.do(*own(maintenance_bps=8_000))
     broker.wait(3_601)
-    assert broker.shares() == 125
+    assert broker.shares() == 113
 
 
 def test_a_rate_of_an_instrument_reaches_the_account_also_if_it_changes_no_other(monkeypatch):

@@ -81,7 +81,7 @@ async def test_every_interface_reports_a_call_and_the_liquidation(tmp_path: Path
         # Below half of the margin the exchange sells at once.
         await lab.verb("instruments", "change", "AAPL", "--margin-bps", "12500")
         sold = await stream.next_with(event="EXECUTED", side="SELL")
-        assert (sold["lastQty"], sold["lastPrice"], sold["session"]) == (120, "99.99", "CLIENT1")
+        assert (sold["lastQty"], sold["lastPrice"], sold["session"]) == (128, "99.99", "CLIENT1")
         assert sold["clientOrderId"] in (await news("closes a position")).get(58)
         await wait_for(
             lambda: (
@@ -91,7 +91,6 @@ async def test_every_interface_reports_a_call_and_the_liquidation(tmp_path: Path
             "the owner has both reports",
             30,
         )
-        await lab.verb("accounts", "deposit", "ACC1", "5000")
         assert (await stream.next_with(type="CALL_UPDATE"))["call"] is None
         await news("has ended")
         assert (await lab.verb("risk", "calls"))["calls"] == []

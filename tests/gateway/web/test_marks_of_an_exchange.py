@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import re
 
 import pytest
 from support.web_lab import web_lab
 
+from replicated_exchange import Exchange
 from replicated_exchange.exchange.http_client import get_text
 
 
@@ -36,3 +38,32 @@ async def test_a_far_mark_is_reported_until_an_operator_sets_it(tmp_path):
         await exchange.verb("risk", "set-mark", "AAPL", "112")
         assert await seen() == (False, False, "112.00")
         assert "risk set-mark AAPL 112.00" in await exchange.output("audit", "list")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("firm", ["OWN", "DEALERS"])
+def test_an_offer_stands_through_a_jump_and_the_liquidation_says_what_it_lacks(firm):
+    with Exchange(
+        start="2027-03-01T10:00",
+        instruments={"ACME": "100.00"},
+        accounts={
+            "ANN": {"type": "margin", "cash": 10_000, "firm": firm},
+            "DEALER": {"type": "house", "cash": 1_000_000, "firm": "DEALERS"},
+        },
+        positions={"DEALER": {"ACME": 10_000}},
+    ) as exchange:
+        ann, dealer = exchange.trader("ANN"), exchange.trader("DEALER")
+        exchange.run("instruments change ACME --margin-bps 5000")
+        dealer.sell("ACME", 200, "100.00")
+        assert ann.buy("ACME", None, notional=20_000).status == "FILLED"
+        dealer.sell("ACME", 500, "91.50")
+        exchange.jump_to("10:20")
+        assert ann.portfolio().equity == 8_300
+        assert re.search(r"From 2027-03-01 11:01:\d\d EST", ann.portfolio().call)
+        exchange.jump_to("12:00")
+        lacking = "bids of at least 18.30 for ACME"
+        assert lacking in str(exchange.run("status")["warnings"])
+        assert ann.get("/v1/portfolio")["call"]["waitsFor"] == lacking
+        dealer.buy("ACME", 500, "75.00")
+        exchange.jump_to("12:10")
+        assert ann.portfolio().call is None
