@@ -14,6 +14,7 @@ from replicated_exchange.oms.commands import SetMarginRules
 from replicated_exchange.oms.events import AccountCalled, TradingState
 from replicated_exchange.oms.handlers.market import clock_is_due
 from replicated_exchange.oms.queries.margin import call_warnings
+from replicated_exchange.oms.trading.gain_holds import follow_rules
 from replicated_exchange.oms.version import RULES
 
 
@@ -48,7 +49,7 @@ def test_a_call_that_rules_6_leave_open_is_liquidated_to_its_end():
     lab.order("Y", BUY, 2_000, 65)
     for version, due, sold in ((6, 575, 16), (7, 289, 17)):
         for state in lab.states:
-            state.rules = RULES[version]
+            follow_rules(state, RULES[version])
         assert call_of(lab).amount == money(due)
         after(lab, 2)
         assert lab.fills()[-1] == (sold, 65)

@@ -10,12 +10,13 @@ from support.driver import of_kind
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.commands import SetMarginRules
 from replicated_exchange.oms.handlers.market import clock_is_due
+from replicated_exchange.oms.trading.gain_holds import follow_rules
 from replicated_exchange.oms.version import RULES
 
 
 def under(version: int, lab: Holds) -> Holds:
     for state in lab.states:
-        state.rules = RULES[version]
+        follow_rules(state, RULES[version])
     return lab
 
 

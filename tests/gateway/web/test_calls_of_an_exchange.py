@@ -78,7 +78,9 @@ async def test_every_interface_reports_a_call_and_the_liquidation(tmp_path: Path
 
         await wait_for(counts_the_call, "the leader's metrics have the call", 10)
 
-        # Below half of the margin the exchange sells at once.
+        # Below half of the margin the exchange sells at once. The end of the call may overtake
+        # the execution, so a second stream waits for it.
+        second = await lab.follow_orders(ann)
         await lab.verb("instruments", "change", "AAPL", "--margin-bps", "12500")
         sold = await stream.next_with(event="EXECUTED", side="SELL")
         assert (sold["lastQty"], sold["lastPrice"], sold["session"]) == (128, "99.99", "CLIENT1")
@@ -91,7 +93,8 @@ async def test_every_interface_reports_a_call_and_the_liquidation(tmp_path: Path
             "the owner has both reports",
             30,
         )
-        assert (await stream.next_with(type="CALL_UPDATE"))["call"] is None
+        assert (await second.next_with(type="CALL_UPDATE"))["call"] is None
+        await second.close()
         await news("has ended")
         assert (await lab.verb("risk", "calls"))["calls"] == []
         await stream.close()
