@@ -407,6 +407,7 @@ class EntryStatus(Counted):
     close_outs: Sequence[tuple[str, int, int, bool]]
     is_short_of_disk: bool
     instrument: tuple[str, str, str, bool] | None
+    pause_ends_ns: int
     next_phase: tuple[int, str] | None
 
 

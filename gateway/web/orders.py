@@ -17,10 +17,12 @@ from msgspec.structs import replace
 from replicated_exchange.matching.types import BUY, PEGGED
 from replicated_exchange.oms.events import (
     AccountDescribed,
+    AdjustmentCause,
     CancelPending,
     Event,
     EventKind,
     OrderAccepted,
+    OrderAdjusted,
     OrderCanceled,
     OrderExecuted,
     OrderRejected,
@@ -59,6 +61,12 @@ FILL_BUSTED: Final = -2
 """The reason of a filled order that counts as canceled, because it has lost a fill."""
 ADOPTED: Final = 1 << 61
 """Added to the order_id, it numbers the version of an order whose first event is gone."""
+IS_TRIGGERED: Final = 1
+IS_WAITING: Final = 2
+_TRIGGERS: Final[dict[int, int]] = {
+    AdjustmentCause.WAITS: IS_WAITING,
+    AdjustmentCause.ENTERS_BOOK: IS_TRIGGERED,
+}
 
 # Every order passes `Orders.apply`, which therefore reads events by position.
 _TERMS: Final = {
@@ -66,6 +74,7 @@ _TERMS: Final = {
 }
 _LINK: Final = {kind: EVENT_TYPES[kind].tuple_class._fields.index("link") for kind in _TERMS}
 _MEMO: Final = OrderAccepted._fields.index("memo")
+_PRICE: Final = OrderAccepted._fields.index("price")
 _LAST_QTY: Final = OrderExecuted._fields.index("last_qty")
 _ORIG_CL_ORD_ID: Final = OrderCanceled._fields.index("orig_cl_ord_id")
 _CANCEL_REASON: Final = OrderCanceled._fields.index("reason")
@@ -126,6 +135,8 @@ class Order(Struct, frozen=True, array_like=True, gc=False):
     """The amount from which the exchange has derived the quantity; 0 for none."""
     is_canceling: bool = False
     """Its cancel has had to wait for other venues."""
+    trigger: int = 0
+    """IS_TRIGGERED or IS_WAITING, once a stop order has been triggered."""
 
     @property
     def is_held(self) -> bool:
@@ -302,6 +313,7 @@ class Orders:
             cum_qty, leaves_qty, cum_value, status, terms, reason, seq, own_ns,
             entered_seq, entered_ns, version, version_seq, version_ns, replaces, 0, is_adopted,
             first_id, link, notional, before is not None and before.is_canceling,
+            trigger_after(event, before) if terms else 0,
         )  # fmt: skip
         if status in _OPEN:
             account.open_orders[key] = order
@@ -357,6 +369,15 @@ class Orders:
         if not described.is_counted:
             account.positions = None
         return name
+
+
+def trigger_after(event: Event, before: Order | None = None) -> int:
+    """Order.trigger after an event. An order with a new limit reports again if it still waits."""
+    trigger = before.trigger if before else 0
+    if event[0] == ADJUSTED:
+        return _TRIGGERS.get(OrderAdjusted(*event).cause, trigger)
+    is_moved = before and trigger and event[0] == REPLACED and event[_PRICE] != before.price
+    return IS_TRIGGERED if event[0] == TRIGGERED or is_moved else trigger
 
 
 def adopted(account: str, seq: int, time_ns: int, listed: Event) -> Order:

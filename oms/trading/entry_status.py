@@ -9,6 +9,7 @@ from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.events import TradingState
 from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.price_protection import pause_ends_ns
 from replicated_exchange.oms.trading.settlement_fails import close_outs
 
 if TYPE_CHECKING:
@@ -61,5 +62,6 @@ def entry_status(state: ExchangeState, session_name: str, symbol: str) -> answer
         "close_outs": [row for row in close_outs(state, called.name) if symbol in ("", row[0])],
         "is_short_of_disk": session.is_short_of_disk,
         "instrument": instrument,
+        "pause_ends_ns": 0 if listing is None else pause_ends_ns(listing),
         "next_phase": next_phase and (next_phase[0], TradingState(next_phase[1]).name),
     }

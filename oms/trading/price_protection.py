@@ -331,10 +331,15 @@ def end_halts_of_the_day(state: ExchangeState) -> None:
             listing.phase_ends_ns = state.last_time_ns
 
 
+def pause_ends_ns(listing: Listing) -> int:
+    """When the clock ends the present pause or call; 0 if it does not do so today."""
+    return listing.phase_ends_ns if listing.phase_ends_ns < _END_OF_DAY_NS else 0
+
+
 def end_pause(listing: Listing) -> None:
     """Return a timed pause to the schedule, because the closing auction must include the
     instrument."""
-    if 0 < listing.phase_ends_ns < _END_OF_DAY_NS:
+    if pause_ends_ns(listing):
         listing.held = None
         listing.phase_ends_ns = 0
 

@@ -136,6 +136,14 @@ def call_for_an_auction(state: ExchangeState, listing: Listing) -> bool:
     return now_ns - since.setdefault(listing.symbol, now_ns) >= state.protection.limit_state_ns
 
 
+def next_call_ns(state: ExchangeState, listing: Listing, now_ns: int) -> int:
+    """When a tick takes waiting stop-losses a step towards their auction; 0 if none will."""
+    if not _are_held_back(state, listing):
+        return 0
+    since_ns = state.band_interest.stops.get(listing.symbol)
+    return now_ns if since_ns is None else since_ns + state.protection.limit_state_ns
+
+
 def need_a_tick(state: ExchangeState, listing: Listing) -> bool:
     """Whether an edge is outdated or in the way, or a venue has shares by now."""
     kept, reaches = state.stop_edges.prices, state.stop_edges.reaches

@@ -77,6 +77,14 @@ class RecordedMarket(BacktestMarket):
             self._set_rules(request.account, known.request.symbol, request.price)
         super()._change(request)
 
+    def _tick(self) -> None:
+        """A recording cannot pause for an auction, so a waiting stop-loss follows its prices."""
+        edges = self.machine.state.stop_edges.prices
+        for symbol, _ in edges:
+            self._set_rules(ACCOUNT, symbol, 0)
+        edges.clear()
+        super()._tick()
+
     def _set_rules(self, account: str, symbol: str, price: int) -> None:
         """The real exchange has accepted each recorded order, so none of them meets a band or a
         tick size. The strategy needs a band, because its market orders hold the upper edge."""

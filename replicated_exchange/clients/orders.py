@@ -52,6 +52,10 @@ class Order:
     average_price: Decimal | None
     reason: str
     """Why it was canceled or rejected, such as "SELF_TRADE"."""
+    triggered: bool = False
+    """Whether the market has reached its stop price."""
+    waits_for: str = ""
+    """Why a triggered stop order has not traded yet."""
     session: str
     """The FIX or OUCH session that has entered it; empty for an order of the web gateway."""
     linked_ids: list[str]
@@ -99,6 +103,7 @@ class Order:
         terms += f", stop {self.stop_price}" if self.stop_price else ""
         state = f"{self.status} ({self.reason})" if self.reason else self.status
         state += f", {self.filled} at {self.average_price}" if self.filled else ""
+        state += f", waits for {self.waits_for}" if self.waits_for else ""
         return f"<Order {self.id}: {self.side} {self.quantity} {self.symbol} {terms}; {state}>"
 
     def __getstate__(self) -> dict[str, object]:
@@ -121,6 +126,11 @@ class Order:
         return self._actions
 
     def _take(self, found: Json) -> None:
+        triggered, waits_for = found.get("triggered", False), found.get("waitsFor", "")
+        if self.triggered and not triggered:  # only the events that change them have these fields
+            is_moved = found.get("event") == "REPLACED" and found["price"] != self.raw["price"]
+            stays = found["status"] in ("OPEN", "PARTIALLY_FILLED") and not is_moved
+            triggered, waits_for = True, self.waits_for if stays else ""
         # One update of the dictionary, so that another thread sees no half of a change.
         vars(self).update(
             id=found["orderId"],
@@ -136,6 +146,8 @@ class Order:
             filled=found["filledQty"],
             average_price=Decimal(found["avgPrice"]) if found["filledQty"] else None,
             reason=found.get("reason", ""),
+            triggered=triggered,
+            waits_for=waits_for,
             session=found.get("session", ""),
             linked_ids=[
                 each

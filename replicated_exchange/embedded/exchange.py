@@ -366,7 +366,7 @@ class Exchange:
 
     def jump_to(self, moment: str | datetime) -> None:
         """Skip to a time, such as "2027-03-02T09:30", or "15:55" for the next such time of day.
-        Each phase of the schedule, each expiry and each settlement on the way happens on time."""
+        Each phase of the schedule, pause, expiry and settlement on the way happens on time."""
         self._check_virtual("jump_to")
         now = self.now
         if isinstance(moment, str) and moment[2:3] == ":":

@@ -38,9 +38,11 @@ from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.events.schema import as_json
 from replicated_exchange.oms.events.table import RECORDED, kinds_of
 from replicated_exchange.oms.local_time import local_date, local_time_ns
+from replicated_exchange.oms.trading.band_pauses import closing_extensions
 from replicated_exchange.oms.trading.margin_liquidation import times_of_rounds
 from replicated_exchange.oms.trading.margin_revaluation import revaluation_is_due
 from replicated_exchange.oms.trading.mark_quotes import times_of_looks
+from replicated_exchange.oms.trading.stop_losses import next_call_ns
 
 if TYPE_CHECKING:
     from replicated_exchange.cluster.node.node import Node
@@ -424,8 +426,8 @@ class Services:
 
     async def jump_to(self, time_ns: int, *, is_quiet: bool = False) -> None:
         """Skip time as if all machines slept, and wake them for each phase of the schedule, each
-        expiry of an order and each midnight on the way. If the market `is_quiet`, they also wake
-        for marks, calls and liquidations."""
+        expiry of an order, each step of a pause and each midnight on the way. If the market
+        `is_quiet`, they also wake for marks, calls and liquidations."""
         clock = self.loop.clock
         assert clock is not None, "only virtual time can jump"
         tick_s = self.config.cluster.clock_tick_ms / 1_000
@@ -463,6 +465,12 @@ class Services:
         for duty in (state.trading_day.next_phase, next(iter(state.expiries), None)):
             if duty is not None:
                 moments.append(max(duty[0], now_ns + 1))
+        has_ticks = self.config.cluster.clock_tick_ms and self.has_majority
+        for listing in state.listings.values() if has_ticks else ():
+            if closing_extensions(state, listing) > listing.extensions:
+                moments.append(now_ns + 1)
+            if due_ns := listing.phase_ends_ns or next_call_ns(state, listing, now_ns):
+                moments.append(max(due_ns, now_ns + 1))
         return min(moments)
 
 

@@ -83,7 +83,7 @@ async def check_the_fix_client(examples):
     assert "canceled: 30 filled, 0 open" in await client.ends(0, by=signal.SIGINT)
 
     (line,) = await (await examples.fix("buy 1 MSFT 500 --sender CLIENT3")).ends(1)
-    assert line == "rejected: Price(44) 500.00 is outside the price band 89.10 to 108.90"
+    assert line.startswith("rejected: Price(44) 500.00 is outside the price band 89.10 to 108.90: ")
     lines = await (await examples.fix("buy 1 MSFT 99 --sender NOBODY")).ends(1)
     assert lines == ["the exchange has closed the connection"]
 

@@ -438,7 +438,8 @@ def _reason_of(change: Change) -> dict[str, str]:
     """Why a linked order is lowered or canceled, or another order has given way to an exit."""
     has_reason = change.event[:1] in ((CANCELED,), (REDUCED,))
     reason = decode(change.event).reason if has_reason else 0
-    is_of_exits = change.order.link or reason == CancelReason.SHARES_CLOSED_TWICE
+    of_positions = CancelReason.SHARES_CLOSED_TWICE, CancelReason.POSITION_REDUCED
+    is_of_exits = change.order.link or reason in of_positions
     return {"reason": CancelReason(reason).name} if reason and is_of_exits else {}
 
 

@@ -152,7 +152,9 @@ function orderCells(order) {
     order.type === "PEGGED" && order.price && `limit ${priceText(order.price)}`,
     ...conditionWords(order.terms),
   ].filter(Boolean).join(", ");
-  const status = order.link?.held && isOpen(order) ? "Held" : STATUSES[order.status] ?? order.status;
+  const status = order.link?.held && isOpen(order) ? "Held"
+    : order.triggered && isOpen(order) ? "Triggered" : STATUSES[order.status] ?? order.status;
+  const waits = isOpen(order) && order.waitsFor && `waits for ${order.waitsFor}`;
   const change = () => {
     changeOrder(order);
     focusTicket("quantity");
@@ -166,7 +168,7 @@ function orderCells(order) {
     html`<span class="filled"><i style=${{ width: `${(order.filledQty / order.quantity) * 100}%` }}></i><span>${countText(order.filledQty)}</span></span>`,
     html`<span class="prices">${price || "Market"}</span>`,
     priceText(order.avgPrice),
-    html`${status}${order.status === "REJECTED" && html`<small>${reasonText(order.reason)}</small>`}`,
+    html`${status}${waits && html`<small class="clipped" title=${waits}>: ${waits}</small>`}${order.status === "REJECTED" && html`<small>${reasonText(order.reason)}</small>`}`,
     isOurs(order) ? html`
       <span class="actions">
         <button type="button" aria-label=${`Change ${name}`} onClick=${once(change)}>Change</button>

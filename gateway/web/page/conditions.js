@@ -92,11 +92,12 @@ export function conditionsOf({ user, outage, status, connected, wasConnected, sy
   }
   if (portfolio?.call) add("bad", "Call", "Your account has a margin call and may only reduce positions", portfolio.call);
   if (status?.instrument?.symbol === symbol && status.instrument.state !== "TRADING") {
-    const { state, reason, isHeld } = status.instrument;
+    const { state, reason, isHeld, until } = status.instrument;
     const [label, is, effect] = STATES[state];
-    const next = !isHeld && status.nextPhase
+    const why = reason === "LUDP" ? "The market has moved beyond the price band. " : "";
+    const next = until ? ` This lasts at least until ${namedTime(until)}.` : !isHeld && status.nextPhase
       ? ` Next in the schedule: ${STATES[status.nextPhase.state][0].toLowerCase()} at ${namedTime(status.nextPhase.timestamp)}.` : "";
-    add(effect === COLLECTS ? "plain" : "bad", label, `${symbol} ${is}${reason && ` (${reason})`}`, effect + next);
+    add(effect === COLLECTS ? "plain" : "bad", label, `${symbol} ${is}${reason && ` (${reason})`}`, why + effect + next);
   }
   if (wasConnected && !connected) {
     add("plain", "", "The stream is interrupted", "Prices and lists are old until the page has connected again.");

@@ -92,10 +92,13 @@ export class Orders {
     const isNew = update.event === "ACCEPTED" || update.event === "REJECTED";
     const whole = orderOf({ ...update, type: update.orderType, timestamp: update.ts });
     // Only some events repeat the terms.
-    const { timestamp, stopPrice, trailAmount, terms, type, ...changing } = whole;
+    const { timestamp, stopPrice, trailAmount, terms, type, triggered, waitsFor, ...changing } = whole;
     const changes = isNew ? whole : { ...changing, ...(stopPrice && { stopPrice }), ...(trailAmount && { trailAmount, terms }) };
+    const before = this._open.get(update.orderId);
+    if (triggered) Object.assign(changes, { triggered, waitsFor });
+    else if (update.event === "REPLACED" && before?.price !== whole.price) Object.assign(changes, { waitsFor });
     this._remember(changes);
-    const order = this._newest(this._open.get(update.orderId) ?? { ...whole, timestamp: isNew ? timestamp : "" });
+    const order = this._newest(before ?? { ...whole, timestamp: isNew ? timestamp : "" });
     if (isNew) this.all.add(whole);
     this._keep(order);
     refreshPortfolio(update.lastQty ? undefined : ASK_AGAIN_MS); // open orders hold buying power
@@ -260,6 +263,8 @@ function orderOf(found) {
     stopPrice: toUnits(found.stopPrice) || null,
     trailAmount: toUnits(found.trailAmount ?? found.trailPercent) || null,
     link: found.link ?? null,
+    triggered: found.triggered ?? false,
+    waitsFor: found.waitsFor ?? "",
     terms: Object.fromEntries(TERMS.filter((name) => found[name]).map((name) => [name, found[name]])),
     filledQty: found.filledQty ?? 0,
     avgPrice: toAverage(found.avgPrice),

@@ -19,7 +19,7 @@ import { savedTheme } from "./theme.js";
  *   timeInForce: string, quantity: number, price: number | null, stopPrice: number | null,
  *   status: string, filledQty: number, avgPrice: number | null, timestamp: string | number,
  *   sequence: number, reason: string, session: string, trailAmount: number | null, link: Link | null,
- *   terms: Record<string, any>}} Order `terms` are its further fields, as the gateway sends them
+ *   triggered: boolean, waitsFor: string, terms: Record<string, any>}} Order `terms` are its further fields, as the gateway sends them
  * @typedef {{sequence: number, tradeId: string, orderId: string, symbol: string, side: string, quantity: number,
  *   price: number, fee: number, timestamp: string | number, venue: string}} Fill
  * @typedef {{perShare: string, percentOfValue: string}} FeeRate
@@ -31,7 +31,7 @@ import { savedTheme } from "./theme.js";
  * @typedef {{scope: string, name: string, symbol: string, status: string}} Restriction
  * @typedef {{user: string, hasLeader: boolean, hasMarketData: boolean, isCounted: boolean | null,
  *   instruments: number | null, restrictions: Restriction[], isDiskNearlyFull: boolean | null,
- *   instrument: {symbol: string, state: string, reason: string, isHeld: boolean} | null,
+ *   instrument: {symbol: string, state: string, reason: string, isHeld: boolean, until?: string} | null,
  *   verification: string | null,
  *   round: {number: number, isOver: boolean, ends: string | null, remainingMs: number | null} | null,
  *   closeOuts: {symbol: string, lacking: number, date: string, isRestricted: boolean}[],

@@ -56,13 +56,15 @@ class CloseOut(Struct):
     isRestricted: bool
 
 
-class InstrumentState(Struct):
-    """The trading state of an instrument. `isHeld`: only an operator changes it."""
+class InstrumentState(Struct, omit_defaults=True):
+    """The trading state of an instrument. `isHeld`: only an operator changes it. `until` is
+    the end of a pause or of its call, which may be extended once."""
 
     symbol: str
     state: str
     reason: str
     isHeld: bool
+    until: str = ""
 
 
 class Phase(Struct):
@@ -166,6 +168,7 @@ class TradingStatusHandlers:
         if symbol and instrument is None:
             detail = f"symbol {symbol!r} is not listed: GET /v1/instruments lists all"
             raise ApiError(Code.NOT_FOUND, detail)
+        until = time_text(ends_ns) if (ends_ns := facts.get("pause_ends_ns")) else ""
         return TradingStatus(
             user=user.name,
             hasLeader=True,
@@ -173,7 +176,7 @@ class TradingStatusHandlers:
             isCounted=facts["is_counted"],
             instruments=facts["instruments"],
             restrictions=[*starmap(Restriction, facts["restrictions"])],
-            instrument=instrument and InstrumentState(*instrument),
+            instrument=instrument and InstrumentState(*instrument, until),
             nextPhase=phase and Phase(time_text(phase[0]), phase[1]),
             isDiskNearlyFull=facts.get("is_short_of_disk", False),  # an older node has no such fact
             closeOuts=[

@@ -9,9 +9,16 @@ from msgspec import Meta, Struct
 from replicated_exchange.gateway.http.fields import MISSING, Amount, AmountOrNull, OffsetOrNull
 from replicated_exchange.gateway.price_texts import average_text, price_text
 from replicated_exchange.gateway.web.journal_queries import Fill
-from replicated_exchange.gateway.web.orders import END_NOT_KEPT, FILL_BUSTED, PENDING, Order
+from replicated_exchange.gateway.web.orders import (
+    END_NOT_KEPT,
+    FILL_BUSTED,
+    IS_WAITING,
+    PENDING,
+    Order,
+)
 from replicated_exchange.gateway.web.v1.calls import MarginCall
 from replicated_exchange.matching.types import (
+    BUY,
     OrderType,
     PegType,
     SelfTradeAction,
@@ -152,7 +159,8 @@ class LinkAnswer(Struct):
 class OrderAnswer(Struct, omit_defaults=True, kw_only=True):
     """An order as the exchange has it. `timestamp` is when it was accepted, `updated` the time of
     its last event, whose number is `sequence`. `adopted`: this gateway has not seen the order's
-    entry, and `timestamp` is when it first saw the order."""
+    entry, and `timestamp` is when it first saw the order. `triggered`: the market has reached its
+    stop price. `waitsFor` says why such an order has not traded yet."""
 
     orderId: str
     clientOrderId: str
@@ -187,6 +195,8 @@ class OrderAnswer(Struct, omit_defaults=True, kw_only=True):
     adopted: bool = False
     notional: str = ""
     link: LinkAnswer | None = None
+    triggered: bool = False
+    waitsFor: str = ""
 
 
 class OrderList(Struct, omit_defaults=True):
@@ -357,6 +367,7 @@ def answer_of(order: Order) -> OrderAnswer:
         terms = as_terms(order.terms)
         add_terms(found, terms)
         found.type = "TRAILING_STOP" if terms.trail_amount > 0 else found.type
+        add_trigger(found, order.trigger, order.side, is_open=order.is_open)
     if order.link:
         found.link = link_answer(Link(*order.link))
     if order.notional:
@@ -369,6 +380,13 @@ def link_answer(link: Link) -> LinkAnswer:
     order_ids = [str(each) for each in link.order_ids] if link.first_order_id else []
     names = _CLASS_NAMES.get(link.order_class, ""), _ROLE_NAMES.get(link.role, "")
     return LinkAnswer(*names, bool(link.is_held), order_ids)
+
+
+def add_trigger(found: Any, trigger: int, side: int, *, is_open: bool) -> None:
+    """Set the fields of an order or an update for Order.trigger."""
+    found.triggered = trigger > 0
+    if trigger == IS_WAITING and is_open:
+        found.waitsFor = f"{'an offer' if side == BUY else 'a bid'} within its band, or an auction"
 
 
 def add_terms(found: Any, terms: Terms) -> None:

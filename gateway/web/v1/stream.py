@@ -59,6 +59,7 @@ from replicated_exchange.gateway.web.orders import (
     TRIGGERED,
     Change,
     order_id_of,
+    trigger_after,
 )
 from replicated_exchange.gateway.web.v1.calls import CallUpdate, MarginCall, call_of
 from replicated_exchange.gateway.web.v1.models import (
@@ -69,6 +70,7 @@ from replicated_exchange.gateway.web.v1.models import (
     TYPE_NAMES,
     LinkAnswer,
     add_terms,
+    add_trigger,
     link_answer,
     reason_name,
 )
@@ -149,6 +151,8 @@ class OrderUpdate(Struct, omit_defaults=True, tag_field="type", tag="ORDER_UPDAT
     reason: str = ""
     link: LinkAnswer | None = None
     liquidity: str = ""
+    triggered: bool = False
+    waitsFor: str = ""
 
 
 class Heartbeat(Struct, tag_field="type", tag="HEARTBEAT"):
@@ -224,6 +228,7 @@ def order_update(account: str, seq: int, time_ns: int, event: Event) -> bytes:
     if order.terms:
         terms = as_terms(order.terms)
         add_terms(update, terms)
+        add_trigger(update, trigger_after(event), order.side, is_open=True)
         update.orderType = "TRAILING_STOP" if terms.trail_amount else update.orderType
     if order.kind != EXECUTED_AWAY and order.link:
         update.link = link_answer(Link(*order.link))
