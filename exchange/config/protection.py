@@ -41,7 +41,8 @@ class Protection:
     """Length of the period whose trades give the reference price, and in which a price move is
     measured."""
     limit_state_s: Annotated[int, _TIME] = NO_PROTECTION.limit_state_ns // SECOND_NS
-    """An instrument pauses when its best price has been at the edge of the band for this long."""
+    """An instrument pauses when its best price has been at the edge of the band for this long,
+    or when the band has kept a stop-loss from an order for this long."""
     pause_s: Annotated[int, _LENGTH] = NO_PROTECTION.pause_ns // SECOND_NS
     """How long an instrument is halted after it paused or moved too far."""
     call_s: Annotated[int, _LENGTH] = NO_PROTECTION.call_ns // SECOND_NS

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from typing import Any, Final, TypeAlias
 
 from replicated_exchange.harness.whole.truth import BUY, OF_AN_ORDER
+from replicated_exchange.matching.types import STOPS
 from replicated_exchange.oms import events as e
 from replicated_exchange.oms.events.routing import ChildEnded, OrderRouted
 from replicated_exchange.oms.linked_orders import Link, LinkRole
@@ -36,6 +37,9 @@ class ExitWatch:
         self.broken: list[str] = []
         self.lists: dict[int, dict[int, Any]] = {}
         """The open lists by their first order: the latest event of each role."""
+        self._stops: dict[int, tuple[Side, int]] = {}
+        """The open stop orders outside lists, which may count as exits, with their shares."""
+        self._waited: set[int] = set()  # those that have shown it since their last replace
         self._busted: set[int] = set()
         self._children: dict[int, int] = {}  # their orders
         self._too_large: Counter[Side] = Counter()  # for so many entries
@@ -66,6 +70,8 @@ class ExitWatch:
         side = event.account, event.symbol, event.side == BUY
         link = Link(*event.link) if getattr(event, "link", ()) else None
         is_exit = link is not None and link.role != LinkRole.ENTRY
+        if link is None and event.order_type in STOPS:
+            is_exit = self._take_stop(event, side)
         if isinstance(event, e.OrderExecuted) and is_exit and event.last_qty > self.closable(side):
             self.broken.append(f"exit {event.order_id} has opened a position")
         if isinstance(event, e.OrderExecuted | e.OrderExecutedAway | e.ExecutionBusted):
@@ -85,11 +91,25 @@ class ExitWatch:
         if not any(each.leaves_qty for each in orders.values()):
             del self.lists[link.first_order_id]
 
+    def _take_stop(self, event: Any, side: Side) -> bool:
+        """Follow a stop order outside a list. Return whether it has waited as a stop-loss."""
+        self._stops[event.order_id] = side, event.leaves_qty
+        if not event.leaves_qty:
+            del self._stops[event.order_id]
+        if isinstance(event, e.OrderAdjusted) and event.cause == e.AdjustmentCause.WAITS:
+            self._waited.add(event.order_id)
+        elif isinstance(event, e.OrderReplaced):
+            self._waited.discard(event.order_id)
+        return event.order_id in self._waited
+
     def _check_loss(self, event: Any, link: Link, side: Side) -> None:
         """Judge the reason for which an exit is lowered or canceled."""
         if event.reason == e.CancelReason.POSITION_REDUCED:
             self.seen["exits that follow their position"] += 1
-            self._claims.append((self._entries, side, self._sizes()[side], event.order_id))
+            of_stops = sum(shares for its, shares in self._stops.values() if its == side)
+            self._claims.append(
+                (self._entries, side, self._sizes()[side] + of_stops, event.order_id)
+            )
         orders = self.lists[link.first_order_id]
         entry, profit = orders.get(LinkRole.ENTRY), orders.get(LinkRole.TAKE_PROFIT)
         has_shares = entry is None or (entry.cum_qty and entry.order_id not in self._busted)

@@ -50,7 +50,8 @@ class CancelReason(IntEnum):
     NO_LIQUIDITY = 4
     """A market order has reached the edge of the price band, and the remaining shares of the other
     side lie beyond it.
-    Remedy: Check the book, and send a new order for the rest."""
+    Remedy: Check the book, and send a new order for the rest. If that finds no shares within the
+    band, repeat it after 5 s to start an auction."""
     SESSION_CLOSED = 5
     """The connection has ended, and the session has cancel on disconnect.
     Remedy: Log on and enter the order again. GTC and GTD orders survive a disconnect."""
@@ -87,7 +88,7 @@ class CancelReason(IntEnum):
     """A post-only OUCH order would have traded at once. The other protocols reject such an order.
     Remedy: Choose a price that does not reach the other side."""
     NO_MORE_SHARES = 27
-    """A market order or a triggered plain stop order has found no more shares on the other side.
+    """A market order, or a stop order that is no stop-loss, has found no more shares.
     Remedy: Send a limit order, which can wait in the book."""
     SHORT_SALE_RESTRICTED = 28
     """Short sales are restricted after a price decline, and this one could have traded at the best
@@ -180,7 +181,8 @@ class RejectReason(IntEnum):
     Remedy: Round it to a tick."""
     PRICE_OUT_OF_BAND = 12  # found: price; limit: "low-high" of the band as Price(4) integers
     """A buy order is priced above the price band, or a sell order below it.
-    Remedy: Choose a price within the band, which the text names."""
+    Remedy: Check the price. If the other side has orders only beyond the band, send a Day or GTC
+    order again after 5 s to start an auction."""
     ORDER_VALUE_TOO_LARGE = 13  # found: value; limit: the maximum
     """Price times quantity is above the account's limit for one order.
     Remedy: Split the order, or ask the operator to raise the limit with `exchange accounts

@@ -217,8 +217,8 @@ def _exits_texts(events: Sequence[Event]) -> Iterator[str]:
     exits = {
         each.order_id
         for each in changed
-        if each.link
-        if Link(*each.link).first_order_id in busted or each.reason == CancelReason.POSITION_REDUCED
+        if (each.link and Link(*each.link).first_order_id in busted)
+        or each.reason == CancelReason.POSITION_REDUCED
     }
     if numbers := sorted(exits - busted):
         more = f" and {len(numbers) - _BUSTS_NAMED:,} more" if len(numbers) > _BUSTS_NAMED else ""

@@ -18,7 +18,7 @@ from replicated_exchange.matching.types import BUY, SELL
 from replicated_exchange.oms.commands import Command, CommandKind
 from replicated_exchange.oms.commands.marks import SetMark
 from replicated_exchange.oms.events import Event
-from replicated_exchange.oms.price import HIGHEST_PRICE
+from replicated_exchange.oms.price import BASIS_POINTS, HIGHEST_PRICE
 from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY, Instrument
 from replicated_exchange.oms.state.trading_state import price_band
 
@@ -79,11 +79,17 @@ class RecordedMarket(BacktestMarket):
 
     def _tick(self) -> None:
         """A recording cannot pause for an auction, so a waiting stop-loss follows its prices."""
-        edges = self.machine.state.stop_edges.prices
-        for symbol, _ in edges:
-            self._set_rules(ACCOUNT, symbol, 0)
-        edges.clear()
+        state = self.machine.state
+        waiting = [state.listings[symbol] for symbol, _ in state.stop_edges.prices]
+        state.stop_edges.prices.clear()
+        for listing in waiting:  # a tick centers the band on the last price, so it must be wider
+            low, high = _band_of(self.floor.tickers[listing.symbol].latest)
+            last = listing.auction_reference
+            width = max(last - low, high - last) * BASIS_POINTS // last
+            listing.change_rules(listing.instrument._replace(price_band_bps=width))
         super()._tick()
+        for listing in waiting:
+            listing.change_rules(listing.instrument._replace(price_band_bps=_BAND_BPS))
 
     def _set_rules(self, account: str, symbol: str, price: int) -> None:
         """The real exchange has accepted each recorded order, so none of them meets a band or a

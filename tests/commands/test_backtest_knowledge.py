@@ -214,3 +214,13 @@ def test_a_file_that_starts_during_the_day_gives_a_warning(run):
 
 def test_the_result_names_the_time_zone_of_the_file(run):
     assert "to 09:30:20 UTC, the time zone of" in one_run(run(At(), *BOOK))[0].title
+
+
+def test_a_waiting_stop_follows_a_recorded_gap_without_an_auction(run):
+    holder = At(
+        (1, lambda my: my.buy("XYZ", 10, 50.10)),
+        (2, lambda my: my.sell("XYZ", 10, "market", stop_price=49.90)),
+    )
+    last_bid = "3 T A 49.90 300 0", "3 F B 49.90 300 1", "3 C B 49.90 300 1"
+    result = run(holder, *BOOK, *last_bid, "5 A B 30 300 3")
+    assert [each.price for each in result.fills] == [50.10, 30]

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
+from agreement import first_difference
 from holds_lab import BUY, GTC, IOC, SELL, SHORT, STOP, STOP_LIMIT, Holds, money, refusal
+from naive_links import NaiveLinks
 from support.driver import SECOND_NS, Check, of_kind
+from support.seeds import seeds
 
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.accounts.margin import US_RULES
@@ -12,7 +17,8 @@ from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.commands import SetMarginRules
 from replicated_exchange.oms.events import CancelReason, EventKind, TradingState
 from replicated_exchange.oms.handlers.market import clock_is_due
-from replicated_exchange.oms.state import band_interest
+from replicated_exchange.oms.state import band_interest, sessions
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 from replicated_exchange.oms.version import RULES
 
 BEYOND = "PRICE_OUT_OF_BAND"
@@ -271,10 +277,10 @@ def test_a_replace_of_a_waiting_stop_has_all_checks_and_lets_only_a_closing_one_
 @pytest.mark.parametrize(("stop", "price"), [(50, 65), (150, 120)])
 def test_a_liquidation_shrinks_a_stop(stop, price):
     market, (side, opposite) = Market(0, AccountType.MARGIN, 10_000), sides(price)
-    market.do(*SetMarginRules(Kind.SET_MARGIN_RULES, **US_RULES._replace(grace_ns=0)._asdict()))
+    market.do(
+        *SetMarginRules(Kind.SET_MARGIN_RULES, **US_RULES._replace(call_deadline_s=0)._asdict())
+    )
     market.trade(*("AX" if side == SELL else "XA"), 200, 100, SHORT)
-    if side == BUY:
-        assert market.order("A", BUY, 100, 90) == ""  # the call cancels this one
     market.stop(side, 200, stop)
     market.walk(price)
     market.order("X", opposite, 2_000, price)
@@ -282,6 +288,16 @@ def test_a_liquidation_shrinks_a_stop(stop, price):
     held = abs(market.account.positions["AAPL"].quantity)
     assert 0 < held < 200
     assert market.open_shares == [held]
+
+
+def test_a_margin_call_cancels_an_older_order_instead_of_the_stop():
+    market = Market(0, AccountType.MARGIN, 12_000)
+    market.trade("A", "X", 200, 100)
+    assert market.order("A", SELL, 10, 110) == ""
+    market.stop(SHORT, 200, 40)
+    market.walk(50)
+    market.wait(120)
+    assert (market.cancels(), market.open_shares) == ([(10, "MARGIN_CALL")], [200])
 
 
 def test_a_stop_loss_that_waits_under_rules_6_keeps_its_edge_and_gets_its_auction():
@@ -297,3 +313,53 @@ def test_a_stop_loss_that_waits_under_rules_6_keeps_its_edge_and_gets_its_auctio
     market.follow(7)
     market.wait(150)
     assert (market.fills(), list(market.state.stop_edges.rows())) == ([(200, 60)], [])
+
+
+# --- at random ------------------------------------------------------------------------------------
+
+
+class ThinMarket(Market):
+    """Few orders at wild prices. `script` has all commands with their times."""
+
+    def __init__(self, seed: int):
+        self.script: list[tuple[int, tuple]] = []
+        super().__init__(100)
+        chance = Random(seed)
+        for step in range(500):
+            if step == 440:
+                self.schedule(TRADING=0, CLOSING_AUCTION=200, CLOSED=500)
+            self._act(chance)
+
+    def run(self, command):
+        self.script.append((self.now_ns + SECOND_NS, tuple(command)))
+        return super().run(command)
+
+    def _act(self, chance: Random) -> None:
+        who, side, shares = chance.choice("AABX"), chance.choice((BUY, SELL)), chance.randint(1, 60)
+        last = min(max(self.listing.auction_reference / 10_000, 20), 500)
+        price = round(last * chance.choice((0.1, 0.6, 0.85, 0.95, 1, 1.05, 1.2, 1.6, 7)))
+        what = chance.random()
+        if what < 0.3:
+            self.now_ns += chance.choice((5, 20, 60)) * SECOND_NS
+            self.do(Kind.CLOCK_TICK)
+        elif what < 0.38:
+            self.do(Kind.CANCEL_ORDERS, who, 1, f"N{self.number()}", "", side)
+        elif what < 0.53:
+            limit, kind = chance.choice(((0, STOP), (price, STOP_LIMIT)))
+            self.order(who, side, shares, limit, kind, GTC, stop_price=money(round(last)))
+        elif what < 0.63 and (own := list(self.state.sessions[who].open_orders.values())):
+            order = chance.choice(own)
+            head = Kind.REPLACE_ORDER, who, 1, f"N{self.number()}", order.cl_ord_id, "AAPL"
+            asked = order.side, order.order_type, order.time_in_force
+            self.do(*head, *asked, shares, order.price and money(price))
+        else:
+            self.order(who, side, shares, chance.choice((0, price, price, price)))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(1, 21), in_ci=2))
+def test_a_thin_market_has_the_events_of_the_oracle(seed):
+    market, oracle = ThinMarket(seed), NaiveLinks(sessions.CLOSED_ORDERS_KEPT)
+    assert first_difference(ExchangeStateMachine(), oracle, market.script, 5, 25) == ""
+    assert market.pauses
+    assert of_kind(market.log, EventKind.ORDER_ADJUSTED)

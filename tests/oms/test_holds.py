@@ -445,6 +445,8 @@ def test_no_trade_in_a_runaway_market_passes_cash_or_a_limit(seed):
                 change = event.last_qty if event.side == BUY else -event.last_qty
                 shares[event.account] += change
                 cash[event.account] -= change * event.last_price
-                assert event.account != "V" or event.cum_value <= ORDER_VALUE
+                is_stop = event.order_type in (STOP, STOP_LIMIT)
+                closes = is_stop and shares[event.account] * change <= 0  # exits pass the limit
+                assert event.account != "V" or event.cum_value <= ORDER_VALUE or closes
         assert min(each[name] for each in (cash, shares) for name in ("C1", "C2")) >= 0
     machine.check_invariants()

@@ -168,7 +168,7 @@ function orderCells(order) {
     html`<span class="filled"><i style=${{ width: `${(order.filledQty / order.quantity) * 100}%` }}></i><span>${countText(order.filledQty)}</span></span>`,
     html`<span class="prices">${price || "Market"}</span>`,
     priceText(order.avgPrice),
-    html`${status}${waits && html`<small class="clipped" title=${waits}>: ${waits}</small>`}${order.status === "REJECTED" && html`<small>${reasonText(order.reason)}</small>`}`,
+    html`${status}${waits && html`<small title=${waits}>: no ${order.side === "BUY" ? "offer" : "bid"} in its band</small>`}${order.status === "REJECTED" && html`<small>${reasonText(order.reason)}</small>`}`,
     isOurs(order) ? html`
       <span class="actions">
         <button type="button" aria-label=${`Change ${name}`} onClick=${once(change)}>Change</button>
