@@ -165,19 +165,6 @@ def test_a_stop_trails_by_a_percentage_and_takes_a_new_one(desk: Desk) -> None:
     desk.run(run)
 
 
-def test_a_waiting_stop_shows_its_reason(desk: Desk) -> None:
-    async def run() -> None:
-        await desk.enter(desk.bob, "SELL", 10, "420.00", symbol="MSFT")
-        await desk.enter(desk.ann, "BUY", 10, "420.00", symbol="MSFT")
-        stop = {"symbol": "MSFT", "type": "STOP_LIMIT", "stopPrice": "420.00"}
-        await desk.enter(desk.ann, "SELL", 10, "300.00", **stop)
-        await expect(desk.rows.first).to_contain_text("Triggered: no bid in its band")
-        await desk.enter(desk.bob, "BUY", 10, "420.00", symbol="MSFT")
-        await expect(desk.rows).to_have_count(0)
-
-    desk.run(run)
-
-
 def test_a_price_follows_the_market_only_until_the_review(desk: Desk) -> None:
     async def run() -> None:
         page = desk.page
@@ -809,5 +796,18 @@ def test_small_windows_reach_every_part(desk: Desk) -> None:
         ]
         assert price["y"] + price["height"] <= effect["y"] <= send["y"] - effect["height"]
         assert send["y"] + send["height"] <= orders["y"]
+
+    desk.run(run)
+
+
+def test_a_waiting_stop_shows_its_reason(desk: Desk) -> None:
+    async def run() -> None:
+        await desk.enter(desk.bob, "SELL", 10, "100.00", symbol="NVDA")
+        await desk.enter(desk.ann, "BUY", 10, "100.00", symbol="NVDA")
+        stop = {"symbol": "NVDA", "type": "STOP_LIMIT", "stopPrice": "100.00"}
+        await desk.enter(desk.ann, "SELL", 10, "70.00", **stop)
+        await expect(desk.rows.first).to_contain_text("Triggered: no bid in its band")
+        await desk.enter(desk.bob, "BUY", 10, "100.00", symbol="NVDA")
+        await expect(desk.rows).to_have_count(0)
 
     desk.run(run)
