@@ -104,11 +104,13 @@ def test_an_opening_waits_for_the_orders_that_follow_an_action(action, adjusted,
     assert kinds[:opening].count(EventKind.ORDER_CANCELED) == 4
 
 
-def test_the_clock_ticks_for_a_stop_loss_only_when_its_band_has_moved():
+def test_the_clock_ticks_for_a_stop_loss_only_when_its_edge_is_in_the_way():
     player = ScriptPlayer()
     player.play([OCO.format(1, "95.00"), *TRADE_AT_95, "tick 9"])
     assert not clock_is_due(player.machine.state, player._now_ns)
     player.play(["bare", "CLIENT2 buy 1 AAPL at 90.00 as B1"])
+    assert not clock_is_due(player.machine.state, player._now_ns)
+    player.play(["bare", "CLIENT2 buy 1 AAPL at 84.00 as B2"])
     assert clock_is_due(player.machine.state, player._now_ns)
 
 
