@@ -205,6 +205,9 @@ class Store:
         """Names and targets from a place on (0: the first) as oms.state.name_parts has them, and
         the place to go on from."""
 
+    def last_names(self, session: int, most: int, /) -> tuple[bytes, bytes, int]:
+        """The same for the latest names. It steps over all earlier ones."""
+
     def load_names_part(self, session: int, names: bytes, targets: bytes, /) -> None: ...
     def next_day(self, session: int, /) -> None:
         """Keep only the names of open orders, and no closed order."""

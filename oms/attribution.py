@@ -15,6 +15,8 @@ from typing import Final, NamedTuple
 
 FIX_MEMO: Final = b"F"
 LONGEST_FIX_MEMO: Final = 1_024
+RESENT_MEMO: Final = b"F97=Y\x01"
+"""Replaces the letter if an order has PossResend(97) or PossDupFlag(43): oms/trading/repeats.py."""
 
 _CAPACITY, _RULE_80A, _RESTRICTIONS = 528, 47, 529
 _PARTY_ID, _SOURCE, _ROLE, _SUB_ID, _SUB_ID_TYPE = 448, 447, 452, 523, 803

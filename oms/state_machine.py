@@ -34,6 +34,7 @@ from replicated_exchange.oms.remedies import quarantine_commands, withdraw_work
 from replicated_exchange.oms.state.clearing import UNNUMBERED
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.parts import Part
+from replicated_exchange.oms.state.repeats import REPEAT_NS
 from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.state.snapshots.invariants import check_invariants
 from replicated_exchange.oms.state.snapshots.snapshot import (
@@ -181,6 +182,8 @@ class ExchangeStateMachine:
             if state.debts.of_entry or state.debts.of_firms:
                 state.debts.start_entry(now_ns - state.last_time_ns)
             state.last_time_ns = now_ns
+            if state.repeats.ended_ns and now_ns >= state.repeats.ended_ns + REPEAT_NS:
+                state.repeats.forget_some()
         if state.retired_names:
             state.free_retired_names()
         if state.waiting.paused:

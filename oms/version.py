@@ -51,6 +51,8 @@ class Rules:
         says how many it omits."""
         self.replace_may_omit_time_in_force = since_5
         """A ReplaceOrder with SAME_TIME_IN_FORCE keeps the order's time in force."""
+        self.repeats_outlast_the_day = since_7
+        """An order that is repeated just after the change of day is not entered again."""
         self.routes_orders = since_5
         """An order may be routable, or an intermarket sweep."""
         self.protects_each_trade = since_6

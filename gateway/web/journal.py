@@ -7,6 +7,7 @@ have open orders or were used recently.
 
 from __future__ import annotations
 
+import asyncio
 import sqlite3
 from collections import deque
 from collections.abc import Callable, Container
@@ -34,10 +35,11 @@ from replicated_exchange.cluster.storage.database import (
 from replicated_exchange.gateway.web import journal_queries as queries
 from replicated_exchange.gateway.web import journal_statements as statements
 from replicated_exchange.gateway.web import journal_tables as tables
-from replicated_exchange.gateway.web.journal_queries import LAST, OPEN, OrderFilter, Span
+from replicated_exchange.gateway.web.journal_queries import LAST, OPEN, OrderFilter, Span, Use
 from replicated_exchange.gateway.web.journal_statements import Head, Posted
 from replicated_exchange.gateway.web.journal_tables import (
     DAY_SEQ,
+    ENDED_NS,
     FIRST_SEQ,
     LISTED_NS,
     LISTED_SEQ,
@@ -131,6 +133,9 @@ class Journal:
         self._swept_seq = self._swept_count = 0
         """The last event, and the accounts that stayed, when idle ones were last freed."""
         self._is_new_day = False
+        self.ended_ns = self._facts.get(ENDED_NS, 0)
+        self._ended_seq = 0
+        self._in_turn = asyncio.Lock()
         self.last_seq = self._writer.position.number
         """The last event that has passed, whether it has made a row or not."""
         self.gaps = Gaps()
@@ -248,6 +253,9 @@ class Journal:
             self._carry_names(event[1], keeps_others=False)
         elif kind == EventKind.TRADING_DAY_ENDED:  # a request may overtake the next day's start
             self._carry_names(event[1], keeps_others=True)
+            if time_ns != self.ended_ns:
+                self.ended_ns, self._ended_seq = time_ns, seq
+                self._set(ENDED_NS, time_ns)
         elif kind in (EventKind.CANCEL_REJECTED, EventKind.ORDERS_CANCELED):
             self._take_answer(seq, time_ns, decode(event))
         elif kind == EventKind.CANCEL_PENDING:
@@ -337,6 +345,14 @@ class Journal:
         """Run a function of journal_queries.py on all events so far, in the account's turn."""
         await self._writer.written()
         return await self._readers.read(account, partial(_decoding, query))
+
+    async def use_in_file(self, account: str, name: str) -> Use | None:
+        """The latest use of a name, as far as it is written. Only the first callers after a change
+        of day wait, for the rows before it. All callers return in their order."""
+        async with self._in_turn:
+            if self._writer.committed.number < max(self._ended_seq, self.day_seq):
+                await self._writer.written()
+        return self._read_now(partial(queries.use_of_name, account=account, name=name))
 
     def _read_now(self, query: Callable[[sqlite3.Connection], Result]) -> Result:
         """Run a short query on the event loop. Damage stops the process, whoever the caller is."""

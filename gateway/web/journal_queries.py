@@ -130,6 +130,7 @@ class Use(NamedTuple):
     seq: int
     key: int
     version: int
+    time_ns: int
     event: Event
 
 
@@ -166,11 +167,11 @@ def version(connection: sqlite3.Connection, number: int) -> Order | None:
 def use_of_name(connection: sqlite3.Connection, account: str, name: str) -> Use | None:
     """The latest use of a name, on any day."""
     found = connection.execute(
-        "SELECT sequence, key, version, event FROM events INDEXED BY events_by_name "
+        "SELECT sequence, key, version, time_ns, event FROM events INDEXED BY events_by_name "
         "WHERE account = ? AND name = ? ORDER BY sequence DESC LIMIT 1",
         (account, name),
     ).fetchone()
-    return None if found is None else Use(found[0], found[1], found[2], event_in(found[3]))
+    return None if found is None else Use._make((*found[:-1], event_in(found[-1])))
 
 
 def time_of(connection: sqlite3.Connection, seq: int, *, is_fill: bool) -> int:

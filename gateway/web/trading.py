@@ -2,6 +2,7 @@
 
 The state machine decides every request, from the client's values alone. It also decides whether a
 client order ID was used before. The journal then has the first result, which a copy gets again.
+A new day frees the IDs, so the journal alone recognizes a copy that comes just after its start.
 """
 
 from __future__ import annotations
@@ -9,11 +10,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
-from typing import Any, Final, NamedTuple
+from functools import partial
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.web import order_entry
+from replicated_exchange.gateway.web.journal_queries import Use
 from replicated_exchange.gateway.web.linked_orders import Exits
 from replicated_exchange.gateway.web.lookup import Lookup
 from replicated_exchange.gateway.web.memos import memo_of
@@ -61,12 +64,15 @@ from replicated_exchange.oms.events import (
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.sources import notional_in, with_auto_routing, with_notional
+from replicated_exchange.oms.state.repeats import REPEAT_NS
 from replicated_exchange.oms.state.users import web_session
 from replicated_exchange.oms.terms import KEPT, NO_TERMS, Instruction, Terms, as_terms
 
 _ENTER_ORDER: Final = int(CommandKind.ENTER_ORDER)
 _NOT_OPEN: Final = (RejectReason.UNKNOWN_ORDER, RejectReason.TOO_LATE)
 _REFUSALS: Final = (REJECTED, int(EventKind.CANCEL_REJECTED), int(EventKind.ORDERS_CANCELED))
+_RETURNED: Final = int(EventKind.ORDER_STATUS_REPORTED)
+"""Answers an order whose name is of a day that has just ended (oms/trading/repeats.py)."""
 _BY_PERCENT: Final = int(Instruction.TRAIL_PERCENT)
 _OTHERS_KEPT: Final = ((1 << KEPT) - 1 - _BY_PERCENT) << KEPT
 _POLL_S: Final = 0.05
@@ -84,6 +90,9 @@ _WITHOUT_NAME: Final[dict[int, str]] = {
     CommandKind.CANCEL_ORDERS: "send it again, which also cancels the orders entered since",
 }
 """What a client does about an unanswered request whose name the gateway has chosen."""
+
+IsSame: TypeAlias = Callable[[Any], bool]
+"""Whether an event, the first answer to a name, belongs to a request like the present one."""
 
 
 class OrderRequest(NamedTuple):
@@ -173,9 +182,10 @@ class Trading:
             head = int(CommandKind.ENTER_NOTIONAL_ORDER), session, 0, own, *wanted[:4]
             memo = with_notional(memo, wanted.notional)
             command = EnterNotionalOrder(*head, wanted.notional, wanted.price, terms, memo, 0)
-        request = await self._send(command, own, may_be_copy=bool(name))
+        is_same = partial(_is_same_order, wanted)
+        request = await self._send(command, own, is_same if name else None)
         return self._entered(account, request) or await self._entered_before(
-            account, own, request, lambda first: _is_same_order(wanted, first)
+            account, own, request, is_same
         )
 
     async def _enter_list(
@@ -197,14 +207,13 @@ class Trading:
             accepted.extend(order for order in new if order.client_id in names)
 
         def is_same(first: Any) -> bool:
-            is_its_list = bool(first.link) and Link(*first.link).list_id == list_id
-            return is_its_list and _is_same_order(wanted, first)
+            return _is_same_order(wanted, first) and Link(*first.link).list_id == list_id
 
         head = int(CommandKind.ENTER_LINKED_ORDERS), web_session(account), 0, list_id
         command = EnterLinkedOrders(*head, int(exits.order_class), legs, 0)
         self.entry.on_changes.append(collect)
         try:
-            request = await self._send(command, name, may_be_copy=is_named)
+            request = await self._send(command, name, is_same if is_named else None)
         finally:
             self.entry.on_changes.remove(collect)
         entered = self._entered(account, request) or await self._entered_before(
@@ -232,11 +241,13 @@ class Trading:
         command = (*ClosePosition(*head, side, time_in_force, *size, 0), with_auto_routing(memo))
 
         def is_same(first: Any) -> bool:
+            if not hasattr(first, "order_type"):
+                return False
             kind = first.symbol, first.order_type, first.time_in_force
             is_of_kind = kind == (symbol, MARKET, time_in_force)
             return is_of_kind and side in (0, first.side) and quantity in (0, first.quantity)
 
-        request = await self._send(command, own, may_be_copy=bool(name))
+        request = await self._send(command, own, is_same if name else None)
         return self._entered(account, request) or await self._entered_before(
             account, own, request, is_same
         )
@@ -251,10 +262,10 @@ class Trading:
         return Entered(order, first.order, True) if order and is_accepted else None
 
     async def _entered_before(
-        self, account: str, name: str, request: Request | None, is_same: Callable[[Any], bool]
+        self, account: str, name: str, request: Request | None, is_same: IsSame
     ) -> Entered:
         """The first result of a name: an order or a rejection, of this request or of a copy."""
-        use = await self.lookup.use_today(account, name)
+        use = await self._first_use(account, name, is_same)
         if use is None:
             if request is not None and request.changes and not _duplicate(request):
                 own = request.changes[0]  # a new day has started since the answer
@@ -288,9 +299,13 @@ class Trading:
                 raise ApiError(Code.INVALID_FIELD, detail)
         own, values = name or new_name(), (key, *change[:5], *([1] if change.by_percent else []))
         memo = memo_of(values) if name else memo_of(values, own)
+
+        def is_same(first: Any) -> bool:
+            return getattr(first, "memo", b"") == memo
+
         order = await self.lookup.known(account, key) if version else None
         if order is not None and order.version != version:
-            use = await self.lookup.use_today(account, own)
+            use = await self._first_use(account, own, is_same)
             if use is None:
                 detail = "the order was replaced: change the order that replaced it"
                 raise ApiError(Code.NOT_CANCELABLE, detail, order_id=order.order_id)
@@ -300,11 +315,11 @@ class Trading:
         if change.by_percent is not None:
             terms += (None, None, None, _OTHERS_KEPT | _BY_PERCENT * change.by_percent)
         command = ChangeOrder(*head, *change[:3], terms, memo, 0)
-        request = await self._send(command, own, may_be_copy=bool(name))
+        request = await self._send(command, own, is_same if name else None)
         if request is not None and not _duplicate(request):
             answers = (decode(event) for _, event in request.events)
             answer = next(each for each in answers if getattr(each, "memo", b"") == memo)
-        elif (use := await self.lookup.use_today(account, own)) is not None:
+        elif (use := await self._first_use(account, own, is_same)) is not None:
             answer = decode(use.event)
         else:
             raise _result_unknown(own, request)
@@ -326,7 +341,7 @@ class Trading:
         name, kind = new_name(), int(CommandKind.CANCEL_ORDER_BY_ID)
         command = CancelOrderById(kind, web_session(account), 0, name, key)
         try:
-            request = await self._send(command, name, may_be_copy=False)
+            request = await self._send(command, name, None)
         except NotSent:
             order = await self.lookup.known(account, key)
             if order is None or order.is_open:
@@ -382,10 +397,11 @@ class Trading:
             routed = routed[: count - len(canceled)]
             return Canceled(count - len(routed), canceled, tuple(routed))
 
+        is_same = partial(_is_same_cancel, symbol)
         command = CancelOrders(int(CommandKind.CANCEL_ORDERS), session, 0, own, symbol, 0)
         self.entry.on_changes.append(collect)
         try:
-            request = await self._send(command, own, may_be_copy=bool(name))
+            request = await self._send(command, own, is_same if name else None)
             if request is None or _duplicate(request):
                 return await result(*await self._canceled_before(account, own, symbol, request), [])
             answers = ((seq, decode(event)) for seq, event in request.events)
@@ -416,12 +432,13 @@ class Trading:
         """The count of the first request with this name, and the number of its event. Many orders
         are canceled in parts, so its answer may be yet to come."""
         until_s = system.monotonic() + order_entry.PATIENCE_S
-        while (use := await self.lookup.use_today(account, name)) is None:
+        is_same = partial(_is_same_cancel, symbol)
+        while (use := await self._first_use(account, name, is_same)) is None:
             if request is None or system.monotonic() > until_s:
                 raise _result_unknown(name, request)
             await asyncio.tasks.sleep(_POLL_S)
         answer = decode(use.event)
-        if not isinstance(answer, OrdersCanceled) or answer.symbol != symbol:
+        if not is_same(answer):
             raise _name_used(name)
         if answer.reason:
             raise rejected(answer)
@@ -429,12 +446,36 @@ class Trading:
 
     # --- all requests ---
 
-    async def _send(self, command: Command, name: str, *, may_be_copy: bool) -> Request | None:
+    async def _first_use(self, account: str, name: str, is_same: IsSame) -> Use | None:
+        """Today's use of a name, or else that of a request which this one repeats in time."""
+        if (use := await self.lookup.use_today(account, name)) is not None:
+            return use
+        use = await self.entry.journal.use_in_file(account, name)
+        return use if use is not None and self._repeats(use, is_same) else None
+
+    def _repeats(self, use: Use, is_same: IsSame) -> bool:
+        now_ns = max(self.entry.now_ns, system.time_ns())
+        return now_ns < use.time_ns + REPEAT_NS and is_same(decode(use.event))
+
+    async def _send(
+        self, command: Command, name: str, is_same: IsSame | None, returned: Request | None = None
+    ) -> Request | None:
         """Send a command and wait for its events. Return None if it may be a copy and is not
-        sent: the journal may have the first result nevertheless."""
-        entry = self.entry
-        if may_be_copy and entry.journal.is_carried(command[1], name):
+        sent: the journal may have the first result nevertheless. Only a request that its client
+        has named can be a copy, and has `is_same`. `returned` is an attempt that has overtaken the
+        change of day."""
+        entry, journal, may_be_copy = self.entry, self.entry.journal, is_same is not None
+        if may_be_copy and journal.is_carried(command[1], name):
             return None
+        if returned or (journal.ended_ns and entry.now_ns < journal.ended_ns + REPEAT_NS):
+            seen_ns = max(entry.now_ns, journal.ended_ns)
+            use = await journal.use_in_file(self._orders.name_of(command[1]), name)
+            if use is None and returned:
+                raise _result_unknown(name, returned)
+            if use is not None and is_same is not None and use.seq <= journal.day_seq:
+                if self._repeats(use, is_same):
+                    return None
+                command = (*command[:2], -seen_ns, *command[3:])  # see oms.trading.repeats
         while (earlier := entry.under_way(command[1], name)) is not None:
             if not (entry.is_current and await entry.answer(earlier)):
                 raise Unanswered(name, _SAME_NAME.format(name=name))
@@ -449,6 +490,9 @@ class Trading:
         if not await entry.answer(request):
             advice = _SAME_NAME if may_be_copy else _WITHOUT_NAME[command[0]]
             raise Unanswered(name, advice.format(name=name))
+        for _, event in () if returned else request.events:
+            if event[0] == _RETURNED:
+                return await self._send(command, name, is_same, request)
         return request
 
 
@@ -464,9 +508,7 @@ def _result_unknown(name: str, request: Request | None) -> NotKnown:
     )
 
 
-def _entered_long_ago(
-    account: str, name: str, request: Request | None, is_same: Callable[[Any], bool]
-) -> Entered:
+def _entered_long_ago(account: str, name: str, request: Request | None, is_same: IsSame) -> Entered:
     """The answer to a copy whose first events were deleted before this gateway read them. The
     rejection of a duplicate has the state of the order, while the exchange remembers it."""
     for seq, event in () if request is None else request.events:
@@ -510,8 +552,14 @@ def _duplicate(request: Request) -> bool:
     return any(each.reason == RejectReason.DUPLICATE_CL_ORD_ID for each in refusals)
 
 
+def _is_same_cancel(symbol: str, first: Any) -> bool:
+    return isinstance(first, OrdersCanceled) and first.symbol == symbol
+
+
 def _is_same_order(wanted: OrderRequest, first: Any) -> bool:
     """Whether a request is a copy of the one that made this event, the order's first one."""
+    if not hasattr(first, "order_type"):
+        return False
     is_same_side = wanted.side == first.side or (wanted.is_any_sale and first.side != BUY)
     if not is_same_side or (wanted.symbol, wanted.order_type) != (first.symbol, first.order_type):
         return False

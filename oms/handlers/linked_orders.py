@@ -8,17 +8,17 @@ from typing import Final
 from replicated_exchange.matching.types import LIMIT
 from replicated_exchange.oms.commands import Command, CommandKind, EnterLinkedOrders, Leg
 from replicated_exchange.oms.events import CancelReason, Event, OrdStatus, RejectReason
-from replicated_exchange.oms.events.linked_orders import ListMember, ListOccasion
+from replicated_exchange.oms.events.linked_orders import ListMember, ListOccasion, ListReported
 from replicated_exchange.oms.handlers.orders import duplicate_rejected, refusal_of_order, rejected
 from replicated_exchange.oms.linked_orders import ORDERS_OF, Link, LinkRole, OrderClass
 from replicated_exchange.oms.price import HIGHEST_PRICE, format_price
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.linked_orders import OrderList
+from replicated_exchange.oms.state.linked_orders import LIST_NAME, OrderList
 from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder
 from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.state.trading_state import Listing
 from replicated_exchange.oms.terms import as_terms
-from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading import repeats, reports
 from replicated_exchange.oms.trading.account_checks import (
     note_lack_of_entry,
     refusal_of_entry_by_account,
@@ -45,8 +45,6 @@ _ABOUT_MONEY: Final = (
     *(RejectReason.ORDER_VALUE_TOO_LARGE, RejectReason.BUYING_POWER),
     *(RejectReason.GROSS_VALUE_LIMIT, RejectReason.CONCENTRATION_LIMIT, RejectReason.SECTOR_LIMIT),
 )
-_LIST_NAME: Final = "\x01"
-"""Precedes the id of a list among the used names of its session. No ClOrdID has this character."""
 
 
 def enter_linked_orders(
@@ -61,6 +59,8 @@ def enter_linked_orders(
     session = state.session_that_asks(owner, msg_seq_num)
     if session is None:
         return _all_rejected(state, owner, legs, links, (RejectReason.UNKNOWN_SESSION, owner, ""))
+    if legs and (answer := _answer_to_repeat(state, session, msg_seq_num, legs, links)):
+        return answer
     used = [leg.cl_ord_id for leg in legs if session.names.use(leg.cl_ord_id) is None]
     if is_reported and not _use_list_id(state, session, list_id):
         repeated = RejectReason.DUPLICATE_LIST_ID, list_id, ""
@@ -90,6 +90,33 @@ def enter_linked_orders(
     return events + trading.accept(orders[0], legs[0].memo, linked=others)
 
 
+def _answer_to_repeat(
+    state: ExchangeState,
+    session: Session,
+    msg_seq_num: int,
+    legs: Sequence[Leg],
+    links: Sequence[Link],
+) -> list[Event]:
+    """No events unless the first order repeats one of a day that has just ended."""
+    kept = [
+        repeats.repeated(state, session, msg_seq_num, leg.cl_ord_id, leg[2:8], leg.memo)
+        for leg in legs
+    ]
+    if kept[0] is None:
+        return []
+    if repeats.is_of_the_web(session):
+        return [kept[0].answer]
+    owner, list_id = session.name, links[0].list_id
+    status = list_reported(state, owner, list_id, ListOccasion.REPEATED, msg_seq_num)
+    if state.lists.find(owner, list_id) is None:
+        if (ended := state.repeats.find(owner, LIST_NAME + list_id, state.last_time_ns)) is None:
+            return []
+        status = tuple(ListReported(*ended.answer)._replace(msg_seq_num=msg_seq_num))
+    refusal = RejectReason.DUPLICATE_LIST_ID, list_id, ""
+    of_today = zip(kept, _rejected_in(state, session, legs, links, refusal), strict=True)
+    return [status, *(each.answer if each and each.answer else event for each, event in of_today)]
+
+
 def query_list(state: ExchangeState, command: Command) -> list[Event]:
     _, owner, msg_seq_num, list_id = command
     state.session_that_asks(owner, msg_seq_num)
@@ -109,7 +136,7 @@ def cancel_list(state: ExchangeState, command: Command) -> list[Event]:
 
 def _use_list_id(state: ExchangeState, session: Session, list_id: str) -> bool:
     """Return whether the id is new today, and not that of a list from an earlier day."""
-    is_new = session.names.use(_LIST_NAME + list_id) is not None
+    is_new = session.names.use(LIST_NAME + list_id) is not None
     return is_new and state.lists.find(session.name, list_id) is None
 
 

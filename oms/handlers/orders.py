@@ -49,6 +49,7 @@ from replicated_exchange.oms.trading.cancels import (
 from replicated_exchange.oms.trading.fees import charged
 from replicated_exchange.oms.trading.marks import note_trade
 from replicated_exchange.oms.trading.odd_lots import checks_for
+from replicated_exchange.oms.trading.repeats import duplicate_of, repeated
 from replicated_exchange.oms.trading.risk import (
     CHECKS,
     Refusal,
@@ -88,6 +89,8 @@ def enter_order(state: ExchangeState, command: Command) -> list[Event]:
         return rejected(state, command, (RejectReason.UNKNOWN_SESSION, owner, ""))
     if seq_num > session.last_msg_seq_num:  # noqa: PLR1730  calling max is slower
         session.last_msg_seq_num = seq_num
+    if state.repeats.sessions and (answer := _answer_to_repeat(state, session, command)):
+        return answer
     # Checked first: a client must not mistake a duplicate's rejection for that of its live order.
     shard = session.names.use(cl_ord_id)
     if shard is None:
@@ -149,6 +152,8 @@ def refuse_order(state: ExchangeState, command: Command, refusal: Refusal) -> li
     session = state.session_that_asks(owner, msg_seq_num)
     if session is None:
         return rejected(state, command, (RejectReason.UNKNOWN_SESSION, owner, ""))
+    if state.repeats.sessions and (answer := _answer_to_repeat(state, session, command)):
+        return answer
     if session.names.use(cl_ord_id) is None:
         return duplicate_rejected(state, session, command, cl_ord_id)
     return rejected(state, command, refusal)
@@ -188,8 +193,16 @@ def duplicate_rejected(
     original = session.names.target(cl_ord_id)
     if not isinstance(original, Order):
         return rejected(state, command, refusal)
-    event = reports.order_event(EventKind.ORDER_REJECTED, original, *reports.reason_fields(refusal))
-    return [reports.with_lasting_terms(event, original, state.rules)]
+    return [duplicate_of(state, original)]
+
+
+def _answer_to_repeat(state: ExchangeState, session: Session, command: Command) -> list[Event]:
+    """No events unless an EnterOrder repeats one of a day that has just ended."""
+    (_, _, msg_seq_num, _, name, *content), _, memo = _with_optional_fields(command)
+    kept = repeated(state, session, msg_seq_num, name, content, memo or b"")
+    if kept is None:
+        return []
+    return [kept.answer] if kept.answer else duplicate_rejected(state, session, command, name)
 
 
 def rejected(state: ExchangeState, command: Command, refusal: Refusal) -> list[Event]:

@@ -52,7 +52,7 @@ def reject_command(state: ExchangeState, wrapper: Command) -> list[Event]:
 
 def _order(state: ExchangeState, command: Command) -> list[Event]:
     get = fields_of(command).get
-    names = command[1], 0, get("account", ""), get("cl_ord_id"), get("symbol")
+    names = command[1], get("msg_seq_num"), get("account", ""), get("cl_ord_id"), get("symbol")
     kind = get("side"), get("order_type", int(MARKET)), get("time_in_force")
     values = get("quantity", 0), get("price", 0), get("terms"), get("memo")
     return orders.refuse_order(state, (Kind.ENTER_ORDER, *names, *kind, *values), REFUSAL)

@@ -66,6 +66,9 @@ class CompactNames(Names):
         """Whether the name was used. The rules ask only about numbers not used as numbers."""
         return self._store.has_name(self._session, name)
 
+    def last_texts(self, most: int) -> list[str]:
+        return unpack_names(self._store.last_names(self._session, most)[0])
+
     def use_number(self, channel: int, number: int, target: Order | int) -> int:
         name = number_name(channel, number)
         if not self._store.use_name(self._session, name):

@@ -81,6 +81,7 @@ from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION, 
 from replicated_exchange.oms.state.quarantine import Quarantine
 from replicated_exchange.oms.state.receivables import Receivables
 from replicated_exchange.oms.state.reference_data import Account, Instrument
+from replicated_exchange.oms.state.repeats import Repeats
 from replicated_exchange.oms.state.restores import Restores
 from replicated_exchange.oms.state.routing import Routing
 from replicated_exchange.oms.state.sessions import Session
@@ -178,6 +179,7 @@ class ExchangeState:
     kyc_findings: KycFindings = field(default_factory=KycFindings)
     routing: Routing = field(default_factory=Routing)
     venue_fills: VenueFills = field(default_factory=VenueFills)
+    repeats: Repeats = field(default_factory=Repeats)
     lists: OrderLists = field(default_factory=OrderLists)
     partitions: Partitions = field(default_factory=Partitions)
     summaries: Summaries = field(default_factory=Summaries)
@@ -584,7 +586,7 @@ if native.IS_COMPILED:
     _READ_BY_THE_CORE = (
         *(ExchangeState, MatchNumbers, Order, SpecialOrder, Terms, Session, Account, Trades),
         *(Fees, Tariff, Rate),
-        *(Listing, Instrument, DayStatistics, PriceProtection, Row, OrderSet, MarkRules),
+        *(Listing, Instrument, DayStatistics, PriceProtection, Row, OrderSet, MarkRules, Repeats),
         *(InstrumentBooks, OrderPool, BookSide, PriceLevel, SelfTradeGroups, StopOrders),
         *(Ledger, SessionGuard, Security, Limits, DaySums, AccountState, Position, Meter),
         *(FairAccess, MinimumQuantityOrders, Rates, Waiter, Waiting, Work),

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from replicated_exchange.oms.events.linked_orders import ListMember
 
+LIST_NAME: Final = "\x01"
+"""Precedes the id of a list among the used names of its session. No ClOrdID has this character."""
 ENDED_LISTS_KEPT = 1_000
 """Per session. The id of an older list stays used for the day, but the list cannot be queried."""
 

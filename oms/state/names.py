@@ -167,6 +167,10 @@ class Names:
         """Whether the name was used and is not stored as a number."""
         return name in self._shards[hash(name) & LAST_SHARD]
 
+    def last_texts(self, most: int) -> list[str]:
+        """The latest names of a session that has used no number."""
+        return [each for each in self._in_order[-most:] if isinstance(each, str)]
+
     def _key_of(self, name: str) -> int:
         """The key of a name that is stored as a number; otherwise 0."""
         said = number_of(name)

@@ -125,6 +125,8 @@ def _books_closed(state: ExchangeState, cursor: Cursor) -> list[Event]:
     if cursor == _AT_MIDNIGHT:
         return state_closing(state)
     state.system_hours_ended = True
+    if state.rules.repeats_outlast_the_day:
+        state.repeats.ended_ns = state.last_time_ns
     if state.dates.date:  # a midnight may have passed since the day began to end
         state.bookings.closing_date = state.dates.date
     return submit(state, JobKind.END_DAY, (stage(StageKind.END_SESSIONS, 0),))

@@ -39,6 +39,8 @@ SMALL_BOOKS = 200
 """An exchange with at most so many instruments, accounts and sessions together, and so many open
 orders, completes each change within its command."""
 
+_FEW_CLOSED_ORDERS: Final = 3_000
+"""The start of a day may describe each (oms.trading.repeats), so more of them need pieces."""
 _INSTRUMENT_SHARE: Final = 3
 """An instrument that a turn reaches gets at least this fraction of an entry's budget."""
 _STAGE_UNITS: Final = 5
@@ -304,6 +306,10 @@ def is_small(state: ExchangeState) -> bool:
         return True
     if len(state.listings) + len(state.accounts) + len(state.sessions) > SMALL_MARKET:
         return False
+    if state.system_hours_ended and state.repeats.ended_ns:
+        named = (each for each in state.client_sessions if not each.last_numbers)
+        if sum(len(each.closed_orders) for each in named) > _FEW_CLOSED_ORDERS:
+            return False
     orders = sum(len(session.open_orders) for session in state.sessions.values())
     return orders <= SMALL_BOOKS and not state.work.busy
 

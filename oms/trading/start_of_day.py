@@ -30,6 +30,7 @@ from replicated_exchange.oms.trading.market_change_stages import (
 from replicated_exchange.oms.trading.partition_limit_shares import use_next_weights
 from replicated_exchange.oms.trading.partition_turnover import keep_turnover
 from replicated_exchange.oms.trading.price_protection import restrict_short_sales
+from replicated_exchange.oms.trading.repeats import keep_names
 
 DAY_START: Final = (
     stage(StageKind.RESET_SESSIONS, 0),
@@ -66,6 +67,7 @@ def _reset_sessions(turn: StageRun, done: int) -> Stages:
     for session in next_of(turn, state.session_list, done):
         done += 1
         turn.spend(_SESSION_UNITS + (len(session.open_orders) + len(session.closed_orders)) // 2)
+        turn.spend(keep_names(state, session))
         state.retired_names.append(session.begin_day())
         state.lists.begin_day(session.name)
     return (stage(StageKind.RESET_SESSIONS, done),) if done < len(state.sessions) else ()

@@ -56,7 +56,7 @@ from replicated_exchange.gateway.fix.application.terms import (
 )
 from replicated_exchange.gateway.fix.application.texts import Facts, reject_text
 from replicated_exchange.matching.types import OrderType, TimeInForce
-from replicated_exchange.oms.attribution import FIX_MEMO, FIX_TAGS, LONGEST_FIX_MEMO
+from replicated_exchange.oms.attribution import FIX_MEMO, FIX_TAGS, LONGEST_FIX_MEMO, RESENT_MEMO
 from replicated_exchange.oms.commands import (
     SAME_TIME_IN_FORCE,
     CancelList,
@@ -186,6 +186,8 @@ into an option, a bond or another stock. They are rejected, never ignored."""
 _NOT_IN_ALLOCATIONS: Final = _NOT_SUPPORTED - {64}
 """In an allocation, SettlDate(64) only reports the date that the client expects."""
 _POSS_DUP_FLAG: Final = 43
+_POSS_RESEND: Final = 97
+_IN_THE_MEMO: Final = FIX_TAGS | {_POSS_DUP_FLAG, _POSS_RESEND}
 _NOT_PLAIN: Final = _NOT_SUPPORTED | TERM_TAGS | {_POSS_DUP_FLAG}
 _AS_USUAL: Final = {63: "0", 114: "N", 121: "N", 167: "CS", 423: "2", 460: "5", 854: "0"}
 """Accepted values that restate the default: regular settlement, shares located by the broker,
@@ -222,8 +224,7 @@ def enter(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     account = get(1) or sender.account
     # An oms.commands.EnterOrder; a plain tuple is faster to build.
     command = (_ENTER, sender.session, seq, account, get(11) or "", get(55) or "", *order)
-    if message.has_any(FIX_TAGS):
-        memo = attribution_memo(message)
+    if message.has_any(_IN_THE_MEMO) and (memo := _memo_of_order(message, message)):
         if len(memo) > LONGEST_FIX_MEMO:
             text = (
                 f"The capacity and the parties take {len(memo):,} bytes, and at most "
@@ -241,7 +242,7 @@ def enter_list(message: FixMessage, seq: int, now: str, sender: Sender) -> Outco
         return business_reject(message, seq, OTHER, entries)
     legs = []
     for entry in entries:
-        name, memo = entry.get(11) or "", attribution_memo(entry) * entry.has_any(FIX_TAGS)
+        name, memo = entry.get(11) or "", _memo_of_order(entry, message)
         for tag, limit in REQUESTS["D"][1]:
             if len(value := entry.get(tag) or "") > limit:
                 return _too_long(message, seq, tag, value, limit)
@@ -275,6 +276,15 @@ def attribution_memo(message: FixMessage) -> bytes:
     """The capacity and the parties of an order, as its command carries them."""
     fields = "".join(f"{tag}={value}\x01" for tag, value in message.fields if tag in FIX_TAGS)
     return FIX_MEMO + fields.encode("latin-1")
+
+
+def _memo_of_order(order: FixMessage, message: FixMessage) -> bytes:
+    """The memo of a D, or of one order of an E; empty if it needs none."""
+    memo = attribution_memo(order) if order.has_any(FIX_TAGS) else b""
+    if "Y" not in (message.get(_POSS_RESEND), message.get(_POSS_DUP_FLAG)):
+        return memo
+    marked = RESENT_MEMO + memo[1:]
+    return marked if len(marked) <= LONGEST_FIX_MEMO else memo
 
 
 def _asked(message: FixMessage, now: str, sender: Sender, default_time: int) -> Asked | Refusal:
@@ -330,8 +340,7 @@ def _asked(message: FixMessage, now: str, sender: Sender, default_time: int) -> 
 
 
 def _refusal_of_age(message: FixMessage, now: str, sender: Sender) -> Refusal | None:
-    """Reject a resent order that is stale. On a later trading day, its ClOrdID would not even be
-    recognised as a duplicate."""
+    """Reject a resent order that is stale, or was meant for an earlier trading day."""
     if message.get(_POSS_DUP_FLAG) != "Y":
         return None
     original = message.get(122) or ""
@@ -646,7 +655,6 @@ REQUESTS: Final[dict[str, tuple[Handler, tuple[tuple[int, int], ...]]]] = {
 }
 """The MsgTypes that become commands."""
 _THIRD_PARTY: Final = (115, 128)  # OnBehalfOfCompID, DeliverToCompID
-_POSS_RESEND: Final = 97
 _MARKS: Final = frozenset((*_THIRD_PARTY, _POSS_RESEND))
 
 

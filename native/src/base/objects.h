@@ -11,7 +11,7 @@
     X(Fees) X(Rate) X(Tariff) X(Rates)                                                             \
     X(Account) X(AccountState) X(BookSide) X(DayStatistics) X(DaySums) X(ExchangeState)            \
     X(Instrument) X(InstrumentBooks) X(Ledger) X(Limits) X(Listing) X(MatchNumbers) X(Meter)       \
-    X(MarkRules)                                                                                   \
+    X(MarkRules) X(Repeats)                                                                        \
     X(Order) X(OrderPool) X(OrderSet) X(Position) X(PriceLevel) X(PriceProtection) X(Row)          \
     X(Security) X(SelfTradeGroups) X(Session) X(SessionGuard) X(SpecialOrder) X(StopOrders)        \
     X(Terms) X(Trades) X(Waiting) X(Work) X(Waiter) X(FairAccess) X(MinimumQuantityOrders)
@@ -56,6 +56,7 @@
     X(ExchangeState, waiting) X(ExchangeState, work) X(Waiting, count) X(Waiting, lines)           \
     X(Waiting, paused) X(Work, busy) X(Waiting, queues) X(Waiting, owed) X(Waiting, _ready)        \
     X(Waiting, _last_number) X(Waiting, _stopped) X(Waiting, reserved) X(ExchangeState, listings)  \
+    X(ExchangeState, repeats) X(Repeats, sessions)                                                 \
     X(ExchangeState, fair_access) X(FairAccess, of_sessions)                                       \
     X(ExchangeState, mark_rules) X(Listing, kept_price) X(MarkRules, min_value)                    \
     X(Listing, small_shares) X(Listing, small_value) X(Listing, pull) X(Listing, self_trade_mark)  \

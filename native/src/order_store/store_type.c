@@ -236,6 +236,17 @@ OF_SESSION(names_part, 2)
     return pack_names(&session->names, Py_MAX(entry, FIRST_ENTRY), most);
 }
 
+OF_SESSION(last_names, 1)
+{
+    uint64_t most;
+    size_t entry = FIRST_ENTRY;
+    if (!as_number(args[0], UINT32_MAX, &most))
+        return NULL;
+    for (size_t left = session->names.count; left > most; left--)
+        entry = entry_after(&session->names, entry);
+    return pack_names(&session->names, entry, most);
+}
+
 OF_SESSION(load_names_part, 2)
 {
     if (!is_instance(args[0], &PyBytes_Type) || !is_instance(args[1], &PyBytes_Type) ||
@@ -937,7 +948,8 @@ PyTypeObject StoreType = {
         {"most_orders", METHOD(most_orders), METH_NOARGS, NULL},
         {"record_counts", METHOD(record_counts), METH_NOARGS, NULL},
         FAST(use_name), FAST(has_name), FAST(target), FAST(bind), FAST(name_count),
-        FAST(target_bytes), FAST(names_part), FAST(load_names_part), FAST(next_day),
+        FAST(target_bytes), FAST(names_part), FAST(last_names), FAST(load_names_part),
+        FAST(next_day),
         FAST(open_order), FAST(set_open), FAST(pop_open), FAST(open_count), FAST(open_ids),
         FAST(open_window), FAST(count_open),
         FAST(append_closed), FAST(closed_order), FAST(find_closed), FAST(pop_closed),

@@ -26,6 +26,21 @@ static bool is_new(const Run *run, const SessionOrders *session, const Command *
     return fits && !is_used(session, command);
 }
 
+/* Whether the name is kept from an ended day, so that oms.trading.repeats must judge the order. */
+static bool may_be_repeated(const Run *run, const SessionOrders *session, const Command *command)
+{
+    PyObject *sessions = FIELD(FIELD(run->state, ExchangeState, repeats), Repeats, sessions);
+    if (PyDict_GET_SIZE(sessions) == 0)
+        return false;
+    PyObject *kept = PyDict_GetItem(sessions, FIELD(session->object, Session, name));
+    if (kept == NULL)
+        return false;
+    PyObject *name = allocated(new_str(command->name));
+    bool is_kept = PyDict_GetItem(kept, name) != NULL;
+    Py_DECREF(name);
+    return is_kept;
+}
+
 /* Use up the name and the number of a request. Returns the entry of the name. */
 static uint32_t use_up(SessionOrders *session, const Command *command)
 {
@@ -191,7 +206,7 @@ static Outcome enter(Run *run, const Command *command)
         !is_within_away_prices(&run->market, command->side == BUY, checked.limit) ||
         (command->has_terms && !terms_pass(terms, command->price && may_rest(time_in_force),
                                            command->quantity, checked.lot_size)) ||
-        !is_new(run, session, command))
+        !is_new(run, session, command) || may_be_repeated(run, session, command))
         return LEFT_TO_PYTHON;
     Meeting meeting =
         look_ahead(run, &(Arrival){command->session, checked.limit, (uint32_t)command->quantity,

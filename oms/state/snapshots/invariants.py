@@ -48,6 +48,7 @@ def check_invariants(state: ExchangeState) -> None:
     )
     assert expiring == list(state.expiries), f"{expiring} expire, not {list(state.expiries)}"
     _check_routing(state)
+    state.repeats.check_invariants()
     lanes = {cancel.lane for cancel in state.cancels.waiting.heads()}
     for symbol, awaited in state.waiting.reserved.items():
         assert awaited.keys() <= lanes, f"{symbol} waits for {[*awaited]}, of which one has ended"

@@ -85,6 +85,7 @@ from replicated_exchange.oms.state.price_protection_rules import ProtectionRules
 from replicated_exchange.oms.state.quarantine import Quarantine
 from replicated_exchange.oms.state.receivables import Receivables
 from replicated_exchange.oms.state.reference_data import Account, Instrument
+from replicated_exchange.oms.state.repeats import Repeats
 from replicated_exchange.oms.state.restores import Restores
 from replicated_exchange.oms.state.routing import Routing
 from replicated_exchange.oms.state.sessions import Session
@@ -190,6 +191,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "kyc_findings": KycFindings,
     "routing": Routing,
     "venue_fills": VenueFills,
+    "repeats": Repeats,
     "lists": OrderLists,
     "band_interest": BandInterest,
     "stop_edges": StopEdges,

@@ -88,8 +88,9 @@ class Lab:
         self.now_ns += 2_345
         return self.now_ns
 
-    def next_day(self):
+    def next_day(self, night_s=0):
         self.nodes.apply((CommandKind.END_DAY,))
+        self.now_ns += night_s * 10**9
         self.nodes.apply(OPEN_ALL)
         self.nodes.run()
 

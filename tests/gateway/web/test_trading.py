@@ -150,7 +150,7 @@ def test_names_are_free_on_the_next_day_unless_their_order_is_open(tmp_path):
         gateway = await lab.start()
         day = (await gateway.trading.enter("ACC1", BID, "day")).order
         lasting = (await gateway.trading.enter("ACC1", GTC, "gtc")).order
-        lab.next_day()
+        lab.next_day(night_s=300)
         gateway = await lab.start()
         assert await gateway.lookup.named_today("ACC1", "day") is None
         assert (await gateway.lookup.named("ACC1", "day")).key == day.key
@@ -182,7 +182,7 @@ def test_a_renamed_order_keeps_the_name_of_its_entry_while_it_is_open(tmp_path, 
             assert (await gateway.lookup.named_today("ACC1", "first")).key == key
             other = await refusal(gateway.trading.enter("ACC1", BID, "first"))
             assert other.code == Code.NAME_USED
-        lab.next_day()
+        lab.next_day(night_s=300)
         gateway = await lab.start()
         assert (await gateway.trading.enter("ACC1", GTC, "first")).is_new
 
