@@ -95,8 +95,8 @@ class CancelReason(IntEnum):
     bid or below.
     Remedy: Sell short above the best bid, without a minimum quantity or all-or-none."""
     CORPORATE_ACTION = 29
-    """A split or another corporate action has changed the instrument, or the order cannot follow a
-    dividend.
+    """A reverse split or another corporate action has changed the instrument, or the order cannot
+    follow a split or a dividend.
     Remedy: Enter the order again at the adjusted price and quantity."""
     HALTED_BY_STATUS = 30
     """A kill switch, a risk limit or the market maker protection has halted the order's session,

@@ -86,8 +86,8 @@ def repeated(
     if state.partitions.attempt == Attempt.LAST:  # its own first attempt has used the name
         return None
     if is_of_the_web(session):
-        unknown = EventKind.ORDER_STATUS_REPORTED, session.name, name, "", *content[:2]
-        is_compared = -msg_seq_num >= kept.ended_ns
-        return None if is_compared else kept._replace(answer=reports.without_order(*unknown))
+        unknown = EventKind.ORDER_STATUS_REPORTED, session.name, name, ""
+        returned = kept._replace(answer=reports.without_order(*unknown, *content[:2]))
+        return None if -msg_seq_num >= kept.ended_ns else returned
     is_same = tuple(content[: len(kept.content)]) == kept.content
     return kept if is_same and memo.startswith(RESENT_MEMO) else None

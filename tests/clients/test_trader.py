@@ -250,11 +250,9 @@ def test_orders_through_the_end_of_the_day_and_a_split(exchange, ann, bob):
     exchange.run("market split AAPL 2 1")
     exchange.run("market end-day")
     exchange.run("market open")
-    assert (day.wait(1).status, split.wait(1).status, kept.status) == (
-        "expired",
-        "canceled",
-        "open",
-    )
+    assert (day.wait(1).status, split.status, kept.status) == ("expired", "open", "open")
+    assert (split.quantity, split.price) == (2, 49.5)
+    split.cancel()
     assert bob.position("AAPL") == 20
     again = bob.buy("MSFT", 1, 99, time_in_force="gtc", client_order_id=kept.client_order_id)
     assert again is kept
