@@ -349,13 +349,13 @@ def _refusal_of_age(message: FixMessage, now: str, sender: Sender) -> Refusal | 
     assert now_ns is not None, f"{now} is not a timestamp"
     max_age_s = sender.max_resent_order_age_s
     if first_sent_ns < now_ns - max_age_s * NS_PER_SECOND:
-        limit = f"more than {max_age_s} s ago"
+        limit, how = f"more than {max_age_s} s ago", ""
     elif first_sent_ns < sender.day_began_ns:
-        limit = "before this trading day"
+        limit, how = "before this trading day", " with PossResend(97)=Y"
     else:
         return None
     text = f"OrigSendingTime(122) {original} is {limit}; the order was not entered. Send it again"
-    return Refusal(TOO_LATE_TO_ENTER, text)
+    return Refusal(TOO_LATE_TO_ENTER, text + how)
 
 
 def _usual(tag: int, message: FixMessage, sender: Sender) -> str | None:

@@ -86,4 +86,5 @@ def test_each_view_shows_the_exits_after_a_stock_dividend():
             (e["qty"], e["limit_price"], e["stop_price"]) for e in ask(exchange, "/v2/orders")
         }
         assert listed == {("105", "104.77", None), ("105", None, "90.47")}
-        assert '"split"' in json.dumps(exchange.run(f"orders {stop.id}"))
+        last = exchange.run(f"orders {stop.id}")["orders"][0]["history"][-1]
+        assert (last["step"], last["open"]) == ("adjusted", 105)
