@@ -131,6 +131,13 @@ class Customer:
             if order := self._send(Promise.STOP, symbol, -held.quantity, price, **terms):
                 self._stops[symbol] = order
 
+    def check_waiting_stops(self) -> None:
+        """Call this while the books are empty."""
+        for stop in self._stops.values():
+            if stop.triggered and stop.price is None and self.trader.order(stop.id).is_open:
+                self.world.note("waiting stops", f"{self.name} {stop}")
+                self.world.expect(Promise.REASON, stop.waits_for, f"{stop} gives no reason")
+
     def check_stops(self, traded: dict[str, Decimal]) -> None:
         """A stop stays as large as its position. Once a trade has reached it, it is filled, unless
         the dealer's quote is beyond its limit."""
@@ -182,6 +189,10 @@ class Customer:
 
     def _withdraw(self, now: Portfolio) -> None:
         refusal = ""
+        if self.name not in MARGIN and now.withdrawable < (now.settled_cash or 0):
+            reasons = self.trader.get("/v1/portfolio").get("withheld")
+            self.world.note("withheld gains", f"{self.name} {reasons}")
+            self.world.expect(Promise.REASON, reasons, f"only {now.withdrawable} can leave {now}")
         if not (amount := cents(now.withdrawable)):
             return
         try:
@@ -204,7 +215,9 @@ class Customer:
         if call["deadline"] and self.chance.random() < 0.7:
             with contextlib.suppress(ValueError):  # the deadline has passed
                 world.exchange.jump_to(datetime.fromisoformat(call["deadline"]))
-            is_done = world.within_minutes(lambda: not (self._call() and self.trader.positions()))
+            is_done = world.within_minutes(self._is_liquidated)
+            if not is_done and self._call()["waitsFor"]:  # quotes alone count after 15 minutes
+                is_done = world.within_minutes(self._is_liquidated)
             world.expect(Promise.CALL_ENDS, is_done, f"{self.name} still has {self._call()}")
             world.counts["liquidations"] += 1
             if is_done and self._call():
@@ -216,6 +229,10 @@ class Customer:
             world.expect(Promise.CALL_ENDS, has_ended, f"{call} is paid, but {self._call()}")
         if self.trader.portfolio().equity < 1_000:
             self._pay("deposit", 12_000)
+
+    def _is_liquidated(self) -> bool:
+        now = self.trader.portfolio()
+        return not (now.call and now.positions)
 
     def _call(self) -> Any:
         return self.trader.get("/v1/portfolio")["call"]

@@ -34,7 +34,7 @@ class Market:
         return cents(self.bids[symbol] * Decimal("1.002") + Decimal("0.01"))
 
     def move(self, *, before_the_opening: bool) -> dict[str, Decimal]:
-        """Draw the prices of a day, and quote them. Returns those at which the fund has traded."""
+        """Withdraw the quotes, and draw new prices. Returns those at which the fund has traded."""
         world, news = self.world, {}
         world.trader(DEALER).cancel_all()
         for symbol, bid in self.bids.items():
@@ -53,8 +53,6 @@ class Market:
                 self.bids[deal.symbol] = self._last[deal.symbol]
             if self._last[deal.symbol] != deal.price:
                 del news[deal.symbol]
-        for symbol in self.bids:
-            self.quote(symbol)
         return news
 
     def _last_price(self, symbol: str) -> Decimal:
@@ -104,7 +102,6 @@ class Market:
                 if not self.bids[symbol] <= each.mark <= self.offer(symbol)
             ]
 
-        world.wait(1)
         world.wait(120)
         is_kept = world.within_minutes(lambda: not outside())
         world.expect(Promise.MARK, is_kept, "" if is_kept else ", ".join(outside()))

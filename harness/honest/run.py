@@ -79,6 +79,10 @@ def _trade_for_a_day(
     world.counts["trading days"] += 1
     traded = market.move(before_the_opening=before_the_opening)
     for customer in customers:
+        customer.check_waiting_stops()
+    for symbol in PRICES:
+        market.quote(symbol)
+    for customer in customers:
         customer.check_stops(traded)
     market.check_marks()
     for customer in customers:
