@@ -291,11 +291,11 @@ def test_a_liquidation_shrinks_a_stop(stop, price):
 
 
 def test_a_margin_call_cancels_an_older_order_instead_of_the_stop():
-    market = Market(0, AccountType.MARGIN, 12_000)
+    market = Market(0, AccountType.MARGIN, 14_000)
     market.trade("A", "X", 200, 100)
     assert market.order("A", SELL, 10, 110) == ""
-    market.stop(SHORT, 200, 40)
-    market.walk(50)
+    market.stop(SHORT, 200, 30)
+    market.walk(37)
     market.wait(120)
     assert (market.cancels(), market.open_shares) == ([(10, "MARGIN_CALL")], [200])
 
