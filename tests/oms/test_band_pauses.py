@@ -294,8 +294,8 @@ def test_a_margin_call_cancels_an_older_order_instead_of_the_stop():
     market = Market(0, AccountType.MARGIN, 14_000)
     market.trade("A", "X", 200, 100)
     assert market.order("A", SELL, 10, 110) == ""
-    market.stop(SHORT, 200, 30)
-    market.walk(37)
+    market.stop(SHORT, 200, 95)
+    market.do(Kind.SET_MARK, "AAPL", money(37), True)
     market.wait(120)
     assert (market.cancels(), market.open_shares) == ([(10, "MARGIN_CALL")], [200])
 
