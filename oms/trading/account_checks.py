@@ -147,7 +147,8 @@ def _best_price_for(order: Order, listing: Listing) -> int:
     if order.order_type != MARKET or not trades_now:
         return 0
     price = best_price(listing, order.side)
-    return price if listing.band_low <= price < listing.band_high else 0
+    lowest = 1 if order.side == BUY else listing.band_low
+    return price if lowest <= price < listing.band_high else 0
 
 
 def best_price(listing: Listing, side: int) -> int:

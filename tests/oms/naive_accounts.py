@@ -213,7 +213,8 @@ class NaiveAccounts:
         trades_now = instrument["state"] == 2 and order["tif"] not in (2, 7) and before is None
         if reason == 50 and order["kind"] == 1 and trades_now:
             best = self.displayed(order["symbol"])[order["side"] == 1] or 0
-            if best in range(*self.band(instrument)):
+            low, high = self.band(instrument)
+            if (1 if order["side"] == 1 else low) <= best < high:
                 order["at_best"] = best
                 reason = self.money_refusal(order, more, more * best)
                 reason = reason or self.margin_refusal(order, None)

@@ -8,6 +8,7 @@ from holds_lab import BUY, MARKET, SELL, SHORT, Holds, money, refusal
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.commands import EnterNotionalOrder
+from replicated_exchange.oms.events import TradingState
 
 ACCOUNTS = [(AccountType.CASH, 10_000), (AccountType.MARGIN, 2_500)]
 """Each has a buying power of 10,000.00."""
@@ -50,3 +51,11 @@ def test_a_market_order_stops_at_the_price_that_its_account_covers(account, side
     assert (lab.order("A", side, 101), lab.order("A", side, 99)) == ("BUYING_POWER", "")
     assert lab.fills() == [(40, price) for price in prices[:2]]
     assert lab.cancels() == [(19, "BUYING_POWER")]
+
+
+def test_an_offer_below_the_band_counts_at_its_price():
+    lab = Holds(*ACCOUNTS[0])
+    lab.put(TradingState.PRE_OPEN)
+    lab.order("Y", SELL, 1_000, 50)
+    lab.open()
+    assert (buy_for(lab, 10_000), lab.fills()) == ("", [(200, 50)])

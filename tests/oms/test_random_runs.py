@@ -277,6 +277,22 @@ def test_holds_in_a_runaway_market_are_those_of_the_oracle(seed, monkeypatch):
     assert first_difference(ExchangeStateMachine(), oracle, script, check_each=25) == ""
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(range(1, 7), in_ci=1))
+def test_marks_in_a_slow_market_are_those_of_the_oracle(seed, monkeypatch):
+    """A tick follows each command, so that quotes stand for minutes."""
+    machine, script, moved_to = ExchangeStateMachine(), [], set()
+    for number, (_, command) in enumerate(RunawayMarket(seed, 400).script):
+        for each in (command, (int(CommandKind.CLOCK_TICK),)):
+            script.append((now_ns := number * 25 * 10**9, each))
+            machine.apply(each, now_ns)
+        if (listing := machine.state.listings["X"]).pull:
+            moved_to.add(listing.mark_price)
+    oracle = small_oracle(account_steps(monkeypatch))
+    assert first_difference(ExchangeStateMachine(), oracle, script, 25, restore_each=10) == ""
+    assert moved_to, "no quote has moved the mark"
+
+
 @settings(max_examples=40)
 @given(
     seed=st.integers(0, 2**32),

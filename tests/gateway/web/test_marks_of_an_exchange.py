@@ -55,7 +55,7 @@ def test_an_offer_stands_through_a_jump_and_the_liquidation_says_what_it_lacks(f
         ann, dealer = exchange.trader("ANN"), exchange.trader("DEALER")
         exchange.run("instruments change ACME --margin-bps 5000")
         dealer.sell("ACME", 200, "100.00")
-        assert ann.buy("ACME", None, "market", notional=20_000).status == "FILLED"
+        assert ann.buy("ACME", None, "market", notional=20_000).status == "filled"
         dealer.sell("ACME", 500, "91.50")
         exchange.jump_to("10:20")
         assert ann.portfolio().equity == 8_300
