@@ -184,7 +184,9 @@ def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) 
     unsettled = unsettled_cash(state, account)
     settled = settled_part(state, account, free, unsettled)
     is_all_cash = rules.pays_out_at_cost and unsettled and settled == account.cash - unsettled
-    if settled < (amount if is_all_cash else min(amount, free)):
+    may_fail = rules.guarantees_settlement and account.account_type == AccountType.HOUSE
+    needs_proceeds = may_fail and unsettled and amount > account.cash - unsettled
+    if settled < (amount if is_all_cash or needs_proceeds else min(amount, free)):
         return refusal_of_cash(state, account, amount, settled)
     if amount <= free:
         return old_rules.refusal_by_the_firm(ledger, account, amount, rules)

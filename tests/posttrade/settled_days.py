@@ -21,6 +21,7 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.settings import node_addresses
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.harness.local import WITH_POST_TRADE, new_local_exchange, wait_for
+from replicated_exchange.market.live.set_up import CASH
 from replicated_exchange.posttrade.clearing.state import Stage
 from replicated_exchange.posttrade.ledger import reading
 from replicated_exchange.posttrade.ledger.writer import LedgerWriter
@@ -148,6 +149,10 @@ async def an_exchange(folder, keys, new=new_local_exchange, *, is_small):
     try:
         operator = Operator(exchange)
         await operator.starts()
+        for name in SELLERS:  # the traders would add them with shares of every instrument
+            terms = "--firm", name, "--type", "house", "--cash", CASH // 10_000
+            most = "--max-order-quantity", 999_999, "--max-order-value", 10**8
+            await operator.types("accounts", "add", name, *terms, *most)
         symbols = ("--symbols", "AAPL,MSFT,NVDA") if is_small else ()
         words = "--seed", "7", "--pace", "10", "--wait", "60", *symbols
         operator.traders = await exchange.start_traders(*words)

@@ -48,6 +48,9 @@ def check_invariants(state: ExchangeState) -> None:
     )
     assert expiring == list(state.expiries), f"{expiring} expire, not {list(state.expiries)}"
     _check_routing(state)
+    if days := state.clearing.past_days:
+        kept = days[0].match_before, days[-1].last_match
+        assert kept == state.trades.last_numbers[:2], f"the past days have the trades {kept}"
     state.repeats.check_invariants()
     lanes = {cancel.lane for cancel in state.cancels.waiting.heads()}
     for symbol, awaited in state.waiting.reserved.items():

@@ -197,15 +197,34 @@ def test_in_rules_6_a_seller_keeps_the_cash_that_an_unconfirmed_mark_may_take():
     assert lab.withdrawable("S") == money(400)
 
 
-def test_a_margin_account_cannot_borrow_against_shares_that_a_partner_only_promises():
-    lab = opened(seller=(MARGIN, 10_000), buyer=(HOUSE, 0), shares=0)
+@pytest.mark.parametrize(
+    ("version", "free", "cause"),
+    [(6, 10_000, "the credit of shares that have not arrived"), (7, 9_250, "cannot be withdrawn")],
+)
+def test_a_margin_account_cannot_borrow_against_shares_that_a_partner_only_promises(
+    version, free, cause
+):
+    lab = opened(seller=(MARGIN, 10_000), buyer=(HOUSE, 0), shares=0, version=version)
     lab.trade("B", "S", 200, "45")
     lab.trade("S", "B", 150, "60")
     lab.close()
     assert lab.as_traded("S") == {CASH: money(10_000), "ACME": 50}
-    assert lab.withdrawable("S") == money(10_000)
-    events = lab.do(CommandKind.ADJUST_CASH, "S", money(-10_001))
-    assert "the credit of shares that have not arrived" in refusal(events)
+    assert lab.withdrawable("S") == money(free)
+    assert cause in lab.pay("S", -free - 1)
+
+
+def test_a_gain_from_a_defaulter_settles_and_leaves_only_when_the_debt_is_paid():
+    lab = opened(seller=(CASH_ACCOUNT, 10_000), buyer=(HOUSE, 0), shares=0)
+    lab.trade("B", "S", 200, "45")
+    lab.trade("S", "B", 200, "60")
+    run(lab)
+    lab.confirm()
+    assert (lab.held("S"), lab.withdrawable("S")) == (money(13_000), money(10_000))
+    lab.open(TUESDAY)
+    lab.pay("B", 3_000)
+    lab.confirm()
+    lab.close()
+    assert lab.withdrawable("S") == money(13_000)
 
 
 def test_in_rules_6_an_unpaid_claim_does_not_secure_a_short_sale_whose_proceeds_leave():
