@@ -41,7 +41,7 @@ _NS_PER_S: Final = 1_000_000_000
 _A, _B, _C, _D, _E, _H, _P, _Q, _R, _S, _U, _V, _X, _Y = b"ABCDEHPQRSUVXY"
 _STANDING: Final = (_R, _H, _Y, _V)
 """Messages that hold until the next one of their type and instrument, in the opening's order."""
-_OF_THE_NIGHT: Final = (_D, _X, _B, _S, *_STANDING)
+_OF_THE_NIGHT: Final = (_D, _U, _X, _B, _S, *_STANDING)
 _BUSTS: Final = frozenset({int(EventKind.TRADE_BUSTED)})
 _STATE_AT: Final = 19
 _FIELDS_AT: Final = 11

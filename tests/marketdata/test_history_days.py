@@ -143,7 +143,7 @@ def test_a_halt_is_a_quote(market, history):
     assert quotes == [("AAPL", "101.00", "TRADING"), ("AAPL", "101.00", "HALTED")]
 
 
-def test_a_split_empties_the_book_and_leaves_earlier_trades_as_they_were(market, history):
+def test_a_split_converts_the_book_and_leaves_earlier_trades_as_they_were(market, history):
     market.order(BUY, 10, 99, tif=GTC)
     market.trade(10, 100)
     end_day(market, f"{MONDAY} 16:00")
@@ -153,7 +153,9 @@ def test_a_split_empties_the_book_and_leaves_earlier_trades_as_they_were(market,
     history.follow(market.batches)
     assert history.table(MONDAY, "trades", "price", "quantity") == [("100.00", "10")]
     assert history.table(TUESDAY, "trades", "price", "quantity") == [("50.00", "20")]
-    assert history.table(TUESDAY, "quotes", "bid", "ask") == [("", "50.00"), ("", "")]
+    assert history.table(TUESDAY, "quotes", "bid", "ask") == [
+        ("49.50", ask) for ask in ("", "50.00", "")
+    ]
 
 
 def test_timestamps_stand_still_in_the_repeated_hour_of_autumn(market, history):

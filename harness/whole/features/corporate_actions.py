@@ -21,6 +21,8 @@ async def _follow_price(world: World, symbol: str) -> None:
 async def split_and_bust(world: World, chance: Random) -> None:
     symbol = chance.choice(SYMBOLS)
     await until_traded(world, 3)
+    bid = {"symbol": symbol, "side": "BUY", "quantity": 7, "price": "20.01", "timeInForce": "GTC"}
+    await world.ask(world.keys["ACC1"], "POST", "/v1/orders", bid, gateway=1)  # it meets the split
     async with night(world):
         ratio = "2 1" if world.truth.prices.get(symbol, 100_0000) > 70_0000 else "1 2"
         await world.operate(f"market split {symbol} {ratio} --force")

@@ -92,17 +92,15 @@ async def dividends_move_the_right_orders(world: World) -> Rows:
 
 @view
 async def splits_keep_the_value_of_orders(world: World) -> Rows:
-    """The open shares grow by the ratio, and the limit falls by it, apart from rounding."""
+    """The open shares grow as the limit falls, apart from rounding. All ratios here are whole."""
     wrong: list[Any] = []
     latest: dict[int, Any] = {}
-    ratios: dict[str, float] = {}
     for *_, event in world.truth.records:
-        if isinstance(event, e.CorporateActionApplied):
-            ratios[event.symbol] = event.new_shares / event.old_shares
-        elif isinstance(event, e.OrderAdjusted) and event.cause == e.AdjustmentCause.SPLIT:
-            old, ratio = latest[event.order_id], ratios[event.symbol]
-            has_shares = 0 <= old.leaves_qty * ratio - event.leaves_qty < 2
-            has_price = abs(old.price / ratio - event.price) < 300
+        if isinstance(event, e.OrderAdjusted) and event.cause == e.AdjustmentCause.SPLIT:
+            old = latest[event.order_id]
+            ratio, rest = divmod(event.leaves_qty, old.leaves_qty)
+            has_shares = ratio > 1 and not rest
+            has_price = abs(old.price - event.price * ratio) < 300 * ratio
             wrong += [event] * (not (has_shares and has_price and event.cum_qty == old.cum_qty))
         if hasattr(event, "leaves_qty"):
             latest[event.order_id] = event

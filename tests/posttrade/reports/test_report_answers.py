@@ -108,7 +108,7 @@ def test_orders_have_their_latest_state_and_every_filter_applies(log):
         "A2 A1 90 90 100333333 filled None",
         "A2 A2 90 0 None rejected duplicate_cl_ord_id",
         "=R1 =R1 5 0 None rejected unknown_account",
-        "G1 G1 7 0 None canceled corporate_action",
+        "G1 G1 14 0 None new None",
         "M2 M2 20 0 None canceled None",
         "M3 M3 10 0 None canceled None",
     ]
@@ -121,7 +121,7 @@ def test_orders_have_their_latest_state_and_every_filter_applies(log):
     assert orders(side="short") == ["B2"]
     assert orders(symbol="MSFT", from_ns=ns("2030-01-02 10:05")) == ["M2", "M3"]
     assert orders(name="A2", status="filled") == orders(order_id=1) == ["A2"]
-    assert orders("name open", Selection(), status="open") == ["L1 30"]
+    assert orders("name open", Selection(), status="open") == ["G1 14", "L1 30"]
     assert orders(name="x' OR '1'='1") == orders(account="\0") == []
 
 
@@ -186,7 +186,7 @@ def test_volume_counts_a_trade_once_without_busts_in_the_days_of_the_exchange(lo
 def test_the_fill_rate_leaves_out_rejections_and_counts_busts_as_unfilled(log):
     wanted = " ".join(["account", *(each.name for each in sums.FILL_RATE_COLUMNS)])
     assert table(log, "fill_rate", sums.FILL_RATE_COLUMNS, wanted, by=["account"]) == [
-        "ACC1 6 2 1 0 3 0 127 90 708661 250000",
+        "ACC1 6 2 1 0 3 1 134 90 671642 250000",
         "ACC2 3 0 2 0 1 0 130 90 692308 666667",
     ]
 
