@@ -21,6 +21,17 @@ def in_processes(
         yield from pool.imap(work, numbers, chunksize=at_a_time)
 
 
+class Outcome(NamedTuple):
+    """`failure` is "" if the seed has passed. `log` has its last actions."""
+
+    seed: int
+    failure: str
+    log: list[str]
+    counts: dict[str, int]
+    digests: dict[str, str]
+    cpu_s: float
+
+
 class Finding(NamedTuple):
     """The end of the search for a seed that notices a mutation."""
 

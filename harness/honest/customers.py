@@ -101,7 +101,9 @@ class Customer:
     def _sell_short(self, now: Portfolio) -> None:
         symbol, power = self._symbol(), now.buying_power or Decimal()
         price = self.market.offer(symbol)
-        may_borrow = power > max(now.cash, 4_000) and price > 15  # the minimums do not apply
+        may_borrow = (
+            power > max(now.cash, Decimal(4_000)) and price > 15
+        )  # the minimums do not apply
         if may_borrow and symbol not in now.positions:
             self.world.counts["short sales"] += 1
             self._trade(Promise.BUYING_POWER, symbol, -_shares(power * 9 / 10, price), short=True)

@@ -8,6 +8,7 @@ from datetime import timedelta
 from decimal import Decimal
 from typing import Final
 
+from replicated_exchange.harness.campaigns import Outcome
 from replicated_exchange.harness.honest.customers import Customer
 from replicated_exchange.harness.honest.market import Market
 from replicated_exchange.harness.honest.settlement import check_settlement, defaults
@@ -23,7 +24,6 @@ from replicated_exchange.harness.honest.world import (
     has_schedule,
     new_exchange,
 )
-from replicated_exchange.harness.whole.run import Outcome
 
 DAYS_OF_A_ROUND: Final = 30
 _LINES_SHOWN: Final = 30

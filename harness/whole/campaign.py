@@ -8,10 +8,10 @@ from functools import partial
 from importlib import import_module
 from typing import Any, Final, NamedTuple
 
-from replicated_exchange.harness.campaigns import Finding, Say, in_processes
+from replicated_exchange.harness.campaigns import Finding, Outcome, Say, in_processes
 from replicated_exchange.harness.honest import run as honest
 from replicated_exchange.harness.whole.partitions import run as with_partitions
-from replicated_exchange.harness.whole.run import ROUNDS, Outcome, run_seed
+from replicated_exchange.harness.whole.run import ROUNDS, run_seed
 from replicated_exchange.harness.whole.slips import run as with_slips
 
 

@@ -12,8 +12,9 @@ from replicated_exchange.gateway.fix.session_layer.store import ProgressFile, Se
 from replicated_exchange.gateway.ouch import outbound
 from replicated_exchange.gateway.web import journal_tables
 from replicated_exchange.gateway.web.v1.stream import Stream
+from replicated_exchange.harness.campaigns import Outcome
 from replicated_exchange.harness.simulation.mutations import Mutation, always, edited, without
-from replicated_exchange.harness.whole.run import Outcome, run_seed
+from replicated_exchange.harness.whole.run import run_seed
 from replicated_exchange.marketdata.gap_filler import GapFiller
 from replicated_exchange.oms.accounts.ledger import Position
 from replicated_exchange.oms.events import EventKind

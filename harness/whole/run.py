@@ -16,12 +16,13 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from random import Random
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from replicated_exchange.embedded.configuration import write_configuration
 from replicated_exchange.embedded.loop import EmbeddedLoop
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.harness.campaigns import Outcome
 from replicated_exchange.harness.whole.checks import WrongViews, check, views_of
 from replicated_exchange.harness.whole.client import Client, running
 from replicated_exchange.harness.whole.draw import Draw
@@ -51,17 +52,6 @@ _LONGEST_S: Final = 300.0
 """Of a round, in virtual time without the jumps."""
 _MONDAY_NS: Final = int(datetime(2027, 3, 1, 15, tzinfo=UTC).timestamp()) * 10**9
 _DAY_NS: Final = 86_400 * 10**9
-
-
-class Outcome(NamedTuple):
-    """`failure` is "" if the seed has passed. `log` has its last actions."""
-
-    seed: int
-    failure: str
-    log: list[str]
-    counts: dict[str, int]
-    digests: dict[str, str]
-    cpu_s: float
 
 
 def new_config(draw: Draw, folder: Path, more: dict[str, Any] | None = None) -> Config:

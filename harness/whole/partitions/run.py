@@ -18,6 +18,7 @@ from replicated_exchange.cluster import client
 from replicated_exchange.embedded.configuration import write_configuration
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.partitions import ports_of_partitions
+from replicated_exchange.harness.campaigns import Outcome
 from replicated_exchange.harness.whole.broker import UNIT, Objection
 from replicated_exchange.harness.whole.checks import WrongViews, check
 from replicated_exchange.harness.whole.client import Client, running
@@ -45,14 +46,7 @@ from replicated_exchange.harness.whole.partitions.world import (
     Partition,
     Partitioned,
 )
-from replicated_exchange.harness.whole.run import (
-    ROUNDS,
-    Outcome,
-    described,
-    digest,
-    on_own_loop,
-    one_by_one,
-)
+from replicated_exchange.harness.whole.run import ROUNDS, described, digest, on_own_loop, one_by_one
 from replicated_exchange.oms.commands import CommandKind, KeepCash
 
 _TRADING_S: Final = 0.4

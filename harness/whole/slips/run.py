@@ -16,10 +16,11 @@ from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.config.file import Config, load
 from replicated_exchange.exchange.new_folder import write_exchange_folder
 from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.harness.campaigns import Outcome
 from replicated_exchange.harness.local import WITH_POST_TRADE
 from replicated_exchange.harness.two_sites import write_site_folders
 from replicated_exchange.harness.whole.draw import GROUP, Draw
-from replicated_exchange.harness.whole.run import ROUNDS, Outcome, described, digest, on_own_loop
+from replicated_exchange.harness.whole.run import ROUNDS, described, digest, on_own_loop
 from replicated_exchange.harness.whole.slips import of_records, of_sites
 from replicated_exchange.harness.whole.slips.members import ReconnectingMember
 from replicated_exchange.harness.whole.slips.places import HOSTS

@@ -63,12 +63,12 @@ typedef struct {
     int64_t now_ns;
     uint64_t days_before, last_match;
     uint64_t last_offset; /* of the last reference number from Store.base */
-    PyObject *touched;  /* the ledger's, borrowed; NULL without a ledger */
-    bool some_wait;     /* an instrument is busy, or a session waits */
-    size_t met;         /* the orders that the last `look_ahead` has found */
-    PyObject *traded;   /* a list for `remember_traded` */
-    Market market;      /* of the command at hand */
-    uint32_t *reserves; /* room for the icebergs that a sweep has taken out of the book */
+    PyObject *touched;    /* the ledger's, borrowed; NULL without a ledger */
+    bool some_wait;       /* an instrument is busy, or a session waits */
+    size_t met;           /* the orders that the last `look_ahead` has found */
+    PyObject *traded;     /* a list for `remember_traded` */
+    Market market;        /* of the command at hand */
+    uint32_t *reserves;   /* room for the icebergs that a sweep has taken out of the book */
     size_t reserves_room;
     Peg *pegs; /* room for a PegRound */
     size_t pegs_room;
