@@ -38,6 +38,14 @@ class Customer:
             self._close(sold, shares)
         self._buy_with_cash(self.world.portfolio(self.name), bought)
 
+    def stake_all(self, symbol: str) -> None:
+        """Close all positions, and borrow to buy one instrument."""
+        for held, position in self.trader.positions().items():
+            self._close(held, position.quantity)
+        power = self.world.portfolio(self.name).buying_power or Decimal()
+        price = self.market.offer(symbol)
+        self._send(Promise.BUYING_POWER, symbol, _shares(power * 95 / 100, price), price)
+
     # --- orders ---
 
     def _send(
@@ -101,10 +109,8 @@ class Customer:
     def _sell_short(self, now: Portfolio) -> None:
         symbol, power = self._symbol(), now.buying_power or Decimal()
         price = self.market.offer(symbol)
-        may_borrow = (
-            power > max(now.cash, Decimal(4_000)) and price > 15
-        )  # the minimums do not apply
-        if may_borrow and symbol not in now.positions:
+        is_above_minimums = power > max(now.cash, Decimal(4_000)) and price > 15
+        if is_above_minimums and symbol not in now.positions:
             self.world.counts["short sales"] += 1
             self._trade(Promise.BUYING_POWER, symbol, -_shares(power * 9 / 10, price), short=True)
 

@@ -49,11 +49,13 @@ class Market:
         for deal in deals:
             deal.end()
             self._last[deal.symbol] = self._last_price(deal.symbol)
-            if not deal.has_traded:  # the run goes on as if there had been no news
-                self.bids[deal.symbol] = self._last[deal.symbol]
             if self._last[deal.symbol] != deal.price:
                 del news[deal.symbol]
         return news
+
+    def about_to_crash(self) -> list[str]:
+        """The instruments that lose a third or more on the next day."""
+        return [symbol for symbol, ahead in self._ahead.items() if ahead and ahead[0] < 2 / 3]
 
     def _last_price(self, symbol: str) -> Decimal:
         holdings = self.world.trader(DEALER).get("/v1/portfolio")["holdings"]
@@ -136,7 +138,10 @@ class _Deal:
 
     def end(self) -> None:
         text = f"{self.symbol} has not traded at {self.price}: {self._orders}, {self._answer}"
-        self.world.expect(Promise.AGREED_PRICE, self.has_traded, text)
+        if not self.world.expect(Promise.AGREED_PRICE, self.has_traded, text):
+            self.world.exchange.run("market auction", self.symbol)  # so that the run can go on
+            self.attempt()
+            self.world.exchange.run("market open", self.symbol)
         if sum(order.filled for order in self._orders[-1:]) < self._shares or self._unsent:
             for order in self._orders:
                 order.cancel()

@@ -17,6 +17,7 @@ from replicated_exchange.harness.honest.world import (
     CUSTOMERS,
     DEALER,
     FUND,
+    MARGIN,
     PRICES,
     Promise,
     World,
@@ -87,12 +88,14 @@ def _trade_for_a_day(
     market.check_marks()
     for customer in customers:
         customer.answer_call()
-    if chance.random() < 0.15:  # their payments form a circle
+    if chance.random() < 0.25:  # their payments form a circle
         one, other = BUSY if customers[0].trader.position(min(BUSY)) else reversed(BUSY)
         customers[0].swap(one, other)
         customers[1].swap(other, one)
     for customer in chance.sample(customers, 3):
         customer.run_errand()
+    for symbol in market.about_to_crash():  # its call comes before the purchase has settled
+        chance.choice([each for each in customers if each.name in MARGIN]).stake_all(symbol)
 
 
 def _corporate_action(market: Market, customers: list[Customer]) -> None:
