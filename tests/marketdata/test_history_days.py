@@ -154,7 +154,7 @@ def test_a_split_converts_the_book_and_leaves_earlier_trades_as_they_were(market
     assert history.table(MONDAY, "trades", "price", "quantity") == [("100.00", "10")]
     assert history.table(TUESDAY, "trades", "price", "quantity") == [("50.00", "20")]
     assert history.table(TUESDAY, "quotes", "bid", "ask") == [
-        ("49.50", ask) for ask in ("", "50.00", "")
+        ("49.50", ask) for ask in ("", "", "50.00", "")
     ]
 
 

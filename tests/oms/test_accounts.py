@@ -234,7 +234,7 @@ def test_a_split_changes_positions_with_the_prices_of_the_next_day():
     exchange.do(CommandKind.SPLIT_SHARES, "AAPL", 3, 2)
     after = exchange.report()
     assert after.positions[0][1:2] == (16,)
-    assert after.positions[0][4:6] == (66_6700, 0), "the mark, and no open purchase"
+    assert after.positions[0][4:6] == (66_6700, 15), "the mark, and the open purchase in new shares"
     assert after.cash == before.cash + 66_6700 // 2, "half a share is paid in cash"
     assert after.equity - after.equity_before == before.equity - before.equity_before
 
