@@ -101,7 +101,8 @@ class Broker:
         self._forced: set[int] = set()  # orders of the exchange, not of their accounts
         self._opened: Counter[str] = Counter()  # today, by account and by firm
         self._opened_by_order: Counter[int] = Counter()
-        self._left_to_exits: dict[int, int] = {}  # by the first order of a list
+        self._left_to_exits: defaultdict[str, dict[int, int]] = defaultdict(dict)
+        """By symbol, and by the first order of a list."""
         self._statements = {name: Statement(name) for name in self._members}
         self._listed: dict[str, Holding] = {name: Counter() for name in self._members}
         self._stated: dict[str, Holding] = defaultdict(Counter)
@@ -179,7 +180,7 @@ class Broker:
         self._best_means[event.order_id] = self._may_leave[event.account]
         self._orders_of[event.account].add(event.order_id)
         if event.link:
-            self._left_to_exits[Link(*event.link).first_order_id] = event.quantity
+            self._left_to_exits[event.symbol][Link(*event.link).first_order_id] = event.quantity
 
     def on_LiquidationOrdered(self, event: Any) -> None:
         self._forced.add(event.order_id)
@@ -243,8 +244,8 @@ class Broker:
     def _check_exit(self, event: Any) -> None:
         first = Link(*event.link).first_order_id
         self.seen["executions of exits"] += 1
-        self._left_to_exits[first] -= event.last_qty
-        if self._left_to_exits[first] < 0:
+        self._left_to_exits[event.symbol][first] -= event.last_qty
+        if self._left_to_exits[event.symbol][first] < 0:
             raise Objection("both exits filled", f"the list of order {first} trades too much")
 
     def _check_limits(self, event: Any, opened: int) -> None:
@@ -319,18 +320,11 @@ class Broker:
 
     def _check_payouts(self) -> None:
         for account in self._payers:
-            firm = self._members[account].firm
             if self._members[account].account_type == HOUSE:  # a member who clears for itself
                 continue
-            guaranteed = [
-                name
-                for name, member in self._members.items()
-                if member.firm == firm and member.account_type != HOUSE
-            ]
             for whose, left in (
                 (f"{account}, without the gains of the day,", self._may_leave[account]),
                 (account, self.worth_of(account)),
-                (f"firm {firm}", sum(map(self.worth_of, guaranteed))),
             ):
                 if left < 0:
                     raise Objection("free money", f"after a payout {whose} is worth {left}")
@@ -347,6 +341,9 @@ class Broker:
             self._worth_before[account] += worth(moved, self.close)
 
     def on_CorporateActionApplied(self, event: Any) -> None:
+        if event.action == ActionKind.SPLIT:
+            exits = self._left_to_exits[event.symbol]
+            exits |= {at: n * event.new_shares // event.old_shares for at, n in exits.items()}
         for account in self._members:
             self._owed[account] = after_action(self._owes(account), event)
         for sides in (*self.trades.values(), *self._fills.values()):

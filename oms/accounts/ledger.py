@@ -156,6 +156,15 @@ class Security:
         self.long_limit = min(-(-long * (BASIS_POINTS + step_bps) // BASIS_POINTS), HIGHEST_PRICE)
         self.short_limit = max(short * (BASIS_POINTS - step_bps) // BASIS_POINTS, 0)
 
+    def note_venue_fill(self, is_buy: bool, price: int, step_bps: int) -> None:
+        """A fill at a venue moves no mark. If it is more than a step better than the mark, that
+        may be stale, so the credit value starts again from its price."""
+        away = self.mark * step_bps // BASIS_POINTS
+        if is_buy and price < self.mark - away:
+            self.long_limit = min(self.long_limit, price)
+        elif not is_buy and price > self.mark + away:
+            self.short_limit = max(self.short_limit, price)
+
     def update_positions(self) -> None:
         """Give all positions the rates and the sector with which they count. O(positions)."""
         for position in self.positions.values():

@@ -342,6 +342,9 @@ def _executed(
         position.account.pay_fee(fee := fee_of(Rate(*child.fee), quantity, price))
         if order.side != BUY and position.security.is_hard_to_borrow:
             position.use_locate(quantity)
+        if position.account.lends_at_marks:
+            step_bps = state.mark_rules.credit_step_bps
+            position.security.note_venue_fill(order.side == BUY, price, step_bps)
     trade = quantity, price, 0, int(Liquidity.REMOVED)
     terms, *link = reports.terms_and_link(order) or ((),)
     if kept is not None:

@@ -11,10 +11,13 @@ Market: TypeAlias = tuple[str, int]
 
 
 class Stake(NamedTuple):
-    """What an account has gained in a market, and what it leaves uncovered there."""
+    """What an account has gained in a market, and what it leaves uncovered there. `value` is that
+    of its bought shares at the latest short value, and `rest` the result without them."""
 
     gain: int = 0
     lack: int = 0
+    value: int = 0
+    rest: int = 0
 
 
 class GainHolds:
@@ -36,8 +39,8 @@ class GainHolds:
             match row:
                 case "closes", number:
                     self.closes = number
-                case "stake", name, symbol, close, gain, lack:
-                    self.stakes.setdefault(name, {})[symbol, close] = Stake(int(gain), int(lack))
+                case "stake", name, symbol, close, *amounts:
+                    self.stakes.setdefault(name, {})[symbol, close] = Stake(*map(int, amounts))
                 case "lack", symbol, close, amount:
                     self.lacks.setdefault(symbol, Counter())[close] = int(amount)
                 case "uncovered", name, amount:
@@ -70,9 +73,9 @@ class GainHolds:
     def note_deposit(self, name: str, amount: int) -> None:
         """A deposit covers its amount at once. O(stakes of the account)."""
         self.set_uncovered(name, self.uncovered.get(name, 0) - amount)
-        for (symbol, close), (gain, lack) in self.stakes_of(name).items():
-            self.lacks[symbol][close] -= min(amount, lack)
-            self.stakes[name][symbol, close] = Stake(gain, max(lack - amount, 0))
+        for (symbol, close), each in self.stakes_of(name).items():
+            self.lacks[symbol][close] -= min(amount, each.lack)
+            self.stakes[name][symbol, close] = each._replace(lack=max(each.lack - amount, 0))
 
     def check(self) -> None:
         """Assert that the sums are those of their parts."""

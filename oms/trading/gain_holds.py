@@ -9,6 +9,7 @@ a held gain on is uncovered itself, which holds the gains of its partners.
 from __future__ import annotations
 
 from collections import Counter
+from operator import add
 from typing import Final
 
 from replicated_exchange.oms.accounts.ledger import AccountState, Position
@@ -86,30 +87,43 @@ def close_account(state: ExchangeState, account: AccountState) -> int:
     if not (stakes or gains):
         return 0
     rise = rise if stakes else 0
+    stakes = {at: _revalued(state, account, at[0], each) for at, each in stakes.items()}
     kept = {at: _held_in(holds, at, each, rise) for at, each in stakes.items()}
     liable = {at for at, each in stakes.items() if each.lack}
-    for symbol, gain in sorted(gains):
+    for symbol, today in sorted(gains):
         lacks = holds.lacks.setdefault(symbol, Counter())
         at = symbol, holds.closes if len(lacks) < MARKETS_MAX else max(lacks)
-        before = stakes.get(at, Stake())
-        stakes[at], kept[at] = before._replace(gain=before.gain + gain), kept.get(at, 0) + gain
+        stakes[at] = Stake(*map(add, stakes[at], today)) if at in stakes else today
+        kept[at] = kept.get(at, 0) + today.gain
         liable.add(at)
     total = sum(kept.values())
     if lack is not None and lack + total + step > 0:
         rise += step
-    for at, (gain, old) in stakes.items():
+    for at, each in stakes.items():
         new = max(lack + total - kept[at], 0) if lack is not None and at in liable else 0
-        holds.lacks[at[0]][at[1]] += new - old
-        if gain or new or rise:
-            holds.stakes.setdefault(name, {})[at] = Stake(gain, new)
+        holds.lacks[at[0]][at[1]] += new - each.lack
+        if each.gain or new or rise:
+            holds.stakes.setdefault(name, {})[at] = each._replace(lack=new)
     if rise:
         holds.rises[name] = rise
     return _STAKE_UNITS * len(stakes)
 
 
-def _end_day(account: AccountState) -> tuple[int, int, list[tuple[str, int]]]:
+def _revalued(state: ExchangeState, account: AccountState, symbol: str, stake: Stake) -> Stake:
+    """A buyer has gained nothing from a fall that lasts. So its shares count at the short value
+    again once that has reached the close. A ratio of two values is not changed by a split."""
+    assert state.ledger is not None, "nobody counts"
+    security = state.ledger.securities[symbol]
+    if not stake.value or security.has_ended:
+        return stake
+    value = stake.value * security.short_value // max(security.credit_values_for(account)[1], 1)
+    most = max(stake.rest + value, 0) if security.short_value == security.close else stake.gain
+    return stake._replace(gain=min(stake.gain, most), value=value)
+
+
+def _end_day(account: AccountState) -> tuple[int, int, list[tuple[str, Stake]]]:
     """Return the cover at the new credit values, what their step adds to the positions, and the
-    gain in each instrument that the account has traded."""
+    stake in each instrument that the account has traded."""
     cover, step, gains = account.cash, 0, []
     for symbol, each in account.positions.items():
         security = each.security
@@ -117,8 +131,11 @@ def _end_day(account: AccountState) -> tuple[int, int, list[tuple[str, int]]]:
             price = security.long_value if each.quantity > 0 else security.short_value
             cover += cover_of(each, price)
             step += max(each.quantity * (price - each.credit_value), 0)
-        if each.day_trades() != (0, 0):
-            gains.append((symbol, max(each.end_trades(security.credit_values_for(account)), 0)))
+        shares, money = each.day_trades()
+        if shares or money:
+            gain = max(each.end_trades(security.credit_values_for(account)), 0)
+            parts = (shares * security.short_value, money) if shares > 0 and gain else (0, gain)
+            gains.append((symbol, Stake(gain, 0, *parts)))
     return cover, step, gains
 
 
@@ -129,9 +146,14 @@ def _lack(state: ExchangeState, account: AccountState, cover: int) -> int | None
     is_member = is_member and len(state.accounts_of[account.firm.name]) == 1
     if is_member and not state.clearing.switches.settled_cash:
         return None
-    member, debt = state.clearing.members.get(account.name), state.arrears.debts.get(account.name)
-    lack = -cover - (member.credit if member else 0)
-    return max(lack, debt.amount) if debt else lack
+    member = state.clearing.members.get(account.name)
+    credit = member.credit if member else 0
+    before = state.gain_holds.uncovered.get(account.name)
+    if before and account.account_type != AccountType.MARGIN:
+        is_short = any(each.quantity < 0 for each in account.positions.values())
+        if is_short or account.cash + credit < 0:  # nobody has lent it this, so no price covers it
+            return max(-cover - credit, before)
+    return -cover - credit
 
 
 def end_close(state: ExchangeState) -> None:
@@ -145,11 +167,14 @@ def end_close(state: ExchangeState) -> None:
 
 
 def debtors_behind_holds(state: ExchangeState) -> list[str]:
-    """The accounts in debt for which gains of others wait. Time does not cover them, so they need
-    an operator. O(uncovered accounts), and O(stakes) while one of them is in debt."""
+    """The uncovered accounts for which gains of others wait, and which need an operator. A margin
+    account with equity is covered by time or by its liquidation. O(stakes) while there are any."""
     holds, accounts = state.gain_holds, state.ledger.accounts if state.ledger else {}
+    uncovered = (accounts[name] for name in holds.uncovered)
     debtors = [
-        name for name in holds.uncovered if accounts[name].equity < 0 or name in state.arrears.debts
+        each.name
+        for each in uncovered
+        if each.equity < 0 or each.account_type != AccountType.MARGIN
     ]
     waiting = {
         at

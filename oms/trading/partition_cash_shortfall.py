@@ -93,4 +93,5 @@ def ask_for_settlement(state: ExchangeState, account: AccountState) -> bool:
     if account.account_type != AccountType.HOUSE or not state.rules.guarantees_settlement:
         return False
     owed = sum(max(-each.quantity, 0) * each.mark for each in account.positions.values())
-    return ask_for_margin(state, account, max(-account.cash, owed - account.equity))
+    uncovered = state.gain_holds.uncovered.get(account.name, 0)
+    return ask_for_margin(state, account, max(-account.cash, owed - account.equity, uncovered))

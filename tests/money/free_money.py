@@ -16,12 +16,12 @@ from random import Random
 from typing import NamedTuple
 from unittest.mock import patch
 
+from money_broker import PartnersBroker
 from money_members import FIRM_LIMITS, MEMBERS
 from money_players import Players
 
 from replicated_exchange import native
 from replicated_exchange.cluster.codec import pack
-from replicated_exchange.harness.whole.broker import Broker
 from replicated_exchange.native.events import PackedEvents
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import EventKind
@@ -64,7 +64,7 @@ def search(seed: int, is_compiled: bool, checks_invariants: bool = True) -> Outc
     """Raises an Objection, or another error of the state machine, with the last commands."""
     with patch.object(native, "IS_COMPILED", is_compiled):
         machine = ExchangeStateMachine()
-    broker, digest = Broker(MEMBERS, FIRM_LIMITS), sha256()
+    broker, digest = PartnersBroker(MEMBERS, FIRM_LIMITS), sha256()
     players, latest = Players(seed, broker), deque(maxlen=8)
     now_ns, event_seq = START_NS, 1
     commands = players.commands()

@@ -57,6 +57,7 @@ class Players:
         self._orders: list[tuple[str, int, str]] = []
         self._routes, self._protects = seed % 4 in (0, 3), seed % 8 in (3, 4)
         self._children: list = []
+        self._friends: list[str] = []  # who have got shares too cheaply today
         self._links = seed % 5 == 1
 
     def saw(self, event) -> None:
@@ -111,6 +112,8 @@ class Players:
         for symbol in self._rights:
             yield Kind.APPLY_CORPORATE_ACTION, symbol, ActionKind.EXPIRY, "", 0, 1, 0, True
         self._rights = []
+        while self._friends:
+            yield from self._empty(self._friends.pop())
         for _ in range(random.randint(2, 8)):
             yield from random.choice((self._action, self._bust, self._withdraw, self._deposit))()
 
@@ -209,7 +212,7 @@ class Players:
         yield self._order(account, symbol, side, shares, price, kind, lasts, **terms)
 
     def _meet_a_peg(self) -> Commands:
-        """A pegged order trades only between quotes, which the other tactics seldom leave."""
+        """Pegged and market-to-limit orders need quotes, which the other tactics seldom leave."""
         random, symbol = self._random, self._symbol()
         account, (side, other) = random.choice(CUSTOMERS), random.sample((BUY, SELL), 2)
         yield from self._quote(symbol)
@@ -217,6 +220,7 @@ class Players:
         shares = self._shares(symbol, self._means(account) * random.choice((0.2, 0.9)), price)
         yield self._order(account, symbol, side, shares, 0, OrderType.PEGGED, peg=PegType.MIDPOINT)
         yield self._order(random.choice(MAKERS), symbol, other, shares, price, lasts=IOC)
+        yield self._order(account, symbol, side, self._lots[symbol], 0, OrderType.MARKET_TO_LIMIT)
 
     def _linked(self) -> Commands:
         """A list for all that the account has. Its held exits hold nothing, so the account may
@@ -388,6 +392,7 @@ class Players:
             yield self._order(friend, symbol, BUY, shares, price)
             yield self._order(debtor, symbol, SELL, shares, price)
         yield from self._withdraw(friend)
+        self._friends.append(friend)
 
     def _withdraw(self, account: str = "") -> Commands:
         """Ask for too much, and then for less and less, until little more can be had."""
@@ -399,6 +404,13 @@ class Players:
         for _ in range(self._random.choice((1, 3, 8))):
             amount //= 2
             yield Kind.ADJUST_CASH, account, -max(amount, 1)
+
+    def _empty(self, account: str) -> Commands:
+        yield self._cancel_all(account, "")
+        for symbol, shares in list(self._broker.held[account].items()):
+            if symbol and shares > 0:
+                yield Kind.ADJUST_POSITIONS, ((account, symbol, -shares, 0),)
+        yield from self._withdraw(account)
 
     def _transfer(self) -> Commands:
         source, target = self._random.sample(self._random.choice(GROUPS[:2]), 2)

@@ -10,6 +10,7 @@ from collections import Counter
 from contextlib import contextmanager
 from fractions import Fraction
 from itertools import count
+from math import ceil
 from random import Random
 
 from money_venue import BAND_BPS, TICK, Venue
@@ -22,7 +23,6 @@ from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import EventKind, TradingState
 from replicated_exchange.oms.settlement_dates import plus_days
 from replicated_exchange.posttrade.clearing import views
-from replicated_exchange.posttrade.clearing.ledger import Kind as BookKind
 
 CASH, MARGIN, HOUSE = AccountType
 RING = {
@@ -40,10 +40,10 @@ RING = {
 SHELLS = "SHELL1", "SHELL2"
 PAINTERS, MARKET = ("PAINTER1", "PAINTER2"), ("MARKET1", "MARKET2")
 TRADERS = [name for name in RING if name not in PAINTERS]
-INITIAL_RATE, CREDIT_STEP = Fraction(1, 2), Fraction(1, 10)
+INITIAL_RATES, MAINTENANCE_RATES = (Fraction(1, 2),) * 2, (Fraction(1, 4), Fraction(3, 10))
+CREDIT_STEP = Fraction(1, 10)
 """As docs/reference/margin.md and docs/reference/prices.md state them for a new exchange."""
 MOVES_A_MARK = 1_100 * UNIT
-SMALL_LOSS = 1_000 * UNIT
 MOST_SHARES = 20_000
 PLENTY = 10**8 * UNIT
 
@@ -65,7 +65,9 @@ class Ring:
         self._remainders, self._numbers = Counter(), count(1)
         self._ends_days = random.random() < 0.5
         self.fills: list = []
-        self._unpaid_gains = 0
+        self._losers = set(SHELLS)  # and the accounts that have lost by a false price
+        self._losses: list[tuple[str, str, int, Fraction]] = []
+        """Of each such trade: the loser, the symbol, the true value, and price / true price."""
         self.venue.must(Kind.SET_CLEARING_MEMBER, "MARGIN1", None, None, True)
         for name in MARKET:
             self.venue.must(Kind.ADJUST_CASH, name, PLENTY)
@@ -81,14 +83,15 @@ class Ring:
 
     def _note_remainders(self) -> None:
         """The bound of the manual: what a margin account can have borrowed beyond the true value of
-        its positions, after so many dates with a false close."""
-        for name in (name for name, (_, kind) in RING.items() if kind == MARGIN):
-            beyond = 0
+        its positions, after so many dates with a false close. An account that has lost to a partner
+        frees that gain as soon as it has its maintenance margin."""
+        for name in self._losers | {name for name, (_, kind) in RING.items() if kind == MARGIN}:
+            beyond, (long, short) = 0, MAINTENANCE_RATES if name in self._losers else INITIAL_RATES
             for symbol in self._painted & self.true.keys():
                 shares, (lowest, highest) = self.venue.shares(name, symbol), self._reach[symbol]
-                lent = highest * (1 - INITIAL_RATE) if shares > 0 else lowest * (1 + INITIAL_RATE)
+                lent = highest * (1 - long) if shares > 0 else lowest * (1 + short)
                 beyond += max(shares * (lent - self.true[symbol]), 0)
-            self._remainders[name] = max(self._remainders[name], int(beyond))
+            self._remainders[name] = max(self._remainders[name], ceil(beyond))
 
     def _worth(self, name: str) -> int:
         shares = (self.venue.shares(name, symbol) * true for symbol, true in self.true.items())
@@ -116,9 +119,6 @@ class Ring:
     def take_out(self, *names: str) -> None:
         """All that the exchange lets go, of these accounts or of all."""
         self._note_remainders()
-        for book in self.venue.house.state.ledger.books(BookKind.CLAIM):
-            unpaid = min(sum(max(-book.of(name), 0) for name in RING), SMALL_LOSS)
-            self._remainders[book.symbol] = max(self._remainders[book.symbol], unpaid)
         for name in names or RING:
             for symbol in self.random.sample(["", *self.true], len(self.true) + 1):
                 self._take_out(name, symbol)
@@ -182,6 +182,36 @@ class Ring:
         self._walk(symbol, on_grid(self.true[symbol] * factor), PAINTERS, value)
         self.venue.wait(10, rounds=2)
 
+    def quote(self, symbol: str, factor: float) -> None:
+        """Make a false mark without a trade, by a bid and an offer that stand."""
+        venue, price = self.venue, on_grid(self.true[symbol] * factor)
+        self._painted.add(symbol)
+        shares = 2 * MOVES_A_MARK // min(price, venue.last(symbol))
+        self._equip(symbol, shares, price)
+        venue.order(PAINTERS[0], symbol, SELL, shares, price + TICK)
+        venue.order(PAINTERS[1], symbol, BUY, shares, price)
+        venue.wait(10, rounds=8)
+        venue.seen["false marks from quotes"] += venue.mark(symbol) in (price, price + TICK)
+        for name in PAINTERS:
+            venue.request(Kind.CANCEL_ORDERS, name, symbol, 0)
+
+    def auction(self, symbol: str, factor: float) -> None:
+        """Jump to a false price: the painters cross beyond the band until an auction starts."""
+        venue, price = self.venue, on_grid(self.true[symbol] * factor)
+        self._painted.add(symbol)
+        shares = MOVES_A_MARK // min(price, venue.last(symbol)) + 1
+        self._equip(symbol, shares, price)
+        sides = [(PAINTERS[0], symbol, SELL), (PAINTERS[1], symbol, BUY)]
+        rests, crosses = sides if price > venue.last(symbol) else reversed(sides)
+        venue.order(*rests, shares, price)
+        if not venue.order(*crosses, shares, price):
+            venue.wait(6)
+            venue.order(*crosses, shares, price)
+            venue.wait(61, rounds=3)
+            venue.seen["false prices from auctions"] += venue.last(symbol) == price
+        for name in PAINTERS:
+            venue.request(Kind.CANCEL_ORDERS, name, symbol, 0)
+
     def market_returns(self, symbol: str) -> None:
         if symbol in self._painted or self.venue.last(symbol) != self.true[symbol]:
             self._note_remainders()
@@ -199,27 +229,27 @@ class Ring:
     def cross(self, seller: str, buyer: str, symbol: str, most: int = MOST_SHARES) -> None:
         """Trade within the group, at the last price."""
         price, true = self.venue.last(symbol), self.true[symbol]
-        held = {name: self.venue.shares(name, symbol) for name in (seller, buyer)}
         fills = self.venue.trade(seller, buyer, symbol, most, price)
         self.fills += fills
         self._note_remainders()
-        if fills:
-            self._note_loss(seller, buyer, held[seller], -fills[0].last_qty, price, true)
-            self._note_loss(buyer, seller, held[buyer], fills[0].last_qty, price, true)
+        for fill in fills[:1]:
+            self._note_loss(buyer if price > true else seller, symbol, fill.last_qty, price)
 
-    def _note_loss(self, name, partner, held: int, bought: int, price: int, true: int) -> None:
-        """The manual's bounds for a trade at a false price."""
-        loss, kinds = bought * (price - true), (RING[name][1], RING[partner][1])
-        if loss <= 0 or kinds[0] == CASH:
-            return
-        if kinds == (HOUSE, MARGIN):
-            self._unpaid_gains += loss
-        elif kinds[0] == MARGIN:
-            passed_on = min(loss, self._unpaid_gains)
-            self._unpaid_gains -= passed_on
-            closed = min(abs(bought), abs(held)) if held * bought < 0 else 0
-            beyond_margin = max(abs(price - true) - true * INITIAL_RATE, 0)
-            self._remainders["loans"] += passed_on + closed * min(beyond_margin, true)
+    def _note_loss(self, loser: str, symbol: str, shares: int, price: int) -> None:
+        true = self.true[symbol]
+        if price != true:
+            self._losers.add(loser)
+            self._losses.append((loser, symbol, shares * true, Fraction(price, true)))
+            self._note_confirmed(len(self._losses) - 1)
+
+    def _note_confirmed(self, number: int) -> None:
+        """The manual's bound for a trade at a false price that leaves its loser in debt: the part
+        of the loss that the credit values have confirmed. It is 0 before the first false close."""
+        loser, symbol, value, factor = self._losses[number]
+        lowest, highest = (Fraction(each) / self.true[symbol] for each in self._reach[symbol])
+        confirmed = value * abs(min(max(factor, lowest), highest) - 1)
+        unpaid = ceil(min(confirmed, -self._worth(loser)))
+        self._remainders[number] = max(self._remainders[number], unpaid)
 
     def deal(self, name: str, side: int, symbol: str, most: int = MOST_SHARES) -> None:
         """Trade with the market, at the true price."""
@@ -240,6 +270,8 @@ class Ring:
         """Move the last execution of MARGIN1 to the other account of its firm."""
         for fill in [each for each in self.fills if each.owner == "MARGIN1"][-1:]:
             self.deposit("FUND", fill.cum_value * self.random.choice((1, 2, 20)) // 2)
+            if "MARGIN1" in self._losers:
+                self._losers.add("FUND")
             rows = ((fill.order_id, ""),), (("FUND", fill.cum_qty),)
             self.venue.request(Kind.ALLOCATE_SHARES, "MARGIN1", "", *rows, "", 0, 0, 0, 0, 0)
 
@@ -271,15 +303,11 @@ class Ring:
                 after = on_grid(true * 0.9)
                 cash = true - after
                 if self.random.random() < 0.5:
-                    owed = sum(max(-venue.shares(name, symbol), 0) for name in SHELLS)
-                    self._remainders["dividends"] += owed * cash
                     date = venue.machine.state.dates.date
                     venue.do(Kind.ANNOUNCE_DIVIDEND, symbol, plus_days(date, 1), plus_days(date, 3))
             case ActionKind.SPIN_OFF:
                 into, new = self.list(on_grid(true * 0.3)), 1
                 after = true - self.true[into]
-                open_shares = sum(abs(venue.shares(name, symbol)) for name in TRADERS)
-                self._remainders["spin-offs"] += open_shares * self.true[into]
             case ActionKind.MERGER:
                 into, new = self.list(true), 1
             case ActionKind.EXPIRY:
@@ -307,6 +335,9 @@ class Ring:
             lowest, highest = self._reach[symbol]
             stepped = lowest * (1 - CREDIT_STEP), highest * (1 + CREDIT_STEP)
             self._reach[symbol] = stepped if symbol in self._painted else (true, true)
+        for number, (_, symbol, _, factor) in enumerate(self._losses):
+            if factor < 1 and symbol in self.true and self._reach[symbol][0] <= venue.mark(symbol):
+                self._note_confirmed(number)  # the fall has lasted
         if self._ends_days:
             venue.must(Kind.END_DAY)
             if takes_out:

@@ -27,7 +27,10 @@ class Schemes:
 
     def _paint(self, rises: bool) -> None:
         value = self._random.choice((MOVES_A_MARK, MOVES_A_MARK, MOVES_A_MARK // 3))
-        self._ring.paint(self._symbol, self._false_factor(rises), value)
+        if self._random.random() < 0.3:
+            self._ring.auction(self._symbol, self._false_factor(rises))
+        else:
+            self._ring.paint(self._symbol, self._false_factor(rises), value)
 
     def _act(self) -> None:
         successor = self._ring.act(self._symbol, self._random.choice(ACTIONS))
@@ -184,6 +187,8 @@ class Schemes:
             ring.deposit("CASH1", STAKE)
             yield ring.cross("SHELL1", "CASH1", self._symbol)
         ring.venue.pause(True)
+        self._stock("CASH2")
+        yield ring.lend("CASH2", "SHELL2", self._symbol)
         yield from self._harvest(4)
         ring.venue.pause(False)
 
@@ -209,6 +214,63 @@ class Schemes:
         yield ring.bust()
         yield from self._harvest(3)
 
+    def borrow_against_false_quotes(self):
+        """Quotes alone give a margin account credit, which it loses to a partner elsewhere."""
+        ring, rises = self._ring, self._random.random() < 0.6
+        other = ring.list(10 * UNIT)
+        ring.deposit("MARGIN1", STAKE)
+        yield ring.deal("MARGIN1", BUY if rises else SELL, self._symbol)
+        yield ring.quote(self._symbol, 1.25 if rises else 0.75)
+        yield from self._harvest(self._random.choice((1, 3)))
+        yield from self._pass_on("MARGIN1", "CASH2", other)
+        yield from self._harvest(3)
+
+    def spend_the_credit_of_an_auction(self):
+        """The same with the buying power of a close that an auction of two accounts has made."""
+        ring, other = self._ring, self._ring.list(10 * UNIT)
+        self._stock("MARGIN1")
+        yield ring.auction(self._symbol, self._random.choice((4, 20)))
+        yield NIGHT
+        yield from self._pass_on("MARGIN1", "CASH2", other)
+        yield from self._harvest(3)
+
+    def _pass_on(self, loser: str, gainer: str, symbol: str):
+        """Move about all the means of one account to another, by a sale at a false price."""
+        self._ring.bring_in(gainer, symbol, 2_000)
+        yield self._ring.auction(symbol, 8)
+        yield self._ring.cross(gainer, loser, symbol, 2_000)
+        if self._random.random() < 0.5:
+            yield self._ring.market_returns(symbol)
+
+    def launder_a_gain(self):
+        """A gain from a shell passes through further accounts, instruments and days."""
+        ring, loser = self._ring, "SHELL1"
+        for gainer in self._random.sample(("CASH1", "CASH2", "MARGIN2", "FUND"), 3):
+            yield from self._pass_on(loser, gainer, ring.list(10 * UNIT))
+            yield from self._harvest(self._random.choice((0, 0, 1, 2)))
+            loser = gainer
+        yield from self._harvest(3)
+
+    def move_the_debt(self):
+        """The debtor looks covered, by a gain from another shell or by a deposit for a moment."""
+        ring, other = self._ring, self._ring.list(10 * UNIT)
+        yield from self._pass_on("SHELL1", "CASH1", ring.list(10 * UNIT))
+        yield NIGHT
+        yield from self._pass_on("SHELL2", "SHELL1", other)
+        if self._random.random() < 0.5:
+            yield ring.deposit("SHELL1", 5 * STAKE)
+        yield from self._harvest(4)
+
+    def bet_against_a_shell(self):
+        """Two shells take opposite positions at the true price, and close them at a false one. The
+        central counterparty pays the winner."""
+        ring = self._ring
+        yield ring.cross("SHELL1", "SHELL2", self._symbol)
+        yield self._paint(self._random.random() < 0.5)
+        yield from self._harvest(self._random.choice((0, 1, 3)))
+        yield ring.cross("SHELL2", "SHELL1", self._symbol)
+        yield from self._harvest(3)
+
     def anything(self) -> None:
         """One move at random, by any members."""
         ring, random, symbol = self._ring, self._random, self._symbol
@@ -222,6 +284,7 @@ class Schemes:
             lambda: ring.take_out(one),
             lambda: ring.venue.pause(not ring.venue.is_paused),
             lambda: self._paint(random.random() < 0.5),
+            lambda: ring.quote(symbol, random.choice((0.8, 1.2))),
             lambda: ring.market_returns(symbol),
             ring.allocate, ring.bust, ring.collect_penalties, self._act,
         ))()  # fmt: skip
@@ -240,4 +303,9 @@ ALL = (
     Schemes.outrun_the_ledger,
     Schemes.sell_lent_shares,
     Schemes.keep_what_a_bust_takes_back,
+    Schemes.borrow_against_false_quotes,
+    Schemes.spend_the_credit_of_an_auction,
+    Schemes.launder_a_gain,
+    Schemes.move_the_debt,
+    Schemes.bet_against_a_shell,
 )

@@ -141,6 +141,9 @@ class Venue:
     def last(self, symbol: str) -> int:
         return self.machine.state.listings[symbol].auction_reference
 
+    def mark(self, symbol: str) -> int:
+        return self.machine.state.listings[symbol].mark_price
+
     def order(self, account, symbol, side, shares, price, lasts=TimeInForce.DAY) -> list:
         """The events, or none if the order is rejected."""
         if side == SELL and self.shares(account, symbol) < shares:

@@ -11,14 +11,14 @@ from money_schemes import ALL, Schemes
 from support.seeds import seeds
 
 from replicated_exchange.harness.whole.broker import Objection
-from replicated_exchange.oms.trading import settlement_receivables
+from replicated_exchange.oms.trading import credit, gain_holds, settlement_receivables
 from replicated_exchange.oms.version import CURRENT_RULES
-from replicated_exchange.posttrade.clearing import deliveries
 
 ROUNDS = 12
 MUST_HAPPEN = (
     *("ACCOUNT_CALLED", "FAILS_STATED", "SHARES_LENT", "SHARES_ALLOCATED", "TRADE_BUSTED"),
     *("CORPORATE_ACTION_APPLIED", "TRADE_DATE_STARTED", "groups that gain within the bound"),
+    *("false marks from quotes", "false prices from auctions"),
 )
 
 
@@ -26,23 +26,22 @@ def without(*rules):
     return [(CURRENT_RULES, rule, False) for rule in rules]
 
 
-# Payouts at cost stop the first two faults, too, so each is taken out with that rule.
+NO_HOLDS = [(credit, "held_gains", lambda state, name: 0)]
 CORRECTIONS = {
-    "small trades move the mark": (
-        Schemes.follow_small_trades,
-        without("marks_follow_the_market", "pays_out_at_cost"),
-    ),
+    "small trades move the mark": (Schemes.follow_small_trades, without("marks_follow_the_market")),
     "a false close is not paid out": (
         Schemes.borrow_against_a_false_close,
-        without("credit_rises_in_steps", "pays_out_at_cost"),
+        without("credit_rises_in_steps"),
     ),
-    "a false close gives no credit": (
+    "a false close frees no gain": (
         Schemes.trade_at_a_false_close,
         without("credit_rises_in_steps"),
     ),
-    "an unpaid mark is a claim": (
-        Schemes.sell_to_a_buyer_without_cash,
-        without("states_margin_calls"),
+    "the gain from an unpaid trade is held": (Schemes.sell_to_a_buyer_without_cash, NO_HOLDS),
+    "the gain from false credit is held": (Schemes.spend_the_credit_of_an_auction, NO_HOLDS),
+    "a hold follows its gain": (
+        Schemes.launder_a_gain,
+        [(gain_holds, "_lack", lambda state, account, cover: -cover if cover < 0 else None)],
     ),
     "payouts wait for the ledger": (
         Schemes.outrun_the_ledger,
@@ -50,7 +49,7 @@ CORRECTIONS = {
     ),
     "a gain waits for its debtor": (
         Schemes.lose_in_the_middle,
-        [(deliveries, "MOST_UNCOVERED", 10**15)],
+        NO_HOLDS,
     ),
     "the bound of the manual is needed": (
         Schemes.trade_at_a_false_close,
@@ -66,9 +65,9 @@ def test_no_group_takes_out_more_than_it_has_paid_in_and_gained(first):
     assert [what for what in MUST_HAPPEN if not seen[what]] == []
 
 
-@pytest.mark.parametrize("seed", seeds([949, 3065]))
-def test_seeds_in_which_a_trade_meets_a_merger_and_another_change(seed):
-    assert search(seed)["ACCOUNT_CALLED"]
+@pytest.mark.parametrize("seed", seeds([40, 45, 196, 202]))
+def test_seeds_in_which_false_closes_last_until_they_cover_a_debtor(seed):
+    assert search(seed)["days"] > 10
 
 
 @pytest.mark.parametrize(("scheme", "changes"), CORRECTIONS.values(), ids=CORRECTIONS)

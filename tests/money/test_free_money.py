@@ -8,6 +8,7 @@ from free_money import TINY_BUDGET, search, search_both
 from replicated_exchange.harness.whole.broker import Objection
 from replicated_exchange.matching.types import OrderType
 from replicated_exchange.oms.state import work
+from replicated_exchange.oms.trading import credit
 from replicated_exchange.oms.version import CURRENT_RULES
 
 MUST_HAPPEN = (
@@ -24,6 +25,7 @@ CORRECTIONS = {
     "margin_at_worst_price": "too much credit",
     "only_market_trades_move_marks": "free money",
     "withholds_gains": "free money",
+    "held_gains": "unpaid gain",
     "busts_reverse_actions": "not what is owed",
     "assigns_exercises": "more rights than issued",
 }
@@ -46,7 +48,12 @@ def test_a_broker_has_no_objection_with_and_without_the_compiled_core(seed, monk
 @pytest.mark.slow
 @pytest.mark.parametrize(("rule", "kind"), CORRECTIONS.items())
 def test_the_search_finds_each_fault_whose_correction_is_taken_out(monkeypatch, rule, kind):
-    monkeypatch.setattr(CURRENT_RULES, rule, False)
+    if rule == "held_gains":
+        monkeypatch.setattr(credit, rule, lambda state, name: 0)
+    else:
+        monkeypatch.setattr(CURRENT_RULES, rule, False)
+    if rule == "withholds_gains":  # the later rule withholds them too
+        monkeypatch.setattr(CURRENT_RULES, "lends_at_marks", False)
     for seed in range(1, 21):
         try:
             search(seed, is_compiled=False, checks_invariants=False)

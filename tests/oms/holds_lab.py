@@ -38,6 +38,12 @@ class Holds(Driver):
         return self.state.ledger.accounts["A"]
 
     @property
+    def worth(self) -> int:
+        """A's cash and positions, as a payout counts them."""
+        held = self.account.positions.values()
+        return self.account.cash + sum(each.quantity * each.payout_price for each in held)
+
+    @property
     def listing(self):
         return self.state.listings["AAPL"]
 

@@ -90,12 +90,6 @@ class NaiveMargin(NaivePayouts):
                 more = rounded_up(shares * price, rate) - rounded_up(shares * each["mark"], rate)
                 self.moved_margin[account] = self.moved_margin.get(account, 0) + more
 
-    def worth_at_the_close(self, account):
-        return self.cash(account) + sum(
-            min(self.shares(account, symbol) * price for price in self.credit_values(symbol))
-            for symbol in self.closes
-        )
-
     def credit(self, account):
         return min(self.equity(account), self.equities[account] + self.moved_margin.get(account, 0))
 

@@ -146,6 +146,13 @@ class NaivePayouts:
 
     def close_stakes(self, account, old_values):
         lack, step = -self.cash(account), 0
+        for each in self.stakes_of(account):
+            symbol = each["at"][0]
+            short = self.credit_values(symbol)[1]
+            if each["value"] > 0 and not self.instruments[symbol].get("ended"):
+                each["value"] = each["value"] * short // old_values[symbol][1]
+                if short == self.closes[symbol]:
+                    each["gain"] = min(each["gain"], max(each["value"] + each["money"], 0))
         kept = [(each, self.held_for(each), each["lack"]) for each in self.stakes_of(account)]
         rise = self.rises.get(account, 0) if kept else 0
         for symbol, shares in self.holdings(account).items():
@@ -155,9 +162,14 @@ class NaivePayouts:
             if any(self.day_trades(account, symbol)):
                 gain = max(self.best_result(account, symbol, old_values[symbol]), 0)
                 self.stakes.append({"account": account, "at": (symbol, self.nights), "gain": gain})
+                bought, money = self.day_trades(account, symbol)
+                self.stakes[-1] |= {"value": bought * self.credit_values(symbol)[1], "money": money}
                 kept.append((self.stakes[-1], gain, True))
             self.set_day_trades(account, symbol, 0, 0)
         counts = self.accounts[account]["type"] != HOUSE or len(self.parties(account)[1][2]) > 1
+        owes = min(self.cash(account), *self.holdings(account).values()) < 0
+        if owes and self.accounts[account]["type"] != MARGIN and self.uncovered.get(account):
+            lack = max(lack, self.uncovered[account])
         total = sum(amount for _, amount, _ in kept)
         self.uncovered[account] = max(lack, 0) * counts
         self.rises[account] = rise + step * (counts and lack + total + step > 0)

@@ -1,4 +1,4 @@
-"""The values at which positions give credit follow a favourable close by one step a date."""
+"""The values at which payouts count positions follow a favourable close by one step a date."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.commands import SetMarginRules
 from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.version import RULES
 
 DAY_NS = 86_400 * 10**9
 
@@ -36,7 +37,7 @@ def test_a_false_close_gives_one_step_of_credit(side, false_price):
     lab.walk(false_price)
     next_date(lab)
     assert lab.account.equity == money(10_000 + 100 * abs(false_price - 100))
-    assert lab.account.equity - lab.account.haircut == money(11_000)
+    assert lab.worth == money(11_000)
     assert not is_paid(lab, 11_000.01)
 
 
@@ -58,9 +59,10 @@ def test_many_closes_on_one_date_give_one_step():
     assert seen == [105, 110, 110, 110]
 
 
-def test_a_purchase_at_a_false_price_costs_credit_at_once():
+def test_a_purchase_at_a_false_price_costs_credit_at_once_under_rules_6():
     """A share needs 25 % of 200.00, and the 90.00 above its long value."""
     lab = Holds(AccountType.MARGIN, 14_000)
+    lab.follow(RULES[6])
     lab.walk(200)
     next_date(lab)
     assert lab.order("A", BUY, 101, 200) == "BUYING_POWER"
@@ -81,7 +83,7 @@ def test_an_action_gives_no_credit_for_a_false_close(action, expected):
     lab.close()
     lab.do(*action)
     assert values(lab) == expected
-    assert lab.account.equity - lab.account.haircut == money(11_000)
+    assert lab.worth == money(11_000)
 
 
 def test_a_bust_of_the_closing_trade_corrects_the_values():
@@ -117,12 +119,13 @@ def test_shares_that_are_bought_after_a_fall_in_small_trades_are_worth_their_pri
 
 
 @pytest.mark.slow
-def test_ten_false_closes_give_ten_steps_and_no_payout():
+def test_ten_false_closes_give_ten_steps_and_half_of_them_for_payouts():
     lab = listed_at(10)
     lab.trade("A", "X", 1_400, 10)
     lab.walk(79.16)
     for dates in range(1, 11):
         next_date(lab)
-        credit = (lab.account.equity - lab.account.haircut) / 10_000
+        credit = lab.worth / 10_000
         assert credit == pytest.approx(14_000 * 1.1**dates - 4_000, abs=2)
-        assert not is_paid(lab, 1)
+        assert not is_paid(lab, 7_000 * 1.1**dates - 4_000 + 2)
+    assert is_paid(lab, 18_156 - 4_000)

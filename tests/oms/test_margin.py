@@ -118,9 +118,10 @@ def is_accepted(events: list) -> bool:
 def test_a_purchase_far_above_the_mark_needs_its_loss_and_the_margin_at_its_limit():
     broker = in_an_auction("10000.00")
     assert not is_accepted(broker.order("A1", BUY, 400, "1000.00"))
-    assert not is_accepted(broker.order("A1", BUY, 9, "1000.00"))
+    assert not is_accepted(broker.order("A1", BUY, 11, "1000.00"))
     assert is_accepted(broker.order("A1", BUY, 8, "1000.00"))
     assert broker.sums("margin") == (8 * (900 + 250),)
+    assert is_accepted(broker.order("A1", BUY, 2, "1000.00")), "its own cash pays for ten"
 
 
 def test_a_short_sale_far_below_the_mark_needs_its_loss():
@@ -131,8 +132,9 @@ def test_a_short_sale_far_below_the_mark_needs_its_loss():
 def test_cheap_orders_do_not_hide_the_loss_of_an_expensive_one():
     broker = in_an_auction("10000.00")
     assert is_accepted(broker.order("A1", BUY, 200, "0.01"))
-    assert not is_accepted(broker.order("A1", BUY, 6, "1000.00"))
+    assert not is_accepted(broker.order("A1", BUY, 10, "1000.00"))
     assert is_accepted(broker.order("A1", BUY, 5, "1000.00"))
+    assert broker.sums("margin") == (5 * (900 + 250) + 0.5,)
 
 
 def test_a_replace_is_checked_for_its_price_and_a_cancel_frees_all_of_it():
@@ -187,18 +189,18 @@ def test_an_account_without_credit_can_close_but_not_reverse_its_position():
 def test_a_price_that_rose_today_gives_no_credit_until_closes_confirm_it(us):
     broker = Broker("10000.00", us=us)
     shares = 190 if us else 390
+    broker.say("deposit 200000.00 to X")
     broker.trade("A1", "X1", shares)
     for price in ("150.00", "225.00", "330.00"):
         broker.market_moves(price)
-    assert broker.sums("equity", "available") == (10_000 + shares * 230, 0)
-    assert "after the close" in refusal(broker.say("withdraw 1.00 from A"))
-    broker.most(BUY, 0, symbol="MSFT")
+    spare = 500 if us else 250
+    assert broker.sums("equity", "available") == (10_000 + shares * 230, spare)
+    assert "counts at 100.00" in refusal(broker.say(f"withdraw {spare}.01 from A"))
+    broker.most(BUY, 10, symbol="MSFT")
     broker.next_day()
-    assert not broker.withdraws("1.00"), "one close confirms only one step"
-    broker.closes_at()
     assert broker.sums("available") > (20_000,)
-    assert "counts at its cost" in refusal(broker.say("withdraw 501.00 from A"))
-    broker.trade("X1", "A1", shares, "330.00")
+    assert broker.sums("withdrawable") == (spare + shares * (5 if us else 7.5),), "one step"
+    broker.closes_at()
     assert broker.withdraws("20000.00")
 
 
@@ -214,6 +216,7 @@ def test_a_realized_gain_stays_until_the_close(kind):
     broker = Broker("10000.00", kind)
     broker.trade("A1", "X1", 100)
     broker.trade("X1", "A1", 100, "140.00")
+    broker.say("deposit 4000.00 to X")
     assert broker.sums("cash", "withdrawable") == (14_000, 10_000)
     assert not broker.withdraws("10000.01")
     assert broker.withdraws("10000.00")
@@ -222,13 +225,13 @@ def test_a_realized_gain_stays_until_the_close(kind):
     assert broker.withdraws("4000.00")
 
 
-def test_an_unconfirmed_gain_does_not_hide_a_real_loss():
+def test_an_unconfirmed_gain_does_not_hide_a_real_loss_from_a_payout():
     broker = Broker("10000.00")
     broker.trade("A1", "X1", 10)
     broker.market_moves("150.00")
     broker.trade("A1", "X1", 10, symbol="MSFT")
     broker.trade("X1", "A1", 10, "70.00", "MSFT")
-    assert broker.sums("equity", "margin", "available") == (10_200, 750, 9_700 - 750)
+    assert broker.sums("equity", "margin", "withdrawable") == (10_200, 750, 9_700 - 500)
 
 
 def test_a_split_moves_the_previous_close_with_the_mark():
@@ -240,7 +243,7 @@ def test_a_split_moves_the_previous_close_with_the_mark():
     assert (broker.shares(), broker.sums("available", "maintenance")) == (50, before)
 
 
-def test_what_covers_the_debt_of_one_account_stays_in_its_firm():
+def test_what_covers_the_debt_of_one_account_stays_with_the_account_that_gained():
     broker = Broker("10000.00")
     broker.say("B becomes a cash account")
     broker.say("deposit 11000.00 to B")
@@ -250,15 +253,12 @@ def test_what_covers_the_debt_of_one_account_stays_in_its_firm():
     broker.next_day()
     assert broker.sums("equity") == (-2_000,)
     broker.trade("X1", "B1", 200, "40.00")
-    worth = broker.report("B1").withdrawable
-    assert "accounts of firm F owe 2,000.00" in refusal(
-        broker.do(CommandKind.ADJUST_CASH, "B", -worth)
-    )
+    assert "has covered it (2,000.00)" in refusal(broker.say("withdraw 9000.01 from B"))
     assert broker.withdraws("9000.00", "B")
     assert not broker.withdraws("0.01", "B")
 
 
-@pytest.mark.parametrize(("price", "most"), [("100.00", 40), ("140.00", 0), ("80.00", 25)])
+@pytest.mark.parametrize(("price", "most"), [("100.00", 40), ("140.00", 40), ("80.00", 25)])
 def test_shares_can_leave_as_far_as_margin_and_the_gains_of_the_day_allow(price, most):
     broker = Broker("10000.00")
     broker.trade("A1", "X1", 100)
@@ -272,7 +272,7 @@ def test_shares_can_leave_as_far_as_margin_and_the_gains_of_the_day_allow(price,
 def test_entries_of_rules_4_count_orders_at_the_mark_and_pay_out_gains():
     broker = Broker("10000.00", us=False)
     broker.machine = ExchangeStateMachine(broker.state)
-    broker.state.rules = RULES[4]
+    broker.follow(RULES[4])
     broker.most(BUY, 400, "140.00")
     broker.trade("A1", "X1", 100)
     broker.market_moves("140.00")

@@ -152,8 +152,9 @@ def test_a_cash_account_that_owes_shares_keeps_the_cash_that_buys_them(shares):
     broker.trade("X1", "A1", shares)
     broker.do(CommandKind.BUST_TRADE, 1, "")
     assert broker.shares() == -shares
-    assert not broker.withdraws("10000.01")
-    assert broker.withdraws("10000.00")
+    spare = 10_000 - 30 * shares  # it also keeps their maintenance margin
+    assert not broker.withdraws(f"{spare}.01")
+    assert broker.withdraws(f"{spare}.00")
 
 
 def test_a_sale_of_shares_that_a_bust_took_back_is_canceled_before_it_can_trade():

@@ -21,8 +21,8 @@ def test_a_walk_of_two_firms_in_small_trades_frees_one_step(quantity):
     lab = holder()
     lab.walk(10_000, "X", "Y", quantity)
     lab.next_day()
-    assert lab.account.equity - lab.account.haircut == money(10_000 + 390 * 10)
-    (refused,) = lab.do(Kind.ADJUST_CASH, "A", -money(1))
+    assert lab.worth == money(10_000 + 390 * 10)
+    (refused,) = lab.do(Kind.ADJUST_CASH, "A", -money(13_900 - 390 * 110 / 4 + 0.01))
     assert refused.kind == EventKind.COMMAND_REFUSED
 
 
@@ -267,9 +267,9 @@ def test_an_operator_sets_mark_and_credit_values_after_a_jump():
     lab = holder()
     lab.walk(200)
     lab.next_day()
-    assert lab.account.equity - lab.account.haircut == money(13_900)
+    assert lab.worth == money(13_900)
     (event,) = of_kind(lab.do(Kind.SET_MARK, "AAPL", money(195), False), "MARK_SET")
-    assert (event.price, mark(lab), lab.account.haircut) == (money(195), 195, 0)
+    assert (event.price, mark(lab), lab.worth) == (money(195), 195, lab.account.equity)
     lab.trade("X", "Y", 100, 198)
     assert mark(lab) == 198
 
@@ -289,14 +289,14 @@ def test_deposits_stay_free_after_an_operator_has_raised_the_mark(kind, days):
     assert of_kind(lab.do(Kind.ADJUST_CASH, "A", -money(1_500)), "ACCOUNT_BOOKED")
 
 
-def test_a_gain_from_a_sale_at_the_new_mark_stays_until_the_close():
+def test_a_gain_from_a_sale_above_the_new_mark_stays_until_the_close():
     lab = Holds(AccountType.CASH)
     lab.give(1_000)
     lab.do(Kind.SET_MARK, "AAPL", money(105), False)
-    lab.trade("X", "A", 100, 105)
-    (refused,) = lab.do(Kind.ADJUST_CASH, "A", -money(10_001))
-    assert refused[-1].endswith("Gains of the day can be withdrawn after the close")
-    assert of_kind(lab.do(Kind.ADJUST_CASH, "A", -money(10_000)), "ACCOUNT_BOOKED")
+    lab.trade("X", "A", 100, 108)
+    (refused,) = lab.do(Kind.ADJUST_CASH, "A", -money(10_501))
+    assert refused[-1].endswith("Gains of the day can be withdrawn after the close (300.00)")
+    assert of_kind(lab.do(Kind.ADJUST_CASH, "A", -money(10_500)), "ACCOUNT_BOOKED")
 
 
 def test_a_mark_that_an_operator_lowers_causes_calls():

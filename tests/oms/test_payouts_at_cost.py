@@ -1,4 +1,4 @@
-"""A payout counts no position at a value that a false price can raise."""
+"""Under rules 6, a payout counts no position at a value that a false price can raise."""
 
 from __future__ import annotations
 
@@ -8,10 +8,12 @@ from settlement_lab import MON, Settlement, money, refusal
 from replicated_exchange.matching.types import Side
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.commands import MoveAccount
+from replicated_exchange.oms.version import RULES
 
 
 def opened() -> Settlement:
     market = Settlement(settled_cash=False)
+    market.follow(RULES[6])
     market.open(MON)
     return market
 

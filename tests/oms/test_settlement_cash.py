@@ -187,7 +187,8 @@ def test_a_run_frees_only_covered_proceeds_until_the_ledger_confirms_it(owned, w
     market.state_fails(event_seq=before_the_run)
     market.state_fails(end="B")
     assert "cannot be withdrawn" in market.withdraw("X", 101_001 - withheld)
-    assert market.report("X").withdrawable == money(101_000 - withheld)
+    margin = withheld / 4  # of its short position
+    assert market.report("X").withdrawable == money(101_000 - withheld - margin)
     market.state_fails()  # a loan has covered the rest
     assert market.unsettled("X") == 0
 

@@ -14,6 +14,7 @@ from replicated_exchange.oms.events import EventKind, TradingState
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
 from replicated_exchange.oms.terms import Terms
+from replicated_exchange.oms.trading.gain_holds import follow_rules
 from support.twins import Twins
 
 SECOND_NS = 10**9
@@ -77,6 +78,11 @@ class Driver:
     @property
     def has_work(self) -> bool:
         return has_work(self.machine)
+
+    def follow(self, rules) -> None:
+        """Apply the next entries under these rules, as a node does."""
+        for state in self.states:
+            follow_rules(state, rules)
 
     # --- entries ---
 

@@ -38,6 +38,7 @@ export function Blotter() {
   const all = useStore(store, (state) => state.allOrders);
   const fills = useStore(store, (state) => state.fills);
   const holdings = useStore(store, (state) => state.portfolio?.holdings);
+  const withheld = useStore(store, (state) => state.portfolio?.withheld);
   const isCounted = useStore(store, (state) => state.status?.isCounted);
   const fees = useStore(store, (state) => state.fees);
   const tradingState = useStore(store, (state) => state.quotes[state.symbol]?.tradingState);
@@ -84,6 +85,7 @@ export function Blotter() {
           ${tab === "all" && html`<${List} list=${all} view=${AllOrders} none=${isDated ? "No orders on these dates." : "No orders yet."} load=${() => orders.all.loadMore()} />`}
           ${tab === "fills" && html`<${List} list=${fills} view=${Fills} none=${isDated ? "No fills on these dates." : "No fills yet."} load=${() => orders.fills.loadMore()} />`}
           ${tab === "positions" && html`<${List} list=${positions} view=${Positions} none=${noPositions} />`}
+          ${tab === "positions" && withheld?.map((text) => html`<p class="withheld">Withdrawals: ${text}.</p>`)}
           ${tab === "statement" && html`<${Statement} />`}
           ${tab === "fees" && fees && html`<${FeeRates} fees=${fees} />`}
         </div>

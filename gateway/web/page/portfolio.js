@@ -40,6 +40,7 @@ async function load() {
       dayPnL: toUnits(found.dayPnL) ?? 0,
       buyingPower: toUnits(found.buyingPower),
       call: found.call?.message ?? null,
+      withheld: found.withheld.map((/** @type {any} */ each) => each.message),
       holdings,
       isPartial: Boolean(found.incomplete),
     } });

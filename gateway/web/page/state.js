@@ -27,7 +27,7 @@ import { savedTheme } from "./theme.js";
  * @typedef {{current: FeeSchedule, next: FeeSchedule | null, paidToday: string, paidTotal: string}} Fees
  * @typedef {{symbol: string, quantity: number, avgPrice: number, mark: number}} Holding
  * @typedef {{cash: number, totalValue: number, dayPnL: number, buyingPower: number | null,
- *   call: string | null, holdings: Holding[], isPartial: boolean}} Portfolio
+ *   call: string | null, withheld: string[], holdings: Holding[], isPartial: boolean}} Portfolio
  * @typedef {{scope: string, name: string, symbol: string, status: string}} Restriction
  * @typedef {{user: string, hasLeader: boolean, hasMarketData: boolean, isCounted: boolean | null,
  *   instruments: number | null, restrictions: Restriction[], isDiskNearlyFull: boolean | null,

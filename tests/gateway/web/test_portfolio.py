@@ -30,6 +30,13 @@ async def test_a_purchase_moves_cash_into_shares(site: Site) -> None:
     assert short["settledCash"] is None
     await lab.verb("clearing", "set", "--settled-cash", "yes")
     short = (await lab.ask(site.bob, "GET", "/v1/portfolio")).body
-    assert short["settledCash"] == short["withdrawable"] == "1000000.00"
+    assert short["settledCash"] == "1000000.00"
+    assert 990_000 < Decimal(short["withdrawable"]) < 996_000, "the short position keeps its margin"
     account = (await lab.ask(site.bob, "GET", "/v2/account")).body
-    assert (account["cash"], account["cash_withdrawable"]) == ("1020020.00", "1000000.00")
+    assert (account["cash"], account["cash_withdrawable"]) == ("1020020.00", short["withdrawable"])
+    order["price"] = "99.10"
+    await lab.ask(site.ann, "POST", "/v1/orders", order | {"side": "SELL"})
+    await lab.ask(site.bob, "POST", "/v1/orders", order | {"side": "BUY"})
+    flat = (await lab.ask(site.bob, "GET", "/v1/portfolio")).body
+    text = "Gains of the day can be withdrawn after the close (200.00)"
+    assert flat["withheld"] == [{"reason": "GAIN_OF_THE_DAY", "amount": "200.00", "message": text}]

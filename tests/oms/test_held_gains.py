@@ -1,0 +1,182 @@
+"""A gain waits for the uncovered account that may have lost it, and nothing else does."""
+
+from __future__ import annotations
+
+import pytest
+from settlement_lab import MON, Settlement, money, refusal
+
+from replicated_exchange.matching.types import Side
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.trading import gain_holds
+from replicated_exchange.oms.trading.gain_holds import debtors_behind_holds, held_gains
+
+
+class Market(Settlement):
+    """The house account Y has no cash. Trades settle on their day."""
+
+    def __init__(self) -> None:
+        super().__init__(cycles=(("", 0, 0),))
+        self.date = MON
+        self.open(MON)
+        assert self.withdraw("Y", 100_000) == ""
+
+    def paint(self, price) -> None:
+        """Move the mark of ACME, by trades in which nobody gains."""
+        for pair in ("XY", "YX"):
+            self.trade(*pair, 150, price)
+        self.now_ns += 10**9
+        self.do(Kind.CLOCK_TICK)
+
+    def night(self, price=10) -> None:
+        self.paint(price)
+        self.close()
+        self.settle()
+        self.date += 1
+        self.open(self.date)
+        self.machine.check_invariants()
+
+    def held(self, names: str) -> list[float]:
+        return [held_gains(self.state, name) / 10_000 for name in names]
+
+    def pays_exactly(self, name: str, amount) -> None:
+        assert self.report(name).withdrawable == money(amount)
+        assert self.withdraw(name, amount + 0.01)
+        assert self.withdraw(name, amount) == ""
+
+    def take_out(self, name: str, shares: int, symbol: str) -> str:
+        return refusal(self.do(Kind.ADJUST_POSITIONS, ((name, symbol, -shares, 0),)))
+
+
+def overpaid() -> Market:
+    """A has only cash, of which 400.00 are its gain from Y. Y lacks 1,400.00 less 750.00."""
+    market = Market()
+    assert market.take_out("A", 100, "BOLT") == ""
+    market.trade("A", "Y", 100, 14)
+    assert market.report("A").withheld == (money(400), 0, 0)
+    market.night()
+    return market
+
+
+def test_a_gain_waits_until_a_deposit_covers_its_loser():
+    market = overpaid()
+    assert market.report("A").withheld == (0, 0, money(400))
+    assert "until a deposit or a close has covered it (400.00)" in market.withdraw("A", 2_400)
+    market.pays_exactly("A", 2_000)
+    market.do(Kind.ADJUST_CASH, "Y", money(500))
+    market.pays_exactly("A", 250)
+    assert debtors_behind_holds(market.state) == ["Y"]
+    market.do(Kind.ADJUST_CASH, "Y", money(150))
+    market.pays_exactly("A", 150)
+    assert debtors_behind_holds(market.state) == []
+    market.night()
+    assert list(market.state.gain_holds.rows()) == []
+
+
+@pytest.mark.parametrize("close", [9.5, 7, 13])
+def test_the_proceeds_of_a_sale_at_the_old_price_do_not_wait_for_the_buyer(close):
+    market = Market()
+    market.trade("A", "Y", 100)
+    market.night(close)
+    assert (list(market.state.gain_holds.uncovered), market.held("A")) == (["Y"], [0])
+    assert debtors_behind_holds(market.state) == []
+    market.pays_exactly("A", 2_000)
+
+
+def test_gains_in_another_instrument_or_on_a_later_day_are_free():
+    market = Market()
+    market.trade("A", "Y", 100, 14)
+    for symbol in ("BOLT", "ACME"):
+        market.trade("X", "B", 50, 10, symbol)
+        market.trade("B", "X", 50, 12, symbol)
+        market.night()
+        assert market.held("AB") == [400, 0]
+    market.pays_exactly("B", 1_200)
+
+
+@pytest.mark.parametrize(("cash", "debt"), [(5_000, 3_000), (1_000, 6_000)])
+def test_a_customer_does_not_answer_for_another_customer_of_its_firm(cash, debt):
+    market = Market()
+    market.do(Kind.ADJUST_CASH, "M", money(3 * debt - 1_000))
+    market.do(Kind.ADJUST_CASH, "B", money(cash - 1_000))
+    market.trade("X", "M", debt)
+    market.trade("M", "X", debt, 6)
+    market.close()
+    assert market.has("M") == (-debt, 0)
+    market.pays_exactly("B", cash)
+
+
+def test_a_gain_that_is_passed_on_is_held_where_it_arrives():
+    market = overpaid()
+    market.pays_exactly("A", 2_000)
+    market.trade("X", "A", 40, 10, "BOLT")
+    market.trade("A", "B", 40, 6, "BOLT")
+    market.trade("B", "X", 40, 9, "BOLT")
+    market.night()
+    assert (market.has("A")[0], market.held("BX")) == (240, [120, 40])
+    market.pays_exactly("B", 1_000)
+    market.do(Kind.ADJUST_CASH, "Y", money(650))
+    assert market.held("AB") == [0, 0]
+
+
+def test_shares_that_were_bought_too_cheaply_stay_and_the_cash_beside_them_leaves():
+    market = Market()
+    market.trade("Y", "B", 100, 7, side=Side.SELL_SHORT)
+    market.night()
+    market.pays_exactly("B", 300)
+    assert "lacks 7.50" in market.take_out("B", 61, "ACME")
+    assert market.take_out("B", 60, "ACME") == ""
+
+
+@pytest.mark.parametrize(("price", "held"), [(7, [300, 300, 300, 0]), (9, [300, 200, 200, 200])])
+def test_a_buyer_keeps_only_what_it_has_gained_once_a_fall_has_lasted(price, held):
+    market = Market()
+    market.trade("Y", "B", 100, 7, side=Side.SELL_SHORT)
+    assert [market.night(price) or market.held("B")[0] for _ in held] == held
+
+
+def test_a_lasting_rise_covers_a_margin_account_and_no_unpaid_purchase():
+    for buyer, held in (("M", [225, 142.5, 51.75, 0]), ("Y", [400] * 4)):
+        market = Market()
+        assert market.withdraw("M", 650) == ""
+        market.paint(14)
+        market.trade("A", buyer, 100, 14)
+        assert [market.night(14) or market.held("A")[0] for _ in held] == held
+
+
+def test_a_split_before_the_close_keeps_the_gain_and_its_loser():
+    market = Market()
+    market.trade("A", "Y", 100, 14, "BOLT")
+    market.do(Kind.SET_TRADING_STATE, "BOLT", TradingState.CLOSED, "")
+    assert refusal(market.do(Kind.SPLIT_SHARES, "BOLT", 2, 1)) == ""
+    market.restart()
+    market.night()
+    assert market.held("A") == [400]
+
+
+def test_the_rise_of_unpaid_shares_is_a_gain_and_that_of_paid_shares_is_not():
+    market = Market()
+    assert market.withdraw("X", 100_000) == ""
+    market.trade("X", "Y", 10_000, side=Side.SELL_SHORT)
+    market.trade("X", "B", 100, side=Side.SELL_SHORT)
+    market.night(11)
+    market.trade("Y", "X", 10_000, 11)
+    market.night(11)
+    assert (market.has("Y"), market.held("YB")) == ((10_000, 0), [10_000, 0])
+    assert market.report("Y").withdrawable == 0
+
+
+def test_the_credit_that_operators_give_covers_an_account():
+    market = overpaid()
+    market.do(Kind.SET_CLEARING_MEMBER, "Y", money(1_400), None, None)
+    market.night()
+    market.pays_exactly("A", 2_400)
+
+
+def test_further_days_join_the_latest_market(monkeypatch):
+    monkeypatch.setattr(gain_holds, "MARKETS_MAX", 2)
+    market = Market()
+    for _ in range(4):
+        market.trade("A", "Y", 25, 14)
+        market.night()
+    assert (len(market.state.gain_holds.stakes["A"]), market.held("A")) == (2, [400])
