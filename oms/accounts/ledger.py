@@ -709,7 +709,7 @@ class Position:
             loss = max(loss - min(shares, -held) * (self.high - self.low), 0)
         after = held + shares
         if after <= 0:
-            return 0, loss
+            return 0, 0 if loss and self.account.lends_at_marks else loss
         exposure = after * self.mark
         above = value - shares * self.mark
         if above > 0 or (above and is_buy and self.account.lends_at_marks):

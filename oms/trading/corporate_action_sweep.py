@@ -108,6 +108,8 @@ def change_securities(
         if each is not None:
             ledger.keep_terms(each)
             each.mark, each.marked_ns = price, state.last_time_ns
+    if ledger.lends_at_marks and security.close != before:
+        security.long_limit, security.short_limit = security.long_value, security.short_value
     security.close = after if security.close == before else security.close * after // before
     # A payout comes off the limits in full. In proportion, a false mark would make it a gain.
     changed = partial(price_after, state.listings[terms.symbol], terms, into_price)

@@ -82,7 +82,7 @@ def close_account(state: ExchangeState, account: AccountState) -> int:
     stakes, rise = holds.stakes_of(name), holds.rises.pop(name, 0)
     holds.stakes.pop(name, None)
     cover, step, gains = _end_day(account)
-    lack = _lack(state, account, cover)
+    lack, was_uncovered = _lack(state, account, cover), name in holds.uncovered
     holds.set_uncovered(name, lack or 0)
     if not (stakes or gains):
         return 0
@@ -97,7 +97,7 @@ def close_account(state: ExchangeState, account: AccountState) -> int:
         kept[at] = kept.get(at, 0) + today.gain
         liable.add(at)
     total = sum(kept.values())
-    if lack is not None and lack + total + step > 0:
+    if was_uncovered or (lack is not None and lack + total > 0):
         rise += step
     for at, each in stakes.items():
         new = max(lack + total - kept[at], 0) if lack is not None and at in liable else 0

@@ -65,8 +65,8 @@ def test_no_group_takes_out_more_than_it_has_paid_in_and_gained(first):
     assert [what for what in MUST_HAPPEN if not seen[what]] == []
 
 
-@pytest.mark.parametrize("seed", seeds([40, 45, 196, 202]))
-def test_seeds_in_which_false_closes_last_until_they_cover_a_debtor(seed):
+@pytest.mark.parametrize("seed", seeds([843, 40, 45]))
+def test_seeds_in_which_credit_values_follow_a_false_price_for_days(seed):
     assert search(seed)["days"] > 10
 
 

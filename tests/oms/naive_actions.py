@@ -329,6 +329,8 @@ class NaiveActions:
             self.set_day_trades(*whose, *traded)
         if action["kind"] in (MERGER, EXPIRY):
             self.ended.add(symbol)
+        if self.closes[symbol] != action["before"]:
+            self.reach[symbol] = self.credit_values(symbol)
         self.closes[symbol] = self.closes[symbol] * action["after"] // action["before"]
         if symbol in self.reach:
             after = (

@@ -127,7 +127,7 @@ class NaiveMargin(NaivePayouts):
         ordered = sum(row[0] for row in rows)
         held = self.shares(account, symbol) * (1 if buys else -1)
         closing = min(ordered, max(-held, 0))
-        loss = self.loss_of(symbol, buys, rows)
+        loss = self.loss_of(symbol, buys, rows) if held + ordered > 0 else 0
         above = sum(n * (price - instrument["mark"]) for n, price, _ in rows)
         above = above if buys else max(above, 0)
         value = max(held + ordered, 0) * instrument["mark"]

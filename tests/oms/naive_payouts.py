@@ -171,8 +171,9 @@ class NaivePayouts:
         if owes and self.accounts[account]["type"] != MARGIN and self.uncovered.get(account):
             lack = max(lack, self.uncovered[account])
         total = sum(amount for _, amount, _ in kept)
+        is_unpaid = self.uncovered.get(account, 0) > 0 or (counts and lack + total > 0)
         self.uncovered[account] = max(lack, 0) * counts
-        self.rises[account] = rise + step * (counts and lack + total + step > 0)
+        self.rises[account] = rise + step * is_unpaid
         for stake, amount, is_liable in kept:
             stake["lack"] = max(lack + total - amount, 0) if counts and is_liable else 0
             if not (stake["gain"] or stake["lack"] or self.rises[account]):

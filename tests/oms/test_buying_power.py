@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from holds_lab import BUY, IOC, SHORT, Holds, money
+from holds_lab import BUY, GTC, IOC, SELL, SHORT, STOP_LIMIT, Holds, money
 
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.accounts.margin import US_RULES
@@ -98,6 +98,17 @@ def test_a_purchase_with_own_cash_needs_no_credit():
     lab.do(Kind.CLOCK_TICK)
     assert (lab.shows("available"), lab.shows()) == (3_000, 9_000)
     lab.buys_at_most(45, 200)
+
+
+@pytest.mark.slow
+def test_a_protective_stop_far_below_the_mark_needs_no_margin():
+    lab = Customer()
+    lab.trade("A", "X", 100, 100)
+    assert lab.order("A", SELL, 100, 60, STOP_LIMIT, GTC, stop_price=money(80)) == ""
+    lab.moves_to(150)
+    assert lab.shows() == 10_000
+    lab.next_day()
+    assert lab.shows() == 15_000
 
 
 def test_the_proceeds_of_a_short_sale_are_no_own_cash():

@@ -8,7 +8,7 @@ from holds_lab import BUY, SELL, SHORT, Holds, money
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.commands import SetMarginRules
-from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events import EventKind, TradingState
 from replicated_exchange.oms.version import RULES
 
 DAY_NS = 86_400 * 10**9
@@ -84,6 +84,15 @@ def test_an_action_gives_no_credit_for_a_false_close(action, expected):
     lab.do(*action)
     assert values(lab) == expected
     assert lab.worth == money(11_000)
+
+
+@pytest.mark.parametrize(("mark", "expected"), [(50, (80, 90)), (200, (90, 95))])
+def test_a_dividend_beside_a_false_mark_improves_no_value(mark, expected):
+    lab = Holds()
+    lab.walk(mark)
+    lab.do(Kind.SET_TRADING_STATE, "AAPL", TradingState.CLOSED, "")
+    lab.do(Kind.CONVERT_SHARES, "AAPL", "", 0, 1, money(10), True)
+    assert values(lab) == expected
 
 
 def test_a_bust_of_the_closing_trade_corrects_the_values():

@@ -189,7 +189,6 @@ def test_an_account_without_credit_can_close_but_not_reverse_its_position():
 def test_a_price_that_rose_today_gives_no_credit_until_closes_confirm_it(us):
     broker = Broker("10000.00", us=us)
     shares = 190 if us else 390
-    broker.say("deposit 200000.00 to X")
     broker.trade("A1", "X1", shares)
     for price in ("150.00", "225.00", "330.00"):
         broker.market_moves(price)
@@ -226,7 +225,7 @@ def test_a_realized_gain_stays_until_the_close(kind):
 
 
 def test_an_unconfirmed_gain_does_not_hide_a_real_loss_from_a_payout():
-    broker = Broker("10000.00")
+    broker = Broker("10000.00", min_equity=0)
     broker.trade("A1", "X1", 10)
     broker.market_moves("150.00")
     broker.trade("A1", "X1", 10, symbol="MSFT")
@@ -247,6 +246,7 @@ def test_what_covers_the_debt_of_one_account_stays_with_the_account_that_gained(
     broker = Broker("10000.00")
     broker.say("B becomes a cash account")
     broker.say("deposit 11000.00 to B")
+    broker.say("deposit 20000.00 to X")
     broker.trade("A1", "X1", 200)
     broker.trade("Y1", "M1", 1, "60.00")
     broker.trade("B1", "A1", 200, "40.00")

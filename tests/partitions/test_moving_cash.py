@@ -8,6 +8,8 @@ from support.partitioned import BUY, SELL, UNIT, Partitioned, names
 from replicated_exchange.oms.accounts.limits import Limits, Scope, Setter
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import RejectReason
+from replicated_exchange.oms.trading.gain_holds import follow_rules
+from replicated_exchange.oms.version import RULES
 
 FILLED = ["OrderAccepted", "OrderExecuted"]
 TWO_SESSIONS = [{"comp_id": name, "account": "ANN"} for name in ("ANN", "SECOND")]
@@ -316,12 +318,17 @@ def test_a_payout_fetches_from_all_parts_and_is_refused_while_one_is_silent():
     assert exchange.cash("ANN") == [0, 0, 0]
 
 
-def test_a_debt_of_the_firm_in_another_partition_holds_payouts():
+def test_a_debt_of_the_firm_in_another_partition_holds_payouts_only_under_rules_6():
     exchange = Partitioned({"ANN": ("cash", 1_000, "F"), "BOB": ("house", 0, "F")})
     exchange.trade("BOB", "NVDA", BUY, 10, 100)
     exchange.trade("BOB", "NVDA", SELL, 10, 40)
+    for number in range(2):
+        follow_rules(exchange.state(number), RULES[6])
     assert "debts in another partition" in withdraw(exchange, "ANN", 401)
     assert withdraw(exchange, "ANN", 400) == ""
+    for number in range(2):
+        follow_rules(exchange.state(number), RULES[7])
+    assert withdraw(exchange, "ANN", 600) == ""
 
 
 # --- restores ---

@@ -69,6 +69,11 @@ typedef struct {
     wide exposure, need;
 } Weight;
 
+static bool lends_at_marks(PyObject *position)
+{
+    return IS_TRUE(FIELD(position, Position, account), AccountState, lends_at_marks);
+}
+
 /* Position.outcome */
 static inline __attribute__((always_inline)) Weight outcome(Weighed *it, bool is_buy, wide shares,
                                                             wide value, wide loss)
@@ -89,10 +94,9 @@ static inline __attribute__((always_inline)) Weight outcome(Weighed *it, bool is
     if (held < 0)
         loss = larger(loss - smaller(shares, -held) * (it->high - it->low), 0);
     if (after <= 0)
-        return (Weight){0, loss};
+        return (Weight){0, loss && lends_at_marks(position) ? 0 : loss};
     wide above = value - shares * it->mark;
-    if (above < 0 &&
-        !(is_buy && IS_TRUE(FIELD(position, Position, account), AccountState, lends_at_marks)))
+    if (above < 0 && !(is_buy && lends_at_marks(position)))
         above = 0;
     wide exposure =
         after * it->mark + (held < 0 && above ? floor_divide(above * after, shares) : above);

@@ -110,3 +110,29 @@ def test_the_archive_shows_the_refusal_of_a_loan_also_in_a_later_part(has_the_lo
     (row,) = (described(Action(*each.action)) for each in actions.found)
     found = row["action"], row["outcome"], row["problem"]
     assert found == ("clearing lend A B AAPL 10", "refused", "A has none")
+
+
+@pytest.mark.embedded
+async def test_a_held_gain_is_shown_to_its_owner_and_its_debtor_to_operators(tmp_path):
+    async with (
+        embedded_exchange(tmp_path / "x", CHANGES) as exchange,
+        aiohttp.ClientSession() as http,
+    ):
+        web = WebLab(exchange, http)
+        await exchange.verb("clearing", "set", "--settled-cash", "yes")
+        await exchange.verb("accounts", "withdraw", "ACC1", "1000000.00")
+        keys = {name: await web.add_user(name.lower(), name) for name in ("ACC1", "ACC2")}
+        for name, side in (("ACC1", "BUY"), ("ACC2", "SELL")):
+            order = {"symbol": "AAPL", "side": side, "quantity": 100, "price": "104.00"}
+            assert (await web.ask(keys[name], "POST", "/v1/orders", order)).status == 201
+        await exchange.verb("market", "end-day")
+        await asyncio.sleep(2)
+
+        (held,) = (await web.ask(keys["ACC2"], "GET", "/v1/portfolio")).body["withheld"]
+        assert (held["reason"], held["amount"]) == ("UNCOVERED_TRADES", "400.00")
+        assert held["message"] in await exchange.output("accounts", "show", "ACC2")
+        assert "the debts of ACC1 are covered" in (await exchange.command("status")).stdout
+        await exchange.verb("accounts", "deposit", "ACC1", "10400.00")
+        await asyncio.sleep(2)
+        assert (await exchange.verb("accounts", "show", "ACC2"))["withheld"] == {}
+        assert "gains of other accounts" not in (await exchange.command("status")).stdout
