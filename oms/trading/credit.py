@@ -245,7 +245,7 @@ def refusal_of_removal(
     if not is_margin and (problem := _refusal_until_paid(state, account, account.cash)):
         return problem
     if account.lends_at_marks:
-        with _without(position, shares):
+        with without_shares(position, shares):
             problem, spare = _judge_rest(state, account, f"without {shares:,} {symbol}")
     else:
         problem, spare = old_rules.judge_removal(ledger, position, shares, rules)
@@ -260,7 +260,7 @@ def refusal_of_removal(
 
 
 @contextmanager
-def _without(position: Position, shares: int) -> Iterator[None]:
+def without_shares(position: Position, shares: int) -> Iterator[None]:
     """Count an account as if so many shares had left it."""
 
     def add(more: int) -> None:

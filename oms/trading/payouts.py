@@ -5,13 +5,18 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from contextlib import ExitStack
 from typing import Final
 
 from replicated_exchange.oms.accounts.ledger import AccountState, Position
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.price import format_amount, format_due
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.trading.credit import refusal_of_payout, refusal_of_removal
+from replicated_exchange.oms.trading.credit import (
+    refusal_of_payout,
+    refusal_of_removal,
+    without_shares,
+)
 
 _CASH: Final = int(AccountType.CASH)
 
@@ -47,22 +52,25 @@ def refusal_of_deliveries(state: ExchangeState, rows: Iterable[tuple[str, str, i
     for name, symbol, quantity in rows:
         changes[name, symbol] = changes.get((name, symbol), 0) + quantity
     pledged: set[str] = set()
-    for (name, symbol), quantity in changes.items():
-        if quantity >= 0:
-            continue
-        account = state.ledger.accounts[name]
-        position = account.positions.get(symbol)
-        held = 0 if position is None else max(position.quantity, 0)
-        shares = -quantity if account.account_type == _CASH else min(-quantity, held)
-        problem = refusal_by_block(state, name)
-        if shares and not problem:
-            problem = refusal_of_removal(state, account, symbol, shares)
-        if problem:
-            return problem
-        if shares and account.account_type == AccountType.MARGIN:
-            if name in pledged:  # each check counts on the shares of the other instruments
-                return f"{name} is a margin account: take out one instrument with each command"
-            pledged.add(name)
+    with ExitStack() as gone:
+        for (name, symbol), quantity in changes.items():
+            if quantity >= 0:
+                continue
+            account = state.ledger.accounts[name]
+            position = account.positions.get(symbol)
+            held = 0 if position is None else max(position.quantity, 0)
+            shares = -quantity if account.account_type == _CASH else min(-quantity, held)
+            problem = refusal_by_block(state, name)
+            if shares and not problem:
+                problem = refusal_of_removal(state, account, symbol, shares)
+            if problem:
+                return problem
+            if shares and account.account_type == AccountType.MARGIN:
+                if name in pledged:  # each check counts on the shares of the other instruments
+                    return f"{name} is a margin account: take out one instrument with each command"
+                pledged.add(name)
+            elif shares and account.lends_at_marks:  # no share that leaves covers the next ones
+                gone.enter_context(without_shares(account.positions[symbol], shares))
     return ""
 
 

@@ -485,14 +485,16 @@ class NaiveAccounts:
 
     def may_deliver(self, rows):
         """Only a cash account cannot be made short. A margin account gives one instrument."""
-        given = []
+        given, leaving = [], {row[0]: {} for row in rows}
         for account, symbol in dict.fromkeys(row[:2] for row in rows):
             shares = -sum(row[2] for row in rows if row[:2] == (account, symbol))
             kind = self.accounts[account]["type"]
             if kind != CASH:
                 shares = min(shares, self.shares(account, symbol))
-            if shares > 0 and not self.may_remove(account, symbol, shares):
-                return False
+            if shares > 0:
+                leaving[account][symbol] = shares
+                if not self.may_remove(account, leaving[account]):
+                    return False
             given += [account] if shares > 0 and kind == MARGIN else []
         return len(given) == len(set(given))
 

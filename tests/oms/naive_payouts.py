@@ -113,19 +113,19 @@ class NaivePayouts:
         without, with_lag = (self.free_cash(account, gain, each, held) for each in (0, lag))
         return gain, without - with_lag, held
 
-    def may_remove(self, account, symbol, shares):
+    def may_remove(self, account, leaving):
         """Free shares can leave if the rest covers the margin and all that is withheld."""
-        left = self.shares(account, symbol) - shares
+        left = {symbol: self.shares(account, symbol) - n for symbol, n in leaving.items()}
         is_margin = self.accounts[account]["type"] == MARGIN
-        if left < self.open_orders([account], False, symbol)[0]:
+        if any(n < self.open_orders([account], False, symbol)[0] for symbol, n in left.items()):
             return False
-        kept = sum(self.withheld(account, self.holdings(account) | {symbol: left}))
-        gone = {"what": "moved", "account": account, "symbol": symbol, "buys": False, "value": 0}
-        self.entries.append(gone | {"quantity": shares})
+        kept = sum(self.withheld(account, self.holdings(account) | left))
+        gone = {"what": "moved", "account": account, "buys": False, "value": 0}
+        self.entries += [gone | {"symbol": symbol, "quantity": n} for symbol, n in leaving.items()]
         passes = self.excess(account) >= kept
         if is_margin and self.borrows(account):
             passes &= self.above_minimum(account) >= 0
-        self.entries.pop()
+        del self.entries[-len(leaving) :]
         self.replayed.clear()
         return passes and not (is_margin and account in self.calls)
 

@@ -119,6 +119,25 @@ def test_a_gain_that_is_passed_on_is_held_where_it_arrives():
     assert market.held("AB") == [0, 0]
 
 
+@pytest.mark.parametrize(("shares", "lack"), [(100, "400.00"), (47, "2.50")])
+def test_the_instruments_of_one_command_do_not_cover_each_other(shares, lack):
+    market = overpaid()
+    market.pays_exactly("A", 2_000)
+    for symbol in ("ACME", "BOLT"):
+        market.trade("X", "A", 20, 10, symbol)
+        market.do(Kind.ADJUST_POSITIONS, (("A", symbol, 80, 0),))
+    market.night()
+
+    def take_out(bolt: int) -> str:
+        rows = ("A", "ACME", -100, 0), ("A", "BOLT", -bolt, 0)
+        return refusal(market.do(Kind.ADJUST_POSITIONS, rows))
+
+    assert f"lacks {lack}" in take_out(shares)
+    market.machine.check_invariants()
+    assert take_out(46) == ""
+    assert market.has("A") == (0, 0)
+
+
 def test_shares_that_were_bought_too_cheaply_stay_and_the_cash_beside_them_leaves():
     market = Market()
     market.trade("Y", "B", 100, 7, side=Side.SELL_SHORT)
