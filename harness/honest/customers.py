@@ -12,7 +12,7 @@ from replicated_exchange.clients.orders import Order
 from replicated_exchange.clients.values import Portfolio
 from replicated_exchange.embedded.exchange import CommandFailed
 from replicated_exchange.harness.honest.market import QUOTED, Market
-from replicated_exchange.harness.honest.world import BUSY, MARGIN, PRICES, Promise, cents
+from replicated_exchange.harness.honest.world import BUSY, MARGIN, PRICES, THIN, Promise, cents
 
 
 class Customer:
@@ -32,11 +32,13 @@ class Customer:
         if not (now := self.world.portfolio(self.name)).call:
             self.chance.choice(errands)(now)
 
-    def swap(self, sold: str, bought: str) -> None:
-        """Spend the proceeds of a whole position at once."""
-        if shares := self.trader.position(sold):
-            self._close(sold, shares)
-        self._buy_with_cash(self.world.portfolio(self.name), bought)
+    def change_sides(self) -> None:
+        """Sell one thin instrument, and spend all proceeds on the other one at once."""
+        for sold, position in self.trader.positions().items():
+            self._close(sold, position.quantity)
+            (bought,) = THIN.keys() - {sold}
+            price = self.market.offer(bought)
+            self._send(Promise.OWN_CASH, bought, _shares(self.trader.cash(), price), price)
 
     def stake_all(self, symbol: str) -> None:
         """Close all positions, and borrow to buy one instrument."""
@@ -82,8 +84,8 @@ class Customer:
     def _symbol(self) -> str:
         return self.chance.choice([*BUSY, *PRICES])
 
-    def _buy_with_cash(self, now: Portfolio, symbol: str = "") -> None:
-        symbol, exits = symbol or self._symbol(), {}
+    def _buy_with_cash(self, now: Portfolio) -> None:
+        symbol, exits = self._symbol(), {}
         if now.cash <= 0 or any(each.quantity < 0 for each in now.positions.values()):
             return
         price = self.market.offer(symbol)
@@ -118,8 +120,10 @@ class Customer:
         self._trade(Promise.ORDINARY, symbol, -shares)
 
     def _switch(self, now: Portfolio) -> None:
-        sold = self.chance.choice(list(now.positions or PRICES))
-        self.swap(sold, self.chance.choice([each for each in PRICES if each != sold]))
+        if now.positions:
+            sold = self.chance.choice([*now.positions])
+            self._close(sold, now.positions[sold].quantity)
+        self._buy_with_cash(self.world.portfolio(self.name))
 
     # --- stops ---
 

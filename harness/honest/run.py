@@ -13,12 +13,12 @@ from replicated_exchange.harness.honest.customers import Customer
 from replicated_exchange.harness.honest.market import Market
 from replicated_exchange.harness.honest.settlement import check_settlement, defaults
 from replicated_exchange.harness.honest.world import (
-    BUSY,
     CUSTOMERS,
     DEALER,
     FUND,
     MARGIN,
     PRICES,
+    SWITCHERS,
     Promise,
     World,
     cents,
@@ -66,7 +66,7 @@ def _play(world: World, days: int, is_scheduled: bool) -> None:
         if chance.random() < 0.12:
             _corporate_action(market, customers)
     world.wait(4 * 86_400)
-    for account in (*CUSTOMERS, DEALER, FUND):
+    for account in (*CUSTOMERS, *SWITCHERS, DEALER, FUND):
         check_settlement(world, account, first)
     exchange.run("clearing check")
     for alert in exchange.run("compliance alerts list --limit 1000")["alerts"]:
@@ -88,10 +88,9 @@ def _trade_for_a_day(
     market.check_marks()
     for customer in customers:
         customer.answer_call()
-    if chance.random() < 0.25:  # their payments form a circle
-        one, other = BUSY if customers[0].trader.position(min(BUSY)) else reversed(BUSY)
-        customers[0].swap(one, other)
-        customers[1].swap(other, one)
+    if world.counts["trading days"] % 6 == 1:  # their payments form a circle
+        for name in SWITCHERS:
+            Customer(market, name).change_sides()
     for customer in chance.sample(customers, 3):
         customer.run_errand()
     for symbol in market.about_to_crash():  # its call comes before the purchase has settled

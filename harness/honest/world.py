@@ -23,6 +23,8 @@ STRANGER: Final = "STRANGER"
 CASH: Final = ("CASH1", "CASH2", "CASH3")
 MARGIN: Final = ("MARGIN1", "MARGIN2", "MARGIN3")
 CUSTOMERS: Final = (*CASH, *MARGIN)
+SWITCHERS: Final = {"SWITCH1": {"RARE": 400}, "SWITCH2": {"SLOW": 74}}
+"""Two cash accounts, with their first positions. They are always fully invested."""
 PATIENCE_S: Final = 600
 """The longest time for anything that must happen within minutes."""
 _CENT: Final = Decimal("0.01")
@@ -55,6 +57,7 @@ def new_exchange(seed: int) -> Exchange:
         STRANGER: {"type": "house"},
         **{name: {"type": "cash", "cash": 10_000} for name in CASH},
         **{name: {"type": "margin", "cash": 10_000} for name in MARGIN},
+        **{name: {"type": "cash", "cash": 50} for name in SWITCHERS},
     }
     for name in accounts if seed % 5 == 0 else CUSTOMERS if seed % 3 == 0 else ():
         accounts[name]["firm"] = "BROKER"
@@ -63,7 +66,7 @@ def new_exchange(seed: int) -> Exchange:
         seed=seed,
         instruments=PRICES,
         accounts=accounts,
-        positions={name: dict.fromkeys(PRICES, 1_000_000) for name in (DEALER, FUND)},
+        positions={name: dict.fromkeys(PRICES, 1_000_000) for name in (DEALER, FUND)} | SWITCHERS,
         settings={"trading_day.enabled": has_schedule(seed)},
     )
 

@@ -449,6 +449,8 @@ class Services:
     async def _next_valuation_ns(self, now_ns: int) -> int:
         """The next full second in which a tick changes a mark or acts on a call, or 0."""
         state = (await self.leading_node()).state
+        if not state.rules.quotes_move_marks:
+            return 0
         moments = [*times_of_looks(state, now_ns), *times_of_rounds(state, now_ns)]
         if state.ledger and revaluation_is_due(state, then_ns := now_ns + state.ledger.revalue_ns):
             moments.append(then_ns)
