@@ -97,6 +97,7 @@ class Broker:
         )  # a bust may have brought back a price from before an action
         self._may_leave: Holding = Counter()  # the worth at the close, and what was paid in since
         self._best_means: dict[int, int] = {}  # by order: the most that its account had meanwhile
+        self._proceeds: Counter[str] = Counter()  # of today's sales
         self._orders_of: dict[str, set[int]] = defaultdict(set)
         self._forced: set[int] = set()  # orders of the exchange, not of their accounts
         self._opened: Counter[str] = Counter()  # today, by account and by firm
@@ -177,7 +178,7 @@ class Broker:
             self._market_prices[symbol].add(price)
 
     def on_OrderAccepted(self, event: Any) -> None:
-        self._best_means[event.order_id] = self._may_leave[event.account]
+        self._best_means[event.order_id] = self._means(event.account)
         self._orders_of[event.account].add(event.order_id)
         if event.link:
             self._left_to_exits[event.symbol][Link(*event.link).first_order_id] = event.quantity
@@ -211,6 +212,7 @@ class Broker:
             self._check_exit(event)
         if opened:
             self._check_limits(event, opened)
+        self._note_proceeds(event)
         if not event.leaves_qty:
             self._orders_of[account].discard(event.order_id)
 
@@ -238,6 +240,7 @@ class Broker:
             self._check_exit(event)
         if opened:
             self._check_limits(event, opened)
+        self._note_proceeds(event)
         if not event.leaves_qty:
             self._orders_of[account].discard(event.order_id)
 
@@ -313,10 +316,19 @@ class Broker:
                 raise Objection("more rights than issued", facts)
         self._exercised.clear()
 
+    def _note_proceeds(self, event: Any) -> None:
+        if event.side != BUY:
+            self._proceeds[event.account] += event.last_qty * event.last_price
+            self._grant(event.account, 0)
+
+    def _means(self, account: str) -> Any:
+        """A gain of the day can be spent once, as the proceeds of a sale, and secures no loan."""
+        return max(self._may_leave[account], 0) + self._proceeds[account] // LEVERAGE
+
     def _grant(self, account: str, value: int) -> None:
         self._may_leave[account] += value
         for order_id in self._orders_of[account]:
-            self._best_means[order_id] = max(self._best_means[order_id], self._may_leave[account])
+            self._best_means[order_id] = max(self._best_means[order_id], self._means(account))
 
     def _check_payouts(self) -> None:
         for account in self._payers:
@@ -444,6 +456,7 @@ class Broker:
             self._market_prices[symbol].add(price)
         self._rebased.clear()
         self._opened.clear()
+        self._proceeds.clear()
         self.day += 1
         for account in self._members:
             self._grant(account, max(self.worth_of(account), 0) - self._may_leave[account])

@@ -34,11 +34,11 @@ def borrows_shares(account: AccountState) -> bool:
 
 def unborrowed_cash(account: AccountState) -> int:
     """The cash with which a margin account can buy without a loan: all that neither its open
-    purchases nor its short sales need. O(positions) if it has any."""
+    purchases nor its short sales need. A fall since the close frees none. O(positions)."""
     cash = account.cash - account.held_buys - account.held_fees()
     for each in account.positions.values() if cash > 0 else ():
         if each.open_sell > each.quantity:
-            cash -= each.outcome(False)[1] - min(each.quantity, 0) * each.mark
+            cash -= each.outcome(False)[1] - min(each.quantity, 0) * max(each.mark, each.close)
     return cash
 
 

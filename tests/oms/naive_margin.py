@@ -77,7 +77,7 @@ class NaiveMargin(NaivePayouts):
             sales = self.rows_of(account, symbol, False)
             if sum(row[0] for row in sales) > shares:
                 cash -= self.outcome(account, symbol, False, sales)[1]
-                cash -= max(-shares, 0) * self.instruments[symbol]["mark"]
+                cash -= max(-shares, 0) * max(self.instruments[symbol]["mark"], self.closes[symbol])
         return cash
 
     def note_move(self, symbol, price):

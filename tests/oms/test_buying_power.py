@@ -115,6 +115,8 @@ def test_the_proceeds_of_a_short_sale_are_no_own_cash():
     lab = Customer()
     lab.trade("X", "A", 200, 100, SHORT)
     assert (lab.shows("cash"), lab.shows()) == (30_000, 0)
+    lab.moves_to(90)
+    assert lab.shows() == 2_000, "the lower margin counts today, and the gain does not"
 
 
 def test_a_refused_withdrawal_names_the_credit_value_and_its_step():
