@@ -78,6 +78,8 @@ def _trade_for_a_day(
 ) -> None:
     world, chance = market.world, market.world.chance
     world.counts["trading days"] += 1
+    for name in MARGIN:  # so that no fall before the close hides behind today's rise
+        world.portfolio(name)
     traded = market.move(before_the_opening=before_the_opening)
     for customer in customers:
         customer.check_waiting_stops()
