@@ -112,7 +112,9 @@ class Rules:
         """A purchase that can trade above its held price is held again, bounded or canceled."""
         self.market_orders_use_all_funds = since_7
         """A market order that its account cannot cover at the edge of the band is checked at the
-        best price, and trades as far as it is covered."""
+        best price, and trades as far as it is covered. For an auction, the last price counts."""
+        self.orders_keep_their_amounts = since_7
+        """A notional order without a limit is bounded by its amount also after it has waited."""
         self.limits_use_the_worst_price = since_5
         """A sale counts at the highest price at which it can trade, and is held again when that
         rises. The value of an order includes its executions at their prices."""

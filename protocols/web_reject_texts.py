@@ -31,8 +31,8 @@ _TEXTS: Final[dict[int, str]] = {
     RejectReason.QUANTITY_TOO_LARGE: "quantity {found} is above the limit of {limit}",
     RejectReason.PRICE_OFF_GRID: "price {found_money} must be a multiple of {limit_money}",
     RejectReason.PRICE_OUT_OF_BAND: "price {found_money} is outside of the band {limit_band}: "
-    "check the price. If the other side has orders only beyond the band, send a Day or GTC order "
-    "again after 5 s to start an auction",
+    "check the price. If it crosses another account's order, and none within the band, send a Day "
+    "or GTC order again after 5 s to start an auction. Otherwise only an operator can start one",
     RejectReason.ORDER_VALUE_TOO_LARGE: "the order is worth {found_money}, above the limit of "
     "{limit_money}",
     RejectReason.MARKET_CLOSED: _NOT_TRADING,

@@ -47,6 +47,7 @@ from replicated_exchange.oms.partitions.queries import (
     partition_warnings,
 )
 from replicated_exchange.oms.partitions.summaries import breaker_warnings
+from replicated_exchange.oms.queries.bands import band_warnings
 from replicated_exchange.oms.queries.clearing import fail_warnings, payout_warnings
 from replicated_exchange.oms.queries.margin import call_metrics, call_warnings
 from replicated_exchange.oms.queries.signup import signup_metrics
@@ -346,6 +347,7 @@ class ExchangeService(Service):
         return [
             *payout_warnings(state, now_ns),
             *fail_warnings(state),
+            *band_warnings(state, now_ns),
             *of_partitions,
             *state.quarantine.warnings(),
         ]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from datetime import UTC, datetime
+from typing import Final
 
 from replicated_exchange.oms.accounts.margin_calls import CallReason
 from replicated_exchange.oms.calendar import UnknownZone, zone_named
@@ -11,10 +12,15 @@ from replicated_exchange.oms.events import AccountCalled
 from replicated_exchange.oms.price import format_cents, format_due
 from replicated_exchange.oms.settlement_dates import date_text
 
+_ENDED_BY_CASH: Final = (CallReason.MARGIN, CallReason.CASH)
+
 
 def call_text(called: AccountCalled) -> str:
     """Say which rule the account breaks, how to end the call, and what happens otherwise."""
     amount = format_due(called.amount)
+    only_owes = called.amount == -called.equity > 0 and not called.maintenance
+    if only_owes and not called.deadline_ns and called.reason in _ENDED_BY_CASH:
+        return f"The account owes {amount}. Deposit {amount} to end the call."
     if called.reason == CallReason.MARGIN:
         equity, margin = format_cents(called.equity), format_due(called.maintenance)
         text = (

@@ -12,7 +12,7 @@ class AccountCalled(NamedTuple):
 
     `reason` is 1 (equity below the maintenance margin), 2 (a cash account lacks cash), 3 (it
     lacks shares) or 4 (a debt from settlement). `amount` is the deposit that ends the call. From
-    `deadline_ns` on the exchange closes positions; it is 0 if the exchange does not liquidate.
+    `deadline_ns` on the exchange closes positions; it is 0 without liquidation or positions.
     Only a debt has a `close_out_date` as YYYYMMDD, before which the exchange sells nothing, and
     `is_covered` if sales or payments under way will pay it. Texts give the deadline in `time_zone`.
     `waits_for` says in words what a liquidation that is due lacks.

@@ -85,7 +85,8 @@ class OrderRejected(OrderFields):
 class OrderReduced(OrderFields):
     """The order was reduced by `canceled_qty` and keeps its priority. `prevented` is present after
     self-trade prevention (see OrderCanceled). An exit order is also reduced when the other orders
-    of its list are. If it follows its position instead, `reason` is 56 (POSITION_REDUCED)."""
+    of its list are. If it follows its position instead, `reason` is 56 (POSITION_REDUCED). An
+    auction reduces a notional order with 36 (RISK_LIMIT) or 35 (BUYING_POWER)."""
 
     canceled_qty: int
     prevented: tuple[int, ...] = ()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from typing import Final
 
-from replicated_exchange.matching.types import BUY, opposite_side
+from replicated_exchange.matching.types import BUY, MARKET, WITHOUT_LIMIT, opposite_side
 from replicated_exchange.oms.accounts.limits import clamped
 from replicated_exchange.oms.commands import Command, CommandKind, EnterNotionalOrder, EnterOrder
 from replicated_exchange.oms.events import Event, RejectReason
@@ -15,7 +15,11 @@ from replicated_exchange.oms.handlers.queries import charge, units_of_depth
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.trading_state import TRADING, Listing
 from replicated_exchange.oms.terms import as_terms
-from replicated_exchange.oms.trading.account_checks import best_price, refusal_at_price
+from replicated_exchange.oms.trading.account_checks import (
+    best_price,
+    refusal_at_price,
+    waits_for_auction,
+)
 from replicated_exchange.oms.trading.credit import buying_power
 
 LEVELS_COUNTED: Final = 50
@@ -29,6 +33,8 @@ def enter_notional_order(state: ExchangeState, command: Command) -> list[Event]:
         price = asked.price or as_terms(asked.terms or ()).stop_price
         amount = max(asked.notional, 0)
         if price > 0:
+            if asked.side == BUY and not asked.price and state.rules.orders_keep_their_amounts:
+                price = max(price, listing.last_price)  # a lower stop price triggers at once
             quantity = amount // price
         else:
             charge(state, units_of_depth(state, listing))
@@ -44,7 +50,13 @@ def enter_notional_order(state: ExchangeState, command: Command) -> list[Event]:
     if listing is not None and not quantity:
         refusal = RejectReason.NOTIONAL_TOO_SMALL, asked.notional, clamped(price * listing.lot_size)
         return refuse_order(state, order, refusal)
-    return enter_order(state, order)
+    order_id = state.last_order_reference_number + 1
+    events = enter_order(state, order)
+    if asked.order_type in WITHOUT_LIMIT and state.rules.orders_keep_their_amounts:
+        session = state.sessions.get(asked.session)
+        if waiting := session and session.open_orders.get(order_id):
+            state.order_amounts.add(waiting, asked.notional, state.sessions)
+    return events
 
 
 def _covered_shares(
@@ -57,7 +69,9 @@ def _covered_shares(
     if guard is None or not 0 < asked.notional <= buying_power(state, guard.account):
         return shares
     position = guard.account.position_in(guard.ledger.securities[listing.symbol])
-    if asked.side == BUY and not asked.price:
+    if asked.order_type == MARKET and waits_for_auction(listing, asked.time_in_force):
+        price = listing.auction_reference
+    elif asked.side == BUY and not asked.price:
         price = max(price, best_price(listing, BUY))  # only a venue may have an offer
 
     def lacks_funds(count: int) -> bool:

@@ -16,26 +16,40 @@ class Attempt(NamedTuple):
     edge: int
 
 
+class Rejections(NamedTuple):
+    """The orders that one edge has rejected in a row, while the other side had none within it."""
+
+    edge: int
+    first_ns: int
+    last_ns: int
+    orders: int
+
+
 class BandInterest:
     """`attempts` is keyed by symbol, account and whether it buys, the oldest first. `stops` has by
-    symbol the time since which only their edge holds waiting stop-losses back."""
+    symbol the time since which only their edge holds waiting stop-losses back. `rejections` is
+    keyed by symbol and by whether the orders buy."""
 
-    __slots__ = ("attempts", "stops")
+    __slots__ = ("attempts", "rejections", "stops")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start empty, or restore from the result of `rows`."""
         self.attempts: OrderedDict[tuple[str, str, bool], Attempt] = OrderedDict()
         self.stops: dict[str, int] = {}
-        for symbol, time_ns, *of_attempt in rows:
-            if of_attempt:
-                edge, account, buys = of_attempt
-                self.attempts[symbol, account, buys] = Attempt(time_ns, edge)
-            else:
-                self.stops[symbol] = time_ns
+        self.rejections: dict[tuple[str, bool], Rejections] = {}
+        for row in rows:
+            match row:
+                case symbol, time_ns:
+                    self.stops[symbol] = time_ns
+                case symbol, time_ns, edge, account, buys:
+                    self.attempts[symbol, account, buys] = Attempt(time_ns, edge)
+                case symbol, buys, rejections:
+                    self.rejections[symbol, buys] = Rejections(*rejections)
 
     def rows(self) -> Iterator[tuple[Any, ...]]:
         yield from ((key[0], *attempt, *key[1:]) for key, attempt in self.attempts.items())
         yield from self.stops.items()
+        yield from ((*key, tuple(each)) for key, each in self.rejections.items())
 
     def note(self, key: tuple[str, str, bool], attempt: Attempt) -> None:
         self.attempts[key] = attempt

@@ -71,6 +71,7 @@ from replicated_exchange.oms.state.mark_rules import MarkRules
 from replicated_exchange.oms.state.name_spellings import Spellings
 from replicated_exchange.oms.state.names import NAMES_FREED, Names
 from replicated_exchange.oms.state.operator_tasks import Findings, Tasks
+from replicated_exchange.oms.state.order_amounts import OrderAmounts
 from replicated_exchange.oms.state.order_set import OrderSet
 from replicated_exchange.oms.state.order_state import Order, SpecialOrder
 from replicated_exchange.oms.state.partition_summaries import Summaries
@@ -164,6 +165,7 @@ class ExchangeState:
     audit_trees: AuditTrees = field(default_factory=AuditTrees)
     short_disks: ShortDisks = field(default_factory=ShortDisks)
     quarantine: Quarantine = field(default_factory=Quarantine)
+    order_amounts: OrderAmounts = field(default_factory=OrderAmounts)
     band_interest: BandInterest = field(default_factory=BandInterest)
     stop_edges: StopEdges = field(default_factory=StopEdges)
     ended: set[str] = field(default_factory=set)

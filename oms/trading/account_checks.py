@@ -141,14 +141,19 @@ def refusal_of_entry_by_account(
 
 
 def _best_price_for(order: Order, listing: Listing) -> int:
-    """The displayed price at which a market order starts to trade now, or 0. Its turn checks all
-    worse prices (oms.trading.holds)."""
-    trades_now = listing.trading_state == TRADING and order.time_in_force not in FOR_AUCTIONS
-    if order.order_type != MARKET or not trades_now:
+    """The price at which a market order can expect to start trading, or 0. Its turn or its auction
+    checks all worse prices (oms.trading.holds)."""
+    if order.order_type != MARKET:
         return 0
+    if waits_for_auction(listing, order.time_in_force):
+        return listing.auction_reference
     price = best_price(listing, order.side)
     lowest = 1 if order.side == BUY else listing.band_low
     return price if lowest <= price < listing.band_high else 0
+
+
+def waits_for_auction(listing: Listing, time_in_force: int) -> bool:
+    return listing.trading_state != TRADING or time_in_force in FOR_AUCTIONS
 
 
 def best_price(listing: Listing, side: int) -> int:

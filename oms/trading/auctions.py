@@ -35,7 +35,7 @@ from replicated_exchange.oms.trading.auction_orders import (
 )
 from replicated_exchange.oms.trading.band_pauses import closing_extensions
 from replicated_exchange.oms.trading.exit_sizes import Closings, has_exits
-from replicated_exchange.oms.trading.holds import hold_for_auction, is_held_again
+from replicated_exchange.oms.trading.holds import excess_of_amount, hold_for_auction, is_held_again
 from replicated_exchange.oms.trading.market_change_stages import (
     Reader,
     Stage,
@@ -188,7 +188,8 @@ def _check_cover(turn: StageRun, place: int, unchecked: int) -> Stages:
     cover. The orders of an account count together, in priority order. The holds stay raised until
     the trades are done, so that an order in another instrument cannot use the same money.
 
-    A canceled purchase can lower the price, so the sales are judged only if there is none.
+    A notional order first shrinks to its amount. Canceled shares of a purchase can lower the price,
+    so the sales are judged only if there are none.
     """
     state, listing, auction = turn.state, turn.listing, _auction_of(turn)
     side = auction.sides[place]
@@ -204,7 +205,13 @@ def _check_cover(turn: StageRun, place: int, unchecked: int) -> Stages:
         if listing.leaving and listing.is_leaving(order):
             reason = int(CancelReason.HALTED_BY_STATUS)
         else:
-            reason = hold_for_auction(state, order, auction.price)
+            excess, reason = excess_of_amount(state, order, auction.price)
+            if excess < order.leaves_qty:
+                if excess:
+                    trading.take_off(order, excess, reason)
+                    auction.has_canceled = True
+                    units += CANCEL_UNITS
+                reason = hold_for_auction(state, order, auction.price)
         if reason:
             trading.cancel(order, reason)
             auction.has_canceled = True

@@ -33,7 +33,7 @@ HIGHEST_RATIO_TERM: Final = 10**13
 MOST_SHARES: Final = 10_000
 """The most new shares for an old one, and the most old shares for a new one."""
 MOST_RECENT_ACTIONS: Final = 100
-"""Of one instrument in two trading days. Each is kept for that time, and each bust reads it."""
+"""Of one instrument on the days that busts reach. Each is kept so long, and each bust reads it."""
 TOO_MUCH_FOR_A_HOLDER: Final = (
     "the cash or the shares of a holder would become more than can be counted: check that the "
     "terms are those of one share"
@@ -128,7 +128,10 @@ def _problem_of_value(state: ExchangeState, terms: ActionTerms, holders: Holders
             f"would get {format_price(paid_out)} for each. Check the terms and the prices"
         )
     if sum(each.terms.symbol == symbol for each in recent.applied) >= MOST_RECENT_ACTIONS:
-        return f"{symbol} has had {MOST_RECENT_ACTIONS} actions in two trading days: wait for a day"
+        found = f"{symbol} has had {MOST_RECENT_ACTIONS} actions"
+        if state.rules.busts_reach_unsettled_days:
+            return f"{found} on days whose trades can still be busted: wait until those are final"
+        return f"{found} in two trading days: wait for a day"
     new, old, _ = terms.distribution
     most = holders.largest
     if most * new // old > HIGHEST_VALUE:

@@ -17,7 +17,7 @@ from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.events import CancelReason, RejectReason
 from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.order_state import Order, is_liquidation, limit_of
+from replicated_exchange.oms.state.order_state import Order, is_exit, is_liquidation, limit_of
 from replicated_exchange.oms.state.trading_state import Listing, price_band
 from replicated_exchange.oms.trading.account_checks import refusal_of_more
 from replicated_exchange.oms.trading.exit_sizes import needs_no_cover
@@ -26,6 +26,8 @@ from replicated_exchange.oms.version import Rules
 
 _BUYING_POWER: Final = int(CancelReason.BUYING_POWER)
 _RISK_LIMIT: Final = int(CancelReason.RISK_LIMIT)
+_AMOUNT_PERCENT_MAX: Final = 110
+"""Of its amount, a notional purchase may spend so much in continuous trading."""
 
 
 def is_held_again(side: int, rules: Rules) -> bool:
@@ -61,6 +63,34 @@ def hold_for_auction(state: ExchangeState, order: Order, price: int) -> int:
         is_refused = _is_too_large(state, order, price) and not needs_no_cover(state, order)
         return _RISK_LIMIT if is_refused else 0
     return hold_again(state, order, price)
+
+
+def excess_of_amount(state: ExchangeState, order: Order, price: int) -> tuple[int, int]:
+    """The shares that a notional order loses at an auction price, and the CancelReason. It keeps
+    the lots that its amount pays and, in a purchase, that its account covers."""
+    amount = state.order_amounts.of(order)
+    if not amount or is_exit(order):
+        return 0, 0
+    lot = state.listings[order.symbol].lot_size
+    kept = paid = min(max(amount - order.cum_value, 0) // price // lot * lot, order.leaves_qty)
+    if order.side == BUY and price > order.held_price and _lacks_funds(state, order, price, paid):
+        lacks_funds = partial(_lacks_funds, state, order, price)
+        kept = lot * bisect_left(range(lot, paid, lot), True, key=lacks_funds)
+    return order.leaves_qty - kept, _BUYING_POWER if kept < paid else _RISK_LIMIT
+
+
+def _lacks_funds(state: ExchangeState, order: Order, price: int, shares: int) -> bool:
+    """Whether a purchase cannot hold so many shares at this price in place of its hold."""
+    position, held_qty, held_price = order.position, order.held_qty, order.held_price
+    if position is None:
+        return False
+    change = BUY, shares - held_qty, shares * price - held_qty * held_price
+    refusal = refusal_of_more(state, position, *change)
+    if refusal is None and position.account.tracks_margin:
+        loss = shares * position.loss_per_share(price)
+        loss -= held_qty * position.loss_per_share(held_price)
+        refusal = refusal_of_margin(position, *change, loss, state.rules)
+    return refusal is not None and refusal[0] == RejectReason.BUYING_POWER
 
 
 def _is_unlimited(account: AccountState) -> bool:
@@ -158,4 +188,6 @@ def _objection(state: ExchangeState, order: Order, price: int) -> int:
 
 def _is_too_large(state: ExchangeState, order: Order, price: int) -> bool:
     value = order.cum_value + order.leaves_qty * price
+    if order.side == BUY and 0 < state.order_amounts.of(order) * _AMOUNT_PERCENT_MAX < value * 100:
+        return True
     return value > state.accounts[order.account].max_order_value

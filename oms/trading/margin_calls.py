@@ -136,6 +136,9 @@ def call_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]:
     due = 0 if call.reason == CallReason.DEBT else _amount_due(state, account)
     sums = map(clamped, (account.equity, maintenance, max(due, debt_of(state, account.name))))
     deadline_ns = call.deadline_ns if ledger.margin_rules.liquidates else 0
+    held = account.positions.values()
+    if state.rules.liquidation_ends_calls and not any(each.quantity for each in held):
+        deadline_ns = 0
     facts = call.reason, *sums, call.since_ns, deadline_ns
     debt = state.arrears.debts.get(account.name) if call.reason == CallReason.DEBT else None
     of_debt = (debt.close_out_date, not unpaid_debt(state, account)) if debt else ()

@@ -399,6 +399,8 @@ class SpecialTrading(Pegs):
         """Resume trading. Pegged orders were not repriced meanwhile, and must not trade at stale
         prices with the stop orders that an auction has triggered."""
         self.listing.pegged_to = None
+        for buys in (False, True):
+            self.state.band_interest.rejections.pop((self.listing.symbol, buys), None)
         stop_losses.follow_band(self.state, self.listing, is_opening=True)
         self._start_peg_round()
 

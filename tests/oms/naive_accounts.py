@@ -210,11 +210,12 @@ class NaiveAccounts:
         reason = self.limit_refusal(order, more, value, before is None)
         reason = reason or self.margin_refusal(order, before)
         instrument = self.instruments[order["symbol"]]
-        trades_now = instrument["state"] == 2 and order["tif"] not in (2, 7) and before is None
-        if reason == 50 and order["kind"] == 1 and trades_now:
+        trades_now = instrument["state"] == 2 and order["tif"] not in (2, 7)
+        if reason == 50 and order["kind"] == 1 and before is None:
             best = self.displayed(order["symbol"])[order["side"] == 1] or 0
             low, high = self.band(instrument)
-            if (1 if order["side"] == 1 else low) <= best < high:
+            best = best if trades_now else instrument["last"] or instrument["reference"]
+            if not trades_now or (1 if order["side"] == 1 else low) <= best < high:
                 order["at_best"] = best
                 reason = self.money_refusal(order, more, more * best)
                 reason = reason or self.margin_refusal(order, None)

@@ -83,7 +83,16 @@ class NaiveBandPauses:
         if not (bid and offer) or self.now + self.rules["call"] > self.to_come[0][0]:
             return []
         before = instrument["extended"]
-        while bid["price"] >= offer["price"] and bid["account"] != offer["account"]:
+        agree = bid["price"] >= offer["price"] and bid["account"] != offer["account"]
+        met = bid if bid["price"] < (instrument["last"] or instrument["reference"]) else offer
+        least, most = self.without_stubs(symbol)
+        is_narrow = 1 - Fraction(bid["price"], offer["price"]) <= Fraction(instrument["bps"], 10**4)
+        is_wanted = any(
+            (o["side"] == 1) == (met is offer) and o["account"] != met["account"]
+            for o in self.live
+            if (o["symbol"], o["where"], o["price"]) == (symbol, "collected", 0)
+        )
+        while agree or (is_narrow and is_wanted and least <= met["price"] <= most):
             low, high = self.collar(instrument)
             if (bid["price"] >= low and offer["price"] <= high) or instrument["extended"] == 10_000:
                 break

@@ -77,6 +77,8 @@ class NaiveTrading:
 
     def take_first_prices(self, order):
         order["held"] = self.price_to_hold(order)
+        if self.instruments[order["symbol"]]["state"] != 2 or order["tif"] in (2, 7):
+            order.pop("at_best", None)  # a replace is checked at the edge
         if order["kind"] == 75:
             low, high = self.band(self.instruments[order["symbol"]])
             best = self.displayed(order["symbol"])[1 if order["side"] == 1 else 0]

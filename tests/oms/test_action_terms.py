@@ -220,7 +220,7 @@ def test_the_number_of_recent_actions_is_bounded(exchange):
     dividend = CommandKind.APPLY_CORPORATE_ACTION, "AAPL", DIVIDEND, "", 0, 1, 10**6, True
     exchange.machine.apply_all([dividend] * (MOST_RECENT_ACTIONS - 1), exchange.now_ns)
     assert of_kind(exchange.do(*dividend), "CORPORATE_ACTION_APPLIED")
-    assert "100 actions in two trading days" in refusal(exchange.do(*dividend))
+    assert "100 actions on days whose trades can still be busted" in refusal(exchange.do(*dividend))
 
 
 def test_an_approval_obeys_the_guards(exchange):

@@ -6,7 +6,19 @@ from random import Random
 
 import pytest
 from agreement import first_difference
-from holds_lab import BUY, GTC, IOC, SELL, SHORT, STOP, STOP_LIMIT, Holds, money, refusal
+from holds_lab import (
+    AT_THE_CLOSE,
+    BUY,
+    GTC,
+    IOC,
+    SELL,
+    SHORT,
+    STOP,
+    STOP_LIMIT,
+    Holds,
+    money,
+    refusal,
+)
 from naive_links import NaiveLinks
 from support.driver import SECOND_NS, Check, of_kind
 from support.seeds import seeds
@@ -17,6 +29,7 @@ from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.commands import SetMarginRules
 from replicated_exchange.oms.events import CancelReason, EventKind, TradingState
 from replicated_exchange.oms.handlers.market import clock_is_due
+from replicated_exchange.oms.queries.bands import band_warnings
 from replicated_exchange.oms.state import band_interest, sessions
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
 from replicated_exchange.oms.version import RULES
@@ -185,6 +198,62 @@ def test_the_closing_collar_holds_against_late_lone_and_market_orders(buyer, lim
     market.order("A", SELL, 5, limit)
     market.wait(100)
     assert (market.listing.trading_state, market.fills()) == (TradingState.CLOSED, [])
+
+
+@pytest.mark.parametrize(
+    ("maker", "bid", "offer", "fills"),
+    [
+        ("X", 60, 60.1, [(100, 60)]),
+        ("X", 299, 300, [(100, 300)]),
+        ("X", 60, 100, []),
+        ("X", 1, 1.01, []),
+        ("A", 60, 60.1, []),
+    ],
+)
+def test_a_market_on_close_order_reaches_a_narrow_quote(maker, bid, offer, fills):
+    market = Market()
+    market.schedule(CLOSING_AUCTION=0, CLOSED=90)
+    market.order("A", sides(bid)[0], 100, tif=AT_THE_CLOSE)
+    market.order(maker, BUY, 2_000, bid)
+    market.order(maker, SELL, 2_000, offer)
+    market.wait(100)
+    assert (market.listing.trading_state, market.fills()) == (TradingState.CLOSED, fills)
+
+
+@pytest.mark.parametrize("end", ["time", "order", "trade", "auction"])
+@pytest.mark.parametrize(("resting", "price"), [(60, 60.1), (300, 299)])
+def test_a_lone_market_maker_causes_a_warning_and_no_pause(resting, price, end):
+    market, (side, opposite) = Market(), sides(price)
+    market.order("X", opposite, 5, resting)
+    for _ in range(3):
+        assert band_warnings(market.state, market.now_ns) == []
+        assert market.order("X", side, 5, price) == BEYOND
+        market.wait(6)
+    assert "`exchange market auction AAPL`" in band_warnings(market.state, market.now_ns)[0]
+    if end == "time":
+        market.wait(600)
+    elif end == "order":
+        market.order("Y", opposite, 5, 100)
+    elif end == "trade":
+        market.trade("A", "Y", 5, 101)
+    else:
+        market.put(TradingState.AUCTION_CALL)
+        assert market.order("X", side, 5, price) == ""
+        market.open()
+    assert (band_warnings(market.state, market.now_ns), market.pauses) == ([], 0)
+
+
+@pytest.mark.parametrize(
+    ("bid", "gap_s", "rules"), [(99, 6, 7), (60, 0, 7), (60, 601, 7), (60, 6, 6)]
+)
+def test_slips_cause_no_warning(bid, gap_s, rules):
+    market = Market()
+    market.follow(rules)
+    market.order("X", BUY, 5, bid)
+    for _ in range(3):
+        market.wait(gap_s)
+        assert market.order("A", SELL, 5, 61) == BEYOND
+    assert band_warnings(market.state, market.now_ns) == []
 
 
 # --- stop orders ----------------------------------------------------------------------------------

@@ -116,6 +116,15 @@ def test_neither_a_stub_quote_nor_one_share_pauses_the_market(shares, bid):
     assert not clock_is_due(lab.state, lab.now_ns + 10**13)
 
 
+def test_an_account_without_positions_is_only_asked_for_the_deposit():
+    lab = called(43)
+    assert "or close positions" in call_text(call_of(lab))
+    lab.order("Y", BUY, 200, 43)
+    minutes(lab, 1)
+    text = "The account owes 1,400.00. Deposit 1,400.00 to end the call."
+    assert (call_text(call_of(lab)), call_of(lab).deadline_ns) == (text, 0)
+
+
 def test_an_account_that_is_worth_less_than_nothing_is_reported():
     lab = called(43)
     assert call_warnings(lab.state, 0) == ["A is worth -1,400.00: see `exchange risk calls`"]

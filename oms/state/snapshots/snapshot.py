@@ -76,6 +76,7 @@ from replicated_exchange.oms.state.kyc_findings import KycFindings
 from replicated_exchange.oms.state.linked_orders import OrderLists
 from replicated_exchange.oms.state.mark_rules import MarkRules
 from replicated_exchange.oms.state.operator_tasks import Tasks, row_without_secrets
+from replicated_exchange.oms.state.order_amounts import OrderAmounts
 from replicated_exchange.oms.state.partition_summaries import Summaries
 from replicated_exchange.oms.state.partitions import Partitions
 from replicated_exchange.oms.state.parts import Part, batches, take
@@ -193,6 +194,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "venue_fills": VenueFills,
     "repeats": Repeats,
     "lists": OrderLists,
+    "order_amounts": OrderAmounts,
     "band_interest": BandInterest,
     "stop_edges": StopEdges,
     "debts": Debts,

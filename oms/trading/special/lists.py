@@ -85,7 +85,7 @@ class Lists(Changes):
             if is_entry:
                 self.listing.remember_held(other)
             if other.link.role != LinkRole.ENTRY and other.leaves_qty > most:
-                self._reduce_exit(other, other.leaves_qty - most)
+                self.take_off(other, other.leaves_qty - most)
             if releases:
                 self.listing.take_out(other)
                 self.listing.trigger(other)
@@ -103,7 +103,7 @@ class Lists(Changes):
         if entry is not None:
             self.follow(entry)
         elif first.leaves_qty - busted_qty >= max(self.state.routing.out_qty(first.order_id), 1):
-            self._reduce_exit(first, busted_qty)
+            self.take_off(first, busted_qty)
             self.follow(first)
         else:
             for order in exits:
@@ -124,7 +124,7 @@ class Lists(Changes):
         leaves_qty = max(leaves_qty, *(routing.out_qty(each.order_id) for each in exits))
         larger = [each for each in exits if each.leaves_qty > leaves_qty]
         for each in larger:
-            self._reduce_exit(each, each.leaves_qty - leaves_qty, _POSITION_REDUCED)
+            self.take_off(each, each.leaves_qty - leaves_qty, _POSITION_REDUCED)
         return bool(larger)
 
     def cap(self, order: Order) -> bool:
@@ -170,7 +170,8 @@ class Lists(Changes):
             if isinstance(offer, LinkedOrder):
                 self.events += end_list(self.state, offer)
 
-    def _reduce_exit(self, order: SpecialOrder, canceled_qty: int, reason: int = 0) -> None:
+    def take_off(self, order: Order, canceled_qty: int, reason: int = 0) -> None:
+        """Reduce an order without a request, and report it."""
         unshown_qty = self.reduce(order, order.quantity - canceled_qty)
         end = ((), (), (), reason) if reason else ()
         self.report(reports.order_event(EventKind.ORDER_REDUCED, order, canceled_qty, *end), order)
