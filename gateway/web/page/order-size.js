@@ -98,7 +98,7 @@ export function quantityOf(state) {
  * @param {State} state
  */
 export function capacityOf(state) {
-  const { ticket, portfolio, status, fees, instruments, quotes, symbol } = state;
+  const { ticket, book, portfolio, status, fees, instruments, quotes, symbol } = state;
   const instrument = instruments.get(symbol);
   if (!status?.isCounted || !portfolio || !instrument) return null;
   const held = portfolio.holdings.find((each) => each.symbol === symbol)?.quantity ?? 0;
@@ -110,7 +110,10 @@ export function capacityOf(state) {
   if (portfolio.buyingPower === null && funds <= 0) return null;
   // The exchange holds the highest price at which the order can trade, and the fee.
   const band = Math.ceil((quotes[symbol]?.last ?? instrument.reference) * (1 + instrument.bandBps / BASIS_POINTS));
-  const price = Math.max(limitOf(state) ?? Math.max(band, expectedPrice(state) ?? 0), isBuy ? 0 : quotes[symbol]?.bid ?? 0);
+  const buysNow = isBuy && ticket.type === "MARKET" && !ticket.timeInForce.startsWith("AT_THE") && quotes[symbol]?.tradingState === "TRADING";
+  let offered = 0;
+  const lastOffer = buysNow ? book?.asks.find((level) => level.price < band && (offered += level.quantity) * level.price >= funds) : undefined;
+  const price = Math.max(limitOf(state) ?? lastOffer?.price ?? Math.max(band, expectedPrice(state) ?? 0), isBuy ? 0 : quotes[symbol]?.bid ?? 0);
   const plain = Math.floor(funds / price);
   const fee = fees && plain > 0 ? Math.max(0, estimatedFee(fees, "REMOVED", plain, plain * price)) : 0;
   return { of: portfolio.buyingPower === null ? "cash" : "buying power", shares: Math.max(0, inLots((funds - fee) / price, instrument.lot)) };

@@ -404,7 +404,7 @@ def test_an_amount_or_a_part_of_the_funds_becomes_whole_shares(desk: Desk) -> No
         assert desk.sent.pop()[1]["quantity"] in shares
 
     async def run_with_little_cash() -> None:
-        """The exchange holds a market order at the edge of the band, near 110.00."""
+        """A market order counts at the offers, near 100.00, and not at the edge of the band."""
         await desk.lab.verb("accounts", "add", "SMALL", "--firm", "FIRM1", "--type", "cash")
         await desk.lab.act((CommandKind.ADJUST_CASH, "SMALL", 5_000_0000))
         dora = await desk.lab.add_user("dora", "SMALL")
@@ -415,7 +415,7 @@ def test_an_amount_or_a_part_of_the_funds_becomes_whole_shares(desk: Desk) -> No
         await desk.lab.ask(dora, "DELETE", "/v1/orders")
         await expect(desk.page.locator("#list")).to_contain_text("No open orders")
         await expect(desk.page.locator(".effect")).to_contain_text(re.compile(r"power\s*5,000.00"))
-        await spend_all({"Type": "MARKET"}, range(42, 49))
+        await spend_all({"Type": "MARKET"}, range(47, 54))
         [held] = (await desk.lab.ask(dora, "GET", "/v1/portfolio")).body["holdings"]
         await expect(desk.page.locator("#tab-positions b")).to_have_text("1")
         await desk.page.locator(".sides .sell").click()
