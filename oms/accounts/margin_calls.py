@@ -22,24 +22,10 @@ class CallReason(IntEnum):
     DEBT = 4  # the ledger of clearing has stated a debt that is not covered
 
 
-class Auction(NamedTuple):
-    """An auction that a liquidation has started, with its order. The id is 0 without an order."""
-
-    symbol: str
-    limit: int
-    session: str
-    order_id: int
-
-
 class Call(NamedTuple):
     reason: int
     since_ns: int
     deadline_ns: int
-    auction: Auction | None = None  # the latest one
-
-    def values(self) -> tuple[int | str, ...]:
-        """The fields for a snapshot."""
-        return *self[:3], *(self.auction or ())
 
 
 @dataclass(slots=True, eq=False)

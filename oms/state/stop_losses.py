@@ -10,21 +10,25 @@ class Reach(NamedTuple):
     """How far the waiting stop-losses of one side follow a band that the market has not moved."""
 
     limit: int
-    seen_price: int  # the market's price as they or a tick left it, so any other is a new trade
+    seen_price: int = 0  # under rules 6: the market's price as they or a tick left it
 
 
 class StopEdges:
-    """Both fields are keyed by symbol and by whether the orders buy. `prices` has the edge of the
-    price band at which they have started to wait. Only rules 6 have `reaches`."""
+    """`prices` and `reaches` are keyed by symbol and by whether the orders buy. `prices` has the
+    edge of the price band at which they have started to wait. `confirmed` has by symbol the price
+    that the reaches have yet to follow."""
 
-    __slots__ = ("prices", "reaches")
+    __slots__ = ("confirmed", "prices", "reaches")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start empty, or restore from the result of `rows`."""
         self.prices: dict[tuple[str, bool], int] = {}
         self.reaches: dict[tuple[str, bool], Reach] = {}
+        self.confirmed: dict[str, int] = {}
         for symbol, buys, price, *seen in rows:
-            if seen:
+            if buys is None:
+                self.confirmed[symbol] = price
+            elif seen:
                 self.reaches[symbol, buys] = Reach(price, *seen)
             else:
                 self.prices[symbol, buys] = price
@@ -32,3 +36,4 @@ class StopEdges:
     def rows(self) -> Iterator[tuple[Any, ...]]:
         yield from ((*key, price) for key, price in self.prices.items())
         yield from ((*key, *reach) for key, reach in self.reaches.items())
+        yield from ((symbol, None, price) for symbol, price in self.confirmed.items())

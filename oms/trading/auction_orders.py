@@ -25,6 +25,7 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order
 from replicated_exchange.oms.state.trading_state import Listing
 from replicated_exchange.oms.trading.market_change_stages import Reader, drain
+from replicated_exchange.oms.trading.stop_reach import Limits, auction_limits, limit_in_auction
 
 SORTED_TOGETHER = 100
 """The orders of a longer price level are sorted in runs of this length, which are then merged."""
@@ -34,7 +35,21 @@ _PRICE_UNITS: Final = 60
 _ORDER_UNITS: Final = 2
 
 T = TypeVar("T")
-_Place: TypeAlias = OrderBook[Order] | OrderPool[Order]
+
+
+class _AtReach(list[Order]):
+    """The waiting stop-losses of one side whose limit is their reach, as a place with one level."""
+
+    price = quantity = 0
+
+    def levels(self, side: int) -> Iterator[tuple[int, int, int]]:
+        yield self.price, self.quantity, len(self)
+
+    def orders_at(self, side: int, price: int) -> Iterator[Order]:
+        return iter(self)
+
+
+_Place: TypeAlias = OrderBook[Order] | OrderPool[Order] | _AtReach
 _Level: TypeAlias = tuple[int, int, int, _Place]
 """(rank, price, quantity, place). The level with the lowest rank trades first."""
 
@@ -58,16 +73,33 @@ def read_result(
     minimum-quantity orders, and the totals of the price levels as far as they cross.
 
     Orders without a limit take the price to a stub quote only as far as a limit of their side does.
+    The reach of stop-losses counts only if the price would pass it, since a limit draws the price.
     """
+    result = yield from _read_result(state, listing, is_bounded, None)
+    limits = auction_limits(state, listing)
+    if limits and result.price and not limits[0] <= result.price <= limits[1]:
+        result = yield from _read_result(state, listing, is_bounded, limits)
+    return result
+
+
+def _read_result(
+    state: ExchangeState, listing: Listing, is_bounded: bool, limits: Limits
+) -> Reader[AuctionResult]:
     left_out: Counter[tuple[bool, int]] = Counter()
     for order in chain(listing.pegs, listing.minimum_quantity):
         is_peg_in_pool = order.is_pegged and order in listing.books.hidden
         if is_peg_in_pool or order in listing.collected:
             left_out[order.side == BUY, order.price] += order.leaves_qty
         yield _ORDER_UNITS
+    at_reach: dict[int, _AtReach] = {}
+    for side in (BUY, SELL):
+        at_reach[side] = yield from _read_at_reach(listing, side, limits)
+        for order in at_reach[side]:
+            left_out[side == BUY, order.price] += order.leaves_qty
+            yield _ORDER_UNITS
 
     def interest(side: int) -> Iterator[tuple[int, int]]:
-        for price, quantity, _ in _levels(listing, side):
+        for price, quantity, _ in _levels(listing, side, at_reach[side]):
             yield price, quantity - left_out.get((side == BUY, price), 0)
 
     bounds = listing.auction_collar if is_bounded else None
@@ -80,6 +112,17 @@ def read_result(
     bid = next((price for price, shares in interest(BUY) if price and shares), high)
     bounds = min(low, offer), max(high, bid)
     return (yield from _search(listing, interest(BUY), interest(SELL), bounds))
+
+
+def _read_at_reach(listing: Listing, side: int, limits: Limits) -> Reader[_AtReach]:
+    found = _AtReach()
+    for order in listing.collected.queue(side) if limits else ():
+        limit = limit_in_auction(listing, order, limits)
+        if limit != order.price and _takes_part(order):
+            found.append(order)
+            found.price, found.quantity = limit, found.quantity + order.leaves_qty
+        yield _ORDER_UNITS
+    return found
 
 
 def _search(
@@ -99,7 +142,9 @@ def _search(
     return result
 
 
-def read_side(listing: Listing, side: int, price: int, quantity: int) -> Reader[AuctionSide]:
+def read_side(
+    state: ExchangeState, listing: Listing, side: int, price: int, quantity: int
+) -> Reader[AuctionSide]:
     """Queue the orders of a side that may trade at a price, and allocate `quantity` to them.
 
     Priority goes to market orders, then by price, then to displayed (or to be displayed) before
@@ -108,7 +153,9 @@ def read_side(listing: Listing, side: int, price: int, quantity: int) -> Reader[
     """
     queue: deque[Order] = deque()
     found = AuctionSide(queue=queue)
-    for limit, _, places in _levels(listing, side):
+    limits = auction_limits(state, listing)
+    at_reach = yield from _read_at_reach(listing, side, limits)
+    for limit, _, places in _levels(listing, side, at_reach):
         if limit and (limit < price if side == BUY else limit > price):
             break
         total = shown = 0
@@ -116,6 +163,8 @@ def read_side(listing: Listing, side: int, price: int, quantity: int) -> Reader[
         waiting = chain.from_iterable(place.orders_at(side, limit) for place in places)
         while some := list(islice(waiting, SORTED_TOGETHER)):
             run = sorted(filter(_takes_part, some), key=_priority)
+            if at_reach:
+                run = [each for each in run if limit_in_auction(listing, each, limits) == limit]
             total += sum(order.leaves_qty for order in run)
             shown += sum(map(displayed_qty, run))
             runs.append(deque(run))
@@ -154,7 +203,9 @@ def _priority(order: Order) -> int:
     return order.is_hidden << 64 | order.order_reference_number
 
 
-def _levels(listing: Listing, side: int) -> Iterator[tuple[int, int, list[_Place]]]:
+def _levels(
+    listing: Listing, side: int, at_reach: _AtReach
+) -> Iterator[tuple[int, int, list[_Place]]]:
     """(price, quantity, places that have orders there) of a side, market orders first."""
     collected, sign = listing.collected, -1 if side == BUY else 1
     if unlimited := collected.quantity_at(side, 0):
@@ -165,7 +216,7 @@ def _levels(listing: Listing, side: int) -> Iterator[tuple[int, int, list[_Place
             if price:
                 yield sign * price, price, quantity, place
 
-    places: list[_Place] = [listing.book, listing.books.hidden, collected]
+    places: list[_Place] = [listing.book, listing.books.hidden, collected, at_reach]
     ranked = merge(*map(of, filter(len, places)), key=_rank_of)
     for _, same in groupby(ranked, key=_rank_of):
         total, found = 0, []

@@ -8,10 +8,11 @@ with the same trades.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import copy
 from functools import partial
-from typing import Final
+from operator import attrgetter
+from typing import Final, TypeAlias
 
 from replicated_exchange.matching.auction import AuctionResult
 from replicated_exchange.matching.types import (
@@ -26,7 +27,7 @@ from replicated_exchange.oms.state.auctions import Auction, AuctionSide
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order, SpecialOrder, is_exit
 from replicated_exchange.oms.state.trading_state import COLLECTING, TRADING, Listing
-from replicated_exchange.oms.trading import reports, stop_losses
+from replicated_exchange.oms.trading import reports, stop_losses, stop_reach
 from replicated_exchange.oms.trading.auction_orders import (
     at_once,
     displayed_qty,
@@ -60,6 +61,7 @@ _LIQUIDITY: Final[dict[int, Liquidity]] = {
     TradingState.CLOSING_AUCTION: Liquidity.CLOSING_AUCTION,
 }
 _SIDES: Final = (BUY, SELL)
+_LimitOf: TypeAlias = Callable[[Order], int]
 
 _EXACT_ATTEMPTS: Final = 16
 """Each canceled sale can raise the auction price, so that the next one fails. After so many
@@ -148,13 +150,14 @@ def _read_auction(state: ExchangeState, listing: Listing, closes: bool) -> Reade
     is_beyond = closes and is_beyond_collar(listing, result.price)
     if is_beyond:
         result = yield from read_result(state, listing, is_bounded=True)
-    return (yield from _read_sides(listing, Auction(result.price, result.paired_qty, is_beyond)))
+    auction = Auction(result.price, result.paired_qty, is_beyond)
+    return (yield from _read_sides(state, listing, auction))
 
 
-def _read_sides(listing: Listing, auction: Auction) -> Reader[Auction]:
+def _read_sides(state: ExchangeState, listing: Listing, auction: Auction) -> Reader[Auction]:
     if auction.price:
-        buys = yield from read_side(listing, BUY, auction.price, auction.paired_qty)
-        sales = yield from read_side(listing, SELL, auction.price, auction.paired_qty)
+        buys = yield from read_side(state, listing, BUY, auction.price, auction.paired_qty)
+        sales = yield from read_side(state, listing, SELL, auction.price, auction.paired_qty)
         auction.sides = buys, sales
     return auction
 
@@ -169,7 +172,7 @@ def _queue_of(turn: StageRun, place: int, unchecked: int = 0) -> deque[Order]:
     auction = _auction_of(turn)
     side = auction.sides[place]
     if side.queue is None:
-        found = at_once(read_side(turn.listing, _SIDES[place], auction.price, 0))
+        found = at_once(read_side(turn.state, turn.listing, _SIDES[place], auction.price, 0))
         side.queue = deque(found.queue or (), maxlen=side.queued)
         side.queue.rotate(unchecked)
     return side.queue
@@ -242,7 +245,8 @@ def _cap_exits(turn: StageRun, closes: bool, attempt: int, read: int) -> Stages:
     """Lower the exits whose shares other orders of their accounts close first in this auction, and
     find the price again."""
     queues = _queue_of(turn, 0), _queue_of(turn, 1)
-    read, capped = turn.read(read, partial(_read_capped, _auction_of(turn), queues))
+    reader = partial(_read_capped, _auction_of(turn), queues, _limit_finder(turn))
+    read, capped = turn.read(read, reader)
     if capped is None:
         return (stage(StageKind.CAP_EXITS, closes, attempt, read),)
     if not capped:
@@ -255,16 +259,16 @@ def _cap_exits(turn: StageRun, closes: bool, attempt: int, read: int) -> Stages:
 
 
 def _read_capped(
-    auction: Auction, queues: Sequence[deque[Order]]
+    auction: Auction, queues: Sequence[deque[Order]], limit_of: _LimitOf
 ) -> Reader[list[tuple[SpecialOrder, int]]]:
     """The first exits that would trade more than is left of their positions, with what is left.
     That includes the shares that their accounts have got on the other side by then."""
     capped: list[tuple[SpecialOrder, int]] = []
     for place in (0, 1):
         closings, traded_qty = Closings(), 0
-        others = _allocations(auction, 1 - place, queues)
+        others = _allocations(auction, 1 - place, queues, limit_of)
         other, other_qty, added_qty = None, 0, 0
-        for order, allocated in _allocations(auction, place, queues):
+        for order, allocated in _allocations(auction, place, queues, limit_of):
             if len(capped) == _CAPPED_TOGETHER:
                 break
             while is_exit(order) and added_qty < traded_qty:
@@ -285,7 +289,7 @@ def _read_capped(
 
 
 def _allocations(
-    auction: Auction, place: int, queues: Sequence[deque[Order]]
+    auction: Auction, place: int, queues: Sequence[deque[Order]], limit_of: _LimitOf
 ) -> Iterator[tuple[Order, int]]:
     """The orders of one side that will trade, in turn, each with its shares."""
     side, left_qty = copy(auction.sides[place]), auction.paired_qty
@@ -293,14 +297,14 @@ def _allocations(
         if not left_qty:
             return
         side.allocated = 0
-        left_qty -= _allocation(side, order)
+        left_qty -= _allocation(side, order, limit_of)
         yield order, side.allocated
 
 
 @stage_of(StageKind.QUEUE_AT_DOUBLE_PRICE)
 def _queue_at_double_price(turn: StageRun, read: int) -> Stages:
     doubled = Auction(2 * _auction_of(turn).price)
-    read, auction = turn.read(read, partial(_read_sides, turn.listing, doubled))
+    read, auction = turn.read(read, partial(_read_sides, turn.state, turn.listing, doubled))
     if auction is None:
         return (stage(StageKind.QUEUE_AT_DOUBLE_PRICE, read),)
     turn.state.auctions.running[turn.symbol] = auction
@@ -345,11 +349,11 @@ def _trade(turn: StageRun) -> Stages:
     liquidity = int(_LIQUIDITY.get(listing.trading_state, Liquidity.AUCTION))
     if not auction.traded_qty and listing.trading_state != TRADING:  # a batch has no call
         note_auction(state, listing, auction.paired_qty)
-    most, count = turn.items(_TRADE_UNITS), 0
+    most, count, limit_of = turn.items(_TRADE_UNITS), 0, _limit_finder(turn)
     while auction.traded_qty < auction.paired_qty and count < most:
         count += 1
         parties = buyer, seller = buyers[0], sellers[0]
-        quantity = min(_allocation(buys, buyer), _allocation(sales, seller))
+        quantity = min(_allocation(buys, buyer, limit_of), _allocation(sales, seller, limit_of))
         auction.traded_qty += quantity
         shown = _deduct(listing, buys, buyers, quantity), _deduct(listing, sales, sellers, quantity)
         match_number = state.match_numbers.next()
@@ -358,6 +362,8 @@ def _trade(turn: StageRun) -> Stages:
             order.record_execution(quantity, price, order.leaves_qty, number)
             trading.report_fill(order, order.leaves_qty, quantity, price, match_number, liquidity)
         note_trade(state, listing, buyer, seller, quantity, price)
+        if state.stop_edges.reaches:
+            stop_reach.note_trade(state, listing, buyer, seller, price)
         for order, shown_qty in zip(parties, shown, strict=True):
             if shown_qty:
                 fields = order.order_reference_number, shown_qty, price, match_number
@@ -371,12 +377,18 @@ def _trade(turn: StageRun) -> Stages:
     return (turn.current,) if auction.traded_qty < auction.paired_qty else ()
 
 
-def _allocation(side: AuctionSide, order: Order) -> int:
+def _limit_finder(turn: StageRun) -> _LimitOf:
+    if limits := stop_reach.auction_limits(turn.state, turn.listing):
+        return partial(stop_reach.limit_in_auction, turn.listing, limits=limits)
+    return attrgetter("price")
+
+
+def _allocation(side: AuctionSide, order: Order, limit_of: _LimitOf) -> int:
     """The shares that the first order of a side has yet to trade."""
     if side.allocated:
         return side.allocated
     side.allocated, side.shown_before = order.leaves_qty, order.shown_qty
-    if order.price == side.last_limit:
+    if limit_of(order) == side.last_limit:
         shown_qty = min(displayed_qty(order), side.shown_qty)
         reserve_qty = min(order.leaves_qty - shown_qty, side.reserve_qty)
         side.shown_qty -= shown_qty

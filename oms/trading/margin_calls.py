@@ -71,7 +71,7 @@ def review(
     events: list[Event] = []
     if not reason:
         if account.is_called:
-            events += _leave_auction(state, calls.open.pop(name))
+            del calls.open[name]
             _set_called(state, account, False)
             events += _to_all(state, EventKind.CALL_ENDED, name)
         return events
@@ -86,17 +86,6 @@ def review(
         if partitions.peers and not has_asked:
             ask_for_margin(state, account, amount_of_call(state, account))
     return events + _cancel_adding_orders(state, account)
-
-
-def _leave_auction(state: ExchangeState, call: Call) -> list[Event]:
-    """Cancel the order of a liquidation whose call has ended, unless its auction has started."""
-    if call.auction is None:
-        return []
-    session = state.sessions.get(call.auction.session)
-    order = session.open_orders.get(call.auction.order_id) if session else None
-    if order is None or state.listings[order.symbol].is_busy:
-        return []
-    return cancel_open_orders(state, [order], int(CancelReason.MARGIN_CALL))
 
 
 def _cancel_adding_orders(state: ExchangeState, account: AccountState) -> list[Event]:

@@ -2,7 +2,7 @@
 
 Once a second a round visits all calls, in pieces. The orders are IOC limit orders within a collar
 around the mark. They pass no limit of the account, since they only close, but obey the price band.
-While they find nothing the collar widens, and beyond the band they start an auction.
+While they find nothing the collar widens a little. Only a move of the mark takes them further.
 """
 
 from __future__ import annotations
@@ -17,12 +17,11 @@ from replicated_exchange.matching.types import (
     SELL,
     TimeInForce,
     is_within,
-    opposite_side,
 )
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position
 from replicated_exchange.oms.accounts.limits import AccountType, Status
-from replicated_exchange.oms.accounts.margin_calls import ENDS_AT_PERCENT, Auction, CallReason
-from replicated_exchange.oms.events import CancelReason, Event, EventKind, TradingState
+from replicated_exchange.oms.accounts.margin_calls import ENDS_AT_PERCENT, CallReason
+from replicated_exchange.oms.events import CancelReason, Event, EventKind
 from replicated_exchange.oms.price import BASIS_POINTS, HIGHEST_PRICE, format_price
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.fair_access import WaitKind
@@ -37,7 +36,6 @@ from replicated_exchange.oms.state.routing import Child
 from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.state.trading_state import TRADING, Listing, price_band
 from replicated_exchange.oms.state.work import Cursor, JobKind
-from replicated_exchange.oms.trading.band_pauses import crosses_beyond
 from replicated_exchange.oms.trading.cancels import start_cancel
 from replicated_exchange.oms.trading.exit_sizes import has_only_exits, is_tied
 from replicated_exchange.oms.trading.mark_quotes import TRUSTED_NS, without_effect_on_the_mark
@@ -56,10 +54,9 @@ _IOC: Final = int(TimeInForce.IOC)
 _CALLS_LOOKED_AT: Final = 50
 """With more calls than this, a round starts without a look at whether it will find work."""
 _DOUBLING_NS: Final = 60 * SECOND_NS
-_DOUBLINGS_MAX: Final = 16
-_WIDEST_BPS: Final = 8_000, 40_000
-"""The widest collar of a sale and of a purchase. Beyond it there are only stub quotes."""
-_LEVELS: Final = 10
+_DOUBLINGS_MAX: Final = 11
+_WIDEST_BPS: Final = 1_000
+"""The collar widens no further, because a lone bidder gets the shares at that discount."""
 _ORDER_UNITS: Final = 50
 _EVENT_UNITS: Final = 10
 
@@ -72,7 +69,6 @@ class Closing(NamedTuple):
     side: int
     quantity: int
     price: int
-    starts_auction: bool = False
 
 
 def liquidation_is_due(state: ExchangeState, now_ns: int) -> bool:
@@ -93,12 +89,10 @@ def times_of_rounds(state: ExchangeState, now_ns: int) -> Iterator[int]:
     ledger = state.ledger
     if ledger is None or not ledger.margin_rules.liquidates:
         return
-    for name, call in islice(ledger.calls.open.items(), _CALLS_LOOKED_AT):
+    for name in islice(ledger.calls.open, _CALLS_LOOKED_AT):
         start_ns = max(_start_ns(ledger, account := ledger.accounts[name]), now_ns)
         times = range(start_ns, start_ns + _DOUBLINGS_MAX * _DOUBLING_NS, _DOUBLING_NS)
         yield from islice((at for at in times if _next_closing(state, ledger, account, at)), 1)
-        if call.auction and (ends_ns := state.listings[call.auction.symbol].phase_ends_ns):
-            yield ends_ns
 
 
 def obstacle(state: ExchangeState, ledger: Ledger, account: AccountState, now_ns: int) -> str:
@@ -150,14 +144,9 @@ def _liquidate_some(state: ExchangeState, subject: str, cursor: Cursor, room: in
 def _next_closing(
     state: ExchangeState, ledger: Ledger, account: AccountState, now_ns: int
 ) -> Closing | None:
-    """The next order for a called account. An auction is the last resort."""
-    auction = None
-    for each in _attempts(state, ledger, account, now_ns):
-        if isinstance(each, Closing):
-            if not each.starts_auction:
-                return each
-            auction = auction or each
-    return auction
+    """The next order for a called account."""
+    attempts = _attempts(state, ledger, account, now_ns)
+    return next((each for each in attempts if isinstance(each, Closing)), None)
 
 
 def _start_ns(ledger: Ledger, account: AccountState) -> int:
@@ -174,10 +163,6 @@ def _attempts(
     for."""
     call, is_margin = ledger.calls.open[account.name], account.account_type == _MARGIN
     if (waited_ns := now_ns - _start_ns(ledger, account)) < 0:
-        return
-    paused = state.listings[call.auction.symbol] if call.auction else None
-    if paused and paused.trading_state == TradingState.AUCTION_CALL and paused.phase_ends_ns:
-        yield f"the auction in {paused.symbol}"
         return
     debt = state.arrears.debts.get(account.name) if call.reason == CallReason.DEBT else None
     if debt and not has_come(state, debt.close_out_date):
@@ -202,12 +187,12 @@ def _attempts(
         held.sort(key=lambda each: each.security.symbol not in debt.purchases)
     unpaid = unpaid_debt(state, account) if debt else None
     for position in held:
-        if _quantity(state, position, unpaid, position.mark):
-            yield _attempt(state, ledger, position, unpaid, waited_ns)
+        if quantity := _quantity(state, position, unpaid):
+            yield _attempt(state, ledger, position, quantity, waited_ns)
 
 
 def _attempt(
-    state: ExchangeState, ledger: Ledger, position: Position, unpaid: int | None, waited_ns: int
+    state: ExchangeState, ledger: Ledger, position: Position, quantity: int, waited_ns: int
 ) -> Closing | str:
     """Use the narrowest collar within which a displayed order or a protected price lies."""
     account, symbol, mark = position.account, position.security.symbol, position.mark
@@ -219,30 +204,26 @@ def _attempt(
     if listing.pull and not is_within(mark, side, _away(listing.pull.trusted, side, FAR_BPS)):
         quotes = f"quotes that stand for {TRUSTED_NS // SECOND_NS // 60} minutes"
         return f"a trade, or {quotes}, to confirm the price of {format_price(mark)} for {symbol}"
-    edge = _edge(listing, side, ledger.calls.open[account.name].auction)
+    edge = _edge(listing, side)
     best = listing.book.best_ask if side == BUY else listing.book.best_bid
-    reach, tick = mark, listing.tick_size
-    for collar_bps in _collars(state, ledger, side, waited_ns):
+    price, tick = mark, listing.tick_size
+    for collar_bps in _collars(state, ledger, waited_ns):
         reach = _away(mark, side, collar_bps)
         price = (min(reach, edge) if side == BUY else max(reach, edge) + tick - 1) // tick * tick
         is_here = best and is_within(best, side, price)
         if price and (is_here or has_protected_offer(state, listing, side, price)):
-            return Closing(session, position, side, _quantity(state, position, unpaid, mark), price)
-    if crosses_beyond(state, listing, account.name, side, reach, edge):
-        quantity, price = _order_for_auction(state, position, side, unpaid, reach)
-        if quantity:
-            return Closing(session, position, side, quantity, price, starts_auction=True)
+            return Closing(session, position, side, quantity, price)
     wanted = "offers of at most" if side == BUY else "bids of at least"
-    return f"{wanted} {format_price(reach)} for {symbol}"
+    return f"{wanted} {format_price(price)} for {symbol}"
 
 
-def _collars(state: ExchangeState, ledger: Ledger, side: int, waited_ns: int) -> Iterator[int]:
+def _collars(state: ExchangeState, ledger: Ledger, waited_ns: int) -> Iterator[int]:
     """The collar, and twice the previous one for each minute of waiting."""
-    collar_bps, widest = ledger.margin_rules.collar_bps, _WIDEST_BPS[side == BUY]
+    collar_bps = ledger.margin_rules.collar_bps
     doublings = waited_ns // _DOUBLING_NS if state.rules.liquidation_ends_calls else 0
     yield collar_bps
-    while doublings and 0 < collar_bps < widest:
-        collar_bps, doublings = min(2 * collar_bps, widest), doublings - 1
+    while doublings and 0 < collar_bps < _WIDEST_BPS:
+        collar_bps, doublings = min(2 * collar_bps, _WIDEST_BPS), doublings - 1
         yield collar_bps
 
 
@@ -250,21 +231,6 @@ def _away(price: int, side: int, bps: int) -> int:
     """The price that is so much worse for an order of this side."""
     away = price * bps // BASIS_POINTS
     return min(price + away, HIGHEST_PRICE) if side == BUY else max(price - away, 1)
-
-
-def _order_for_auction(
-    state: ExchangeState, position: Position, side: int, unpaid: int | None, reach: int
-) -> tuple[int, int]:
-    """The shares and the limit that end the call against the book, as far as it has shares within
-    `reach`. A few shares are not worth a pause, so the quantity is 0 then."""
-    levels = state.listings[position.security.symbol].book.levels(opposite_side(side))
-    found = quantity = limit = 0
-    for price, shares, _ in islice(levels, _LEVELS):
-        if is_within(price, side, reach):
-            found, limit = found + shares, price
-            if found >= (quantity := _quantity(state, position, unpaid, limit)):
-                return quantity, limit
-    return quantity if found * position.mark >= state.mark_rules.min_value else 0, limit
 
 
 def _awaited_children(state: ExchangeState, position: Position) -> list[Child]:
@@ -290,9 +256,9 @@ def _value(position: Position) -> int:
     return position.quantity * position.mark
 
 
-def _shares_needed(state: ExchangeState, position: Position, unpaid: int | None, price: int) -> int:
-    """The shares that end the call, or bring the money that is `unpaid`, at this price."""
-    account, shares = position.account, abs(position.quantity)
+def _shares_needed(state: ExchangeState, position: Position, unpaid: int | None) -> int:
+    """The shares that end the call, or bring the money that is `unpaid`, at the mark."""
+    account, shares, price = position.account, abs(position.quantity), position.mark
     if unpaid is not None:
         return -(-unpaid // max(price, 1)) if position.quantity > 0 else 0
     if account.account_type != _MARGIN:
@@ -303,28 +269,23 @@ def _shares_needed(state: ExchangeState, position: Position, unpaid: int | None,
     deficit = account.maintenance * percent - account.equity * 100
     if deficit <= 0 or not position.maintenance:
         return 0
-    relief = position.maintenance * percent - position.quantity * (position.mark - price) * 100
-    return -(-deficit * shares // relief) if relief > 0 else shares
+    return -(-deficit * shares // (position.maintenance * percent))
 
 
-def _quantity(state: ExchangeState, position: Position, unpaid: int | None, price: int) -> int:
+def _quantity(state: ExchangeState, position: Position, unpaid: int | None) -> int:
     """Round `_shares_needed` up to lots, within the position and the instrument's largest order."""
     listing = state.listings[position.security.symbol]
-    shares, lot_size = _shares_needed(state, position, unpaid, price), listing.lot_size
+    shares, lot_size = _shares_needed(state, position, unpaid), listing.lot_size
     most = min(abs(position.quantity), listing.max_quantity // lot_size * lot_size)
     return min(-(-shares // lot_size) * lot_size, most)
 
 
-def _edge(listing: Listing, side: int, auction: Auction | None) -> int:
+def _edge(listing: Listing, side: int) -> int:
     """The edge of the price band around the mark, or a firm could keep the band away from the bids
-    with single shares. The limit of an auction stays allowed, or the account could cancel its order
-    and cause one pause after another."""
+    with single shares."""
     if listing.has_luld:
         return listing.band_high if side == BUY else listing.band_low
-    edge = price_band(listing.mark_price, listing.instrument.price_band_bps)[side == BUY]
-    if auction and auction.symbol == listing.symbol and is_within(edge, side, auction.limit):
-        return auction.limit
-    return edge
+    return price_band(listing.mark_price, listing.instrument.price_band_bps)[side == BUY]
 
 
 def _session_for(state: ExchangeState, account: AccountState, symbol: str) -> Session | None:
@@ -339,7 +300,7 @@ def _session_for(state: ExchangeState, account: AccountState, symbol: str) -> Se
 def _close(state: ExchangeState, ledger: Ledger, closing: Closing) -> list[Event]:
     """Send the order. If the account has orders in the instrument, cancel them instead: they hold
     the shares, or could be the other side. Exits stay, and follow the position."""
-    session, position, side, quantity, price, starts_auction = closing
+    session, position, side, quantity, price = closing
     account, symbol = position.account.name, position.security.symbol
     is_free = state.rules.exits_follow_positions and has_only_exits(position)
     if (position.open_buy or position.open_sell) and not is_free:
@@ -348,17 +309,10 @@ def _close(state: ExchangeState, ledger: Ledger, closing: Closing) -> list[Event
             events += start_cancel(state, CancelReason.MARGIN_CALL, session=name, symbol=symbol)
         return events
     trading, call = SpecialTrading(state, state.listings[symbol]), ledger.calls.open[account]
-    # In an auction an exit could take the shares first. The order then follows the reopening.
-    is_left_out = starts_auction and (position.open_buy or position.open_sell)
-    number = 0 if is_left_out else state.take_order_number()
-    if starts_auction:
-        call = call._replace(auction=Auction(symbol, price, session.name, number))
-        trading.start_call()
+    number = state.take_order_number()
     if state.rules.liquidation_ends_calls:  # an early start is final
         deadline_ns = min(call.deadline_ns, state.last_time_ns)
         ledger.calls.open[account] = call._replace(deadline_ns=deadline_ns)
-    if is_left_out:
-        return trading.settle()
     names = (f"{LIQUIDATION_PREFIX}{number}{f'-{again}' if again else ''}" for again in count())
     name = next(each for each in names if session.names.use(each) is not None)
     order = Order(number, session.name, name, account, symbol, side, LIMIT, _IOC, quantity, price)

@@ -20,7 +20,7 @@ from replicated_exchange.oms.local_time import local_date
 from replicated_exchange.oms.settlement_dates import as_number
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.work import Cursor, JobKind
-from replicated_exchange.oms.trading import gain_holds
+from replicated_exchange.oms.trading import gain_holds, stop_reach
 from replicated_exchange.oms.trading.daily_results import keep_result
 from replicated_exchange.oms.trading.partition_cash_shortfall import (
     ask_for_margin,
@@ -123,6 +123,7 @@ def close_some_accounts(state: ExchangeState, ledger: Ledger, room: int) -> bool
     if ledger.sweep is None:
         for listing in state.listings.values():
             listing.close_mark()
+            stop_reach.confirm(state, listing, listing.mark_price)
         closing = (
             (each, state.listings[name].mark_price) for name, each in ledger.securities.items()
         )

@@ -18,7 +18,7 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order, SpecialOrder
 from replicated_exchange.oms.state.price_protection import PriceProtection, luld_band
 from replicated_exchange.oms.state.trading_state import COLLECTING, TRADING, Listing
-from replicated_exchange.oms.trading import reports, routing_price_moves, stop_losses
+from replicated_exchange.oms.trading import reports, routing_price_moves, stop_losses, stop_reach
 from replicated_exchange.oms.trading.auction_orders import read_result
 from replicated_exchange.oms.trading.auctions import (
     is_beyond_collar,
@@ -147,6 +147,7 @@ def _enter_state(turn: StageRun, trading_state: int, reason: str, pause_ends_ns:
     begins = trading_state == TRADING != listing.trading_state
     if begins and state.rules.quotes_move_marks:
         listing.forget_quotes()  # nobody could take them meanwhile
+    stop_reach.leave_state(state, listing, trading_state)
     listing.trading_state = trading_state
     listing.trading_reason = reason
     listing.indicated_ns = listing.extensions = 0

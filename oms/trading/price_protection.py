@@ -42,8 +42,9 @@ from replicated_exchange.oms.trading.phases import (
     report_band,
     set_band,
 )
-from replicated_exchange.oms.trading.special.changes import BAND_PAUSE, VOLATILITY_HALT
+from replicated_exchange.oms.trading.special.changes import VOLATILITY_HALT
 from replicated_exchange.oms.trading.special_trading import SpecialTrading
+from replicated_exchange.oms.trading.stop_reach import BAND_PAUSE
 from replicated_exchange.oms.version import CURRENT_RULES, Rules
 
 SITE_LOST: Final = "O1"

@@ -5,6 +5,7 @@ in the next auction, and outlasts halts and nights. SpecialTrading gives it its 
 
 A band around the last price moves with each trade, so small trades could lead the order anywhere.
 The waiting orders therefore keep the edge at which they have started to wait, until an auction.
+That takes them no further than their reach (stop_reach.py).
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import LinkedOrder, Order, is_triggered_stop_loss
 from replicated_exchange.oms.state.trading_state import TRADING, Listing, price_band
 from replicated_exchange.oms.state.work_progress import MatchProgress
-from replicated_exchange.oms.trading import stop_losses_old_rules
+from replicated_exchange.oms.trading import stop_losses_old_rules, stop_reach
 from replicated_exchange.oms.trading.band_pauses import crosses_beyond
 from replicated_exchange.oms.trading.routing import has_protected_offer, tighter
 from replicated_exchange.oms.version import Rules
@@ -73,6 +74,7 @@ def keep_edge(state: ExchangeState, listing: Listing, turn: MatchProgress) -> No
         return
     if state.rules.bands_pause:
         state.stop_edges.prices[listing.symbol, turn.order.side == BUY] = turn.limit
+        stop_reach.start(state, listing, turn.order.side, turn.limit)
     else:
         stop_losses_old_rules.keep_edge(state, listing, turn.order.side, turn.limit)
 
@@ -113,17 +115,22 @@ def follow_band(state: ExchangeState, listing: Listing, *, is_opening: bool = Fa
     if not state.rules.bands_pause:
         stop_losses_old_rules.follow_band(state, listing, is_opening=is_opening)
         return
-    kept = state.stop_edges.prices
+    kept, reaches = state.stop_edges.prices, state.stop_edges.reaches
     for side in _SIDES:
         key = listing.symbol, side == BUY
-        state.stop_edges.reaches.pop(key, None)
         if is_opening:
             kept.pop(key, None)
             state.band_interest.stops.pop(listing.symbol, None)
         if edge := _edge_to_keep(state, listing, side):
             kept[key] = edge
+            stop_reach.start(state, listing, side, edge)
         else:
             kept.pop(key, None)
+        if key in reaches and (edge or listing.triggered):
+            reaches[key] = stop_reach.extended(state, listing, side, reaches[key])
+        else:
+            reaches.pop(key, None)
+    state.stop_edges.confirmed.pop(listing.symbol, None)
 
 
 def call_for_an_auction(state: ExchangeState, listing: Listing) -> bool:
@@ -138,6 +145,8 @@ def call_for_an_auction(state: ExchangeState, listing: Listing) -> bool:
 
 def next_call_ns(state: ExchangeState, listing: Listing, now_ns: int) -> int:
     """When a tick takes waiting stop-losses a step towards their auction; 0 if none will."""
+    if listing.symbol in state.stop_edges.confirmed and listing.trading_state == TRADING:
+        return now_ns
     if not _are_held_back(state, listing):
         return 0
     since_ns = state.band_interest.stops.get(listing.symbol)
@@ -155,18 +164,25 @@ def need_a_tick(state: ExchangeState, listing: Listing) -> bool:
         return stop_losses_old_rules.are_behind(state, listing)
     for side in _SIDES:
         key = listing.symbol, side == BUY
-        if key in reaches or kept.get(key, 0) != _edge_to_keep(state, listing, side):
+        edge, reach = _edge_to_keep(state, listing, side), reaches.get(key)
+        if kept.get(key, 0) != edge or bool(reach) != bool(edge):
             return True
+        if reach and reach != stop_reach.extended(state, listing, side, reach):
+            return True
+    if listing.symbol in state.stop_edges.confirmed:
+        return True
     return listing.symbol in state.band_interest.stops or _are_held_back(state, listing)
 
 
 def _are_held_back(state: ExchangeState, listing: Listing) -> bool:
     """A limit-up-limit-down band has a limit state and a pause of its own."""
     for side in () if listing.has_luld else _SIDES:
-        if (first := listing.first_collected(side)) is not None:
+        reach = state.stop_edges.reaches.get((listing.symbol, side == BUY))
+        if reach and (first := listing.first_collected(side)) is not None:
+            limit = tighter(side, reach.limit, first.price or listing.stub_bounds[side == BUY])
             edge = limit_of_turn(state, listing, first)
             for order in islice(listing.collected.orders_at(side, first.price), _STOPS_EXAMINED):
-                if crosses_beyond(state, listing, order.account, side, order.price, edge):
+                if crosses_beyond(state, listing, order.account, side, limit, edge):
                     return True
     return False
 

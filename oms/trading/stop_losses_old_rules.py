@@ -9,10 +9,10 @@ from replicated_exchange.matching.types import BUY, SELL
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order, is_triggered_stop_loss
 from replicated_exchange.oms.state.stop_losses import Reach
-from replicated_exchange.oms.state.trading_state import Listing, price_band
+from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.trading.stop_reach import BANDS_OF_REACH, bands_beyond
 
 _SIDES: Final = (BUY, SELL)
-_BANDS_OF_REACH: Final = 3
 
 
 def keep_edge(state: ExchangeState, listing: Listing, side: int, edge: int) -> None:
@@ -24,6 +24,8 @@ def keep_edge(state: ExchangeState, listing: Listing, side: int, edge: int) -> N
 
 def note_own_trades(state: ExchangeState, listing: Listing, order: Order) -> None:
     """Keep the trades of a stop-loss's turn from moving the reach."""
+    if state.rules.bands_pause:
+        return
     key = listing.symbol, order.side == BUY
     if (reach := state.stop_edges.reaches.get(key)) and is_triggered_stop_loss(order):
         state.stop_edges.reaches[key] = Reach(reach.limit, _market_price(state, listing))
@@ -73,23 +75,17 @@ def _reach_to_keep(state: ExchangeState, listing: Listing, side: int) -> Reach |
         return None
     price, limit = _market_price(state, listing), reach.limit
     if price != reach.seen_price:
-        limit = _bands_beyond(listing, side, price, _BANDS_OF_REACH)
+        limit = bands_beyond(listing, side, price, BANDS_OF_REACH)
     if away := listing.away_bid if side == BUY else listing.away_ask:
-        of_venues = _bands_beyond(listing, side, away, _BANDS_OF_REACH)
+        of_venues = bands_beyond(listing, side, away, BANDS_OF_REACH)
         limit = max(limit, of_venues) if side == BUY else min(limit, of_venues)
     return Reach(limit, price)
 
 
 def _first_reach(state: ExchangeState, listing: Listing, side: int, edge: int) -> Reach:
-    limit = _bands_beyond(listing, side, edge, _BANDS_OF_REACH - 1)
+    limit = bands_beyond(listing, side, edge, BANDS_OF_REACH - 1)
     return Reach(limit, _market_price(state, listing))
 
 
 def _market_price(state: ExchangeState, listing: Listing) -> int:
     return listing.traded_price if state.has_marks else listing.auction_reference
-
-
-def _bands_beyond(listing: Listing, side: int, price: int, count: int) -> int:
-    for _ in range(count):
-        price = price_band(price, listing.instrument.price_band_bps)[side == BUY]
-    return price

@@ -36,6 +36,20 @@ def test_an_auction_finds_the_price_and_another_one_fills_the_stop(has_schedule)
         assert (found["triggered"], found["waitsFor"]) == (True, why)
         assert (stop.triggered, stop.waits_for) == (True, why)
 
-        eve.buy("AAPL", 15, 40)
+        eve.buy("AAPL", 15, 45)
         exchange.jump_to(exchange.now + timedelta(minutes=3))
-        assert (stop.filled, stop.average_price, stop.waits_for) == (15, 40, "")
+        assert (stop.filled, stop.average_price, stop.waits_for) == (15, 45, "")
+
+
+def test_a_stop_follows_a_lone_bidder_beyond_its_reach_only_on_the_next_date():
+    with Exchange(start="2027-03-03T10:00") as exchange:
+        ann, bob, eve = map(exchange.trader, ("ACC1", "ACC2", "ACC3"))
+        bob.sell("AAPL", 40, 95)
+        ann.buy("AAPL", 40, 95)
+        stop = ann.sell("AAPL", 40, "market", stop_price=95, time_in_force="gtc")
+        eve.buy("AAPL", 40, 65, time_in_force="gtc")
+        eve.sell("AAPL", 40, 86, time_in_force="gtc")
+        exchange.jump_to("2027-03-03T23:00")
+        assert (stop.triggered, stop.filled) == (True, 0)
+        exchange.jump_to("2027-03-04T00:10")
+        assert (stop.filled, stop.average_price) == (40, 65)

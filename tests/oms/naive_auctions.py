@@ -31,7 +31,7 @@ class NaiveAuctions:
 
     def limit_rank(self, order):
         """No limit first, then the better one."""
-        price = order["price"]
+        price = self.auction_limit(order)
         return (price != 0, -price if order["side"] == 1 else price)
 
     def shares_of(self, orders, traded):
@@ -88,9 +88,16 @@ class NaiveAuctions:
     def auction_price(self, symbol, within=None):
         """(price, shares that trade, shares left over); `within` are the lowest and the highest
         price that may be."""
+        sides = self.interested(symbol, True), self.interested(symbol, False)
+        found, reach = self.price_among(symbol, *sides, within), self.stop_reach(symbol)
+        if found[0] and len(reach) == 2 and not reach[False] <= found[0] <= reach[True]:
+            sides = ([o | {"price": self.auction_limit(o)} for o in side] for side in sides)
+            return self.price_among(symbol, *sides, within)
+        return found
+
+    def price_among(self, symbol, buys, sells, within):
         instrument = self.instruments[symbol]
         reference = instrument["last"] or instrument["reference"]
-        buys, sells = self.interested(symbol, True), self.interested(symbol, False)
         limits = {order["price"] for order in buys + sells if order["price"]}
         said = limits | {reference}
         best = None
@@ -128,7 +135,8 @@ class NaiveAuctions:
         low, high = self.without_stubs(symbol)
         if not (within or instrument["state"] == 5 or low <= price <= high):
             low = min([low, *(o["price"] for o in sells if o["price"])])
-            return self.auction_price(symbol, (low, max([high, *(o["price"] for o in buys)])))
+            high = max([high, *(o["price"] for o in buys)])
+            return self.price_among(symbol, buys, sells, (low, high))
         return price, -traded, dict(candidates)[price]
 
     def indicate(self, symbol):
@@ -166,6 +174,8 @@ class NaiveAuctions:
                 self.collect(order)
         if new == 2 != old:
             instrument["seen"] = []
+        if new != 2 or not (old == 2 or self.is_at_band(symbol)):
+            instrument.update(reach={}, agreed=None)
         instrument.update(state=new, why=why, told=0, until=None, extended=0)
         if price or (new == 2 and old != 2):
             self.begin_stretch(symbol, price, events)
@@ -190,8 +200,8 @@ class NaiveAuctions:
         price, traded, _ = self.auction_price(symbol, within)
         left = traded
         buys = self.interested(symbol, True)
-        buys = [o for o in buys if o["price"] == 0 or o["price"] >= price]
-        sells = [o for o in self.interested(symbol, False) if o["price"] <= price]
+        buys = [o for o in buys if self.reaches(o, price)]
+        sells = [o for o in self.interested(symbol, False) if self.reaches(o, price)]
         due = self.shares_of(buys, traded) | self.shares_of(sells, traded)
         again = []
         shown = {

@@ -24,6 +24,9 @@ class NaiveBandPauses:
         met = self.opponents(
             order, order["price"] or self.without_stubs(symbol)[order["side"] == 1]
         )
+        if self.may_wait(order):
+            reached = self.opponents(order, self.stop_reach(symbol)[order["side"] == 1])
+            met = [o for o in met if o in reached]
         return any(o["account"] != order["account"] and not self.is_hidden(o) for o in met)
 
     def insists(self, order):
@@ -48,6 +51,8 @@ class NaiveBandPauses:
 
     def start_call(self, symbol, events):
         instrument = self.instruments[symbol]
+        for buys in (True, False):
+            self.start_reach(symbol, buys, self.edge(symbol, buys))
         instrument.update(
             state=6, why="LUDP", until=self.now + self.rules["call"], held=(6, "LUDP")
         )

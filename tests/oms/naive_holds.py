@@ -125,7 +125,7 @@ class NaiveHolds:
         gone = []
         for buys in (True, False):
             for order in [] if gone or not price else self.interested(symbol, buys):
-                limit = order["price"]
+                limit = self.auction_limit(order)
                 if limit and (limit < price if buys else limit > price):
                     continue
                 reason = NOT_COVERED if self.loses_too_much(order, price) else 0
@@ -213,6 +213,7 @@ class NaiveHolds:
     def note_for_marks(self, one, other, quantity, price):
         """Before the trade becomes the last price. Until its events are booked, a draft of its
         entries counts for the orders that take turns in the same command."""
+        self.note_for_reach(one, other, price)
         if self.revalue is not None:
             for order in (one, other):
                 whose = {"account": order["account"], "symbol": order["symbol"], "day": self.days}

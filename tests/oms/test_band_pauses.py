@@ -289,7 +289,7 @@ def test_a_stop_ends_if_it_would_open_a_position_and_under_rules_6():
     assert waiting(6).cancels() == [(200, "NO_MORE_SHARES")]
 
 
-@pytest.mark.parametrize(("shares", "stop", "price"), [(200, 95, 84), (-200, 105, 350)])
+@pytest.mark.parametrize(("shares", "stop", "price"), [(200, 95, 84), (-200, 105, 139)])
 def test_a_waiting_stop_starts_the_auction(shares, stop, price):
     market, (side, opposite) = Market(shares), sides(price)
     market.stop(side, 200, stop)
@@ -301,7 +301,7 @@ def test_a_waiting_stop_starts_the_auction(shares, stop, price):
     assert (market.fills(), market.pauses) == ([(200, price)], 1)
 
 
-@pytest.mark.parametrize("firms", ["XY", "XX"])
+@pytest.mark.parametrize("firms", ["XY", "BY"])
 def test_trades_lead_a_stop_to_37_only_past_an_auction_in_which_others_bid(firms):
     market = waiting()
     market.walk(37, *firms)
@@ -311,6 +311,69 @@ def test_trades_lead_a_stop_to_37_only_past_an_auction_in_which_others_bid(firms
     market.order("B", BUY, 300, 93)
     market.wait(90)
     assert market.fills() == [(200, 93)]
+
+
+def triggered_by_one(sign: int = 1) -> Market:
+    """X has triggered A's stop for 200 shares, 5.00 from the price, by a trade with itself."""
+    market = Market(sign * 200)
+    market.stop(SELL if sign > 0 else BUY, 200, 100 - 5 * sign)
+    market.trade("X", "X", 1, 100 - 5 * sign)
+    return market
+
+
+@pytest.mark.parametrize(("sign", "far", "worst"), [(1, 19, 69.26), (-1, 500, 139.75)])
+@pytest.mark.parametrize("way", ["far bid", "small bids", "self-trades", "bait", "own limit"])
+def test_a_patient_member_leads_a_stop_no_further_than_its_reach(way, sign, far, worst):
+    market, (side, opposite) = triggered_by_one(sign), sides(far)
+    for step in range(1, 21) if way == "self-trades" else ():
+        for each in (side, opposite):
+            assert market.order("X", each, 100, 100 * (far / 100) ** (step / 20)) == ""
+    for step in range(1, 7):
+        if way == "small bids":
+            market.order("X", opposite, 20, round(100 * 0.84 ** (sign * step)))
+        elif way in ("bait", "own limit") and step == 1:
+            market.order("X", opposite, 1, 100 - 20 * sign)
+        market.wait(30)
+        market.order("X", opposite, 300, far)
+        if way == "own limit":
+            market.order("X", side, 50, far)
+        market.wait(300 if step < 6 else 7_200)
+    assert all(sign * price >= sign * worst for _, price in market.fills())
+    assert market.open_shares[0] >= 160
+    assert market.pauses <= {"far bid": 0, "self-trades": 0, "small bids": 2}.get(way, 1)
+    assert not clock_is_due(market.state, market.now_ns + SECOND_NS)
+
+
+@pytest.mark.parametrize(("stop", "far"), [(94, 19), (106, 400)])
+def test_a_stop_that_one_account_triggers_in_an_auction_has_the_reach_from_before(stop, far):
+    market, (side, opposite) = Market(200 if stop < 100 else -200), sides(far)
+    market.stop(side, 200, stop)
+    market.order("Y", BUY, 1, 80)
+    for _ in range(2):
+        market.order("X", SELL, 1, 80)
+        market.wait(5)
+    for account in "XY":
+        market.do(Kind.CANCEL_ORDERS, account, 1, "C", "", 0)
+    market.order("X", side, 50, far)
+    market.order("X", opposite, 300, far)
+    market.wait(900)
+    assert (market.listing.last_price, market.fills(), market.pauses) == (money(far), [], 1)
+    market.order("Y", side, 1, far)
+    market.wait(150)
+    assert market.fills() == [(200, far)]
+
+
+@pytest.mark.parametrize("is_waiting", [True, False])
+@pytest.mark.parametrize(("sign", "price"), [(1, 2), (1, 60), (-1, 900)])
+def test_a_stop_fills_after_any_gap_on_which_two_accounts_agree(sign, price, is_waiting):
+    market, (side, opposite) = Market(200 * sign), sides(price)
+    market.stop(side, 200, 100 - 5 * sign)
+    market.trade("X", "Y", 1, 100 - 5 * sign * is_waiting)
+    market.order("X", opposite, 205, price)
+    for seconds in (5, 130):
+        market.order("Y", side, 5, price)
+        market.wait(seconds)
+    assert (market.fills(), market.pauses) == ([(200, price)], 1)
 
 
 def test_a_stub_quote_gets_no_shares_and_starts_no_pause():
@@ -376,12 +439,12 @@ def test_a_stop_loss_that_waits_under_rules_6_keeps_its_edge_and_gets_its_auctio
     rows = tuple((name, "", "AAPL", SELL, kind, GTC, 200, *rest, b"") for name, kind, *rest in legs)
     market.do(Kind.ENTER_LINKED_ORDERS, "A", 1, "L", 2, rows, 0)
     market.trade("X", "Y", 100, 95)
-    market.order("X", BUY, 200, 60)
+    market.order("X", BUY, 200, 70)
     market.wait(60)
     assert (market.pauses, len(market.state.stop_edges.reaches)) == (0, 1)
     market.follow(7)
     market.wait(150)
-    assert (market.fills(), list(market.state.stop_edges.rows())) == ([(200, 60)], [])
+    assert (market.fills(), list(market.state.stop_edges.rows())) == ([(200, 70)], [])
 
 
 # --- at random ------------------------------------------------------------------------------------

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from holds_lab import BUY, SELL, SHORT, STOP, Holds, money
+from holds_lab import BUY, SELL, SHORT, Holds, money
 from marks_lab import after, later, mark, quote
 from support.driver import of_kind
 
@@ -77,42 +77,19 @@ def test_a_spread_wider_than_the_collar_delays_it_by_a_minute(price, bid, offer,
     assert (after(lab, 10), lab.account.is_called, pauses(lab)) == (price, False, 0)
 
 
-@pytest.mark.parametrize(("price", "side", "beyond"), [(65, BUY, 54), (125, SELL, 142)])
-def test_beyond_the_band_it_starts_an_auction(price, side, beyond):
+@pytest.mark.parametrize(
+    ("price", "side", "lone", "worst"),
+    [(65, BUY, 13, 58.5), (65, BUY, 58.49, 58.5), (125, SELL, 142, 137.5)],
+)
+def test_a_lone_member_gets_a_tenth_off_however_long_he_waits(price, side, lone, worst):
     lab = called(price)
-    lab.order("Y", side, 2_000, beyond)
+    lab.order("Y", side, 2_000, lone)
+    for _ in range(4):
+        lab.order("Y", side, 1, worst)
+        later(lab, 3_600)
+    assert (lab.fills()[1:], pauses(lab)) == ([(1, worst)] * 4, 0)
+    assert f"{worst:.2f} for AAPL" in call_of(lab).waits_for
     minutes(lab, 2)
-    assert (call_of(lab).waits_for, lab.fills()[1:]) == ("the auction in AAPL", [])
-    minutes(lab, 4)
-    assert {each for _, each in lab.fills()[1:]} == {beyond}
-    assert (lab.account.is_called, pauses(lab)) == (False, 1)
-
-
-@pytest.mark.parametrize("reply", ["better bid", "deposit", "cancel", "stop"])
-def test_what_happens_during_its_auction(reply):
-    lab = called()
-    if reply == "stop":
-        lab.order("A", SELL, 200, kind=STOP, stop_price=money(40))
-    lab.order("Y", BUY, 2_000, 54)
-    minutes(lab, 2)
-    if reply == "better bid":
-        lab.order("X", BUY, 2_000, 64)
-    elif reply == "deposit":
-        lab.do(Kind.ADJUST_CASH, "A", call_of(lab).amount)
-    elif reply == "cancel":
-        lab.do(Kind.CANCEL_ORDERS, "A", 1, "C", "", 0)
-    minutes(lab, 4)
-    prices = {"better bid": {64}, "deposit": set()}.get(reply, {54})
-    assert {each for _, each in lab.fills()[1:]} == prices
-    assert (lab.account.is_called, pauses(lab)) == (False, 1)
-
-
-@pytest.mark.parametrize(("shares", "bid"), [(10_000, 12.99), (1, 54)])
-def test_neither_a_stub_quote_nor_one_share_pauses_the_market(shares, bid):
-    lab = called()
-    lab.order("Y", BUY, shares, bid)
-    later(lab, 4_000)
-    assert (lab.fills()[1:], pauses(lab)) == ([], 0)
     assert not clock_is_due(lab.state, lab.now_ns + 10**13)
 
 
@@ -123,6 +100,15 @@ def test_an_account_without_positions_is_only_asked_for_the_deposit():
     minutes(lab, 1)
     text = "The account owes 1,400.00. Deposit 1,400.00 to end the call."
     assert (call_text(call_of(lab)), call_of(lab).deadline_ns) == (text, 0)
+
+
+@pytest.mark.parametrize(("price", "bid", "offer"), [(65, 54, 59), (125, 137, 142)])
+def test_it_goes_further_once_the_other_side_has_moved_the_mark(price, bid, offer):
+    lab = called(price)
+    quote(lab, bid, offer, 2_000)
+    minutes(lab, 4)
+    assert {each for _, each in lab.fills()[1:]} == {bid if price < 100 else offer}
+    assert (lab.account.is_called, pauses(lab)) == (False, 0)
 
 
 def test_an_account_that_is_worth_less_than_nothing_is_reported():

@@ -7,7 +7,7 @@ from typing import Any
 
 from replicated_exchange.oms.accounts.ledger import Before, Ledger, Sweep
 from replicated_exchange.oms.accounts.margin import ONE_RATE, MarginRules, OwnMargin, Rates
-from replicated_exchange.oms.accounts.margin_calls import Auction, Call
+from replicated_exchange.oms.accounts.margin_calls import Call
 from replicated_exchange.oms.price import HIGHEST_PRICE
 
 
@@ -23,7 +23,7 @@ def margin_values(ledger: Ledger) -> tuple[Any, ...]:
             if each.close != each.mark or each.initial_bps or each.short_bps or each.before
         ),
         () if sweep is None else (sweep.started_ns, sweep.closes, sweep.next_account),
-        tuple((name, *call.values()) for name, call in calls.open.items()),
+        tuple((name, *call) for name, call in calls.open.items()),
         tuple(calls.unconfirmed.items()),
         counters if any(counters) else (),
     )
@@ -55,9 +55,8 @@ def restore_margin(ledger: Ledger, values: Sequence[Sequence[Any]]) -> None:
         security.rules = ledger.margin_rules
         security.rates = security.derived_rates()
     calls = ledger.calls
-    for name, reason, since_ns, deadline_ns, *auction in called:
-        started = Auction(*auction) if auction else None
-        calls.open[name] = Call(reason, since_ns, deadline_ns, started)
+    for name, *call in called:
+        calls.open[name] = Call(*call)
         ledger.accounts[name].is_called = True
     calls.unconfirmed.update((name, since_ns) for name, since_ns in unconfirmed)
     for name in (*calls.open, *calls.unconfirmed):

@@ -22,7 +22,13 @@ from replicated_exchange.oms.events import CancelReason, EventKind, Liquidity
 from replicated_exchange.oms.state.order_state import Order, terms_of
 from replicated_exchange.oms.state.trading_state import TRADING
 from replicated_exchange.oms.state.work_progress import MatchProgress
-from replicated_exchange.oms.trading import exit_sizes, reports, routing, routing_protection
+from replicated_exchange.oms.trading import (
+    exit_sizes,
+    reports,
+    routing,
+    routing_protection,
+    stop_reach,
+)
 from replicated_exchange.oms.trading.linked_orders import keeps_exits
 from replicated_exchange.oms.trading.marks import note_trade
 from replicated_exchange.oms.trading.special.changes import CHECK, PROBE, VOLATILITY_HALT
@@ -231,6 +237,8 @@ class Sweeps(Venues):
         self.report_fill(resting, resting_left, quantity, price, match_number, added)
         self.report_fill(incoming, left, quantity, price, match_number, removed)
         note_trade(self.state, self.listing, resting, incoming, quantity, price)
+        if self.state.stop_edges.reaches and self.listing.collected:  # never in the compiled core
+            stop_reach.note_trade(self.state, self.listing, resting, incoming, price)
         if resting_left == 0:
             self.close(resting)
         self.follow(resting)

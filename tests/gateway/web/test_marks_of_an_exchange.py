@@ -61,9 +61,9 @@ def test_an_offer_stands_through_a_jump_and_the_liquidation_says_what_it_lacks(f
         assert ann.portfolio().equity == 8_300
         assert re.search(r"From 2027-03-01 11:01:\d\d EST", ann.portfolio().call)
         exchange.jump_to("12:00")
-        lacking = "bids of at least 18.30 for ACME"
+        lacking = "bids of at least 82.35 for ACME"
         assert lacking in str(exchange.run("status")["warnings"])
         assert ann.get("/v1/portfolio")["call"]["waitsFor"] == lacking
-        dealer.buy("ACME", 500, "75.00")
+        dealer.buy("ACME", 500, "83.00")
         exchange.jump_to("12:10")
         assert ann.portfolio().call is None
