@@ -103,13 +103,17 @@ def _watch_quotes(turn: StageRun, done: int) -> Stages:
 
 @contextmanager
 def without_effect_on_the_mark(state: ExchangeState, listing: Listing) -> Iterator[None]:
-    """Keep the trades of a liquidation from extending the move that has caused it."""
+    """Keep the trades of a liquidation from extending the move that has caused it. They move
+    the band, so for later quotes they count like the trades of an account with itself."""
     trades = listing.traded_price, listing.small_shares, listing.small_value
     doubts = listing.pull, listing.self_trade_mark
+    mark, last_price = listing.mark_price, listing.last_price
     yield
     if state.mark_rules.quote_s if state.rules.quotes_move_marks else listing.move:
         listing.kept_price, listing.small_shares, listing.small_value = trades
         listing.pull, listing.self_trade_mark = doubts
+        if state.rules.quotes_move_marks and listing.last_price != last_price:
+            listing.self_trade_mark = listing.self_trade_mark or mark
 
 
 def _has_quotes(state: ExchangeState, listing: Listing) -> bool:

@@ -20,7 +20,7 @@ from holds_lab import (
     refusal,
 )
 from naive_links import NaiveLinks
-from support.driver import SECOND_NS, Check, of_kind
+from support.driver import CONTINUE, SECOND_NS, Check, of_kind
 from support.seeds import seeds
 
 from replicated_exchange.oms.accounts.limits import AccountType
@@ -30,8 +30,9 @@ from replicated_exchange.oms.commands import SetMarginRules
 from replicated_exchange.oms.events import CancelReason, EventKind, TradingState
 from replicated_exchange.oms.handlers.market import clock_is_due
 from replicated_exchange.oms.queries.bands import band_warnings
-from replicated_exchange.oms.state import band_interest, sessions
+from replicated_exchange.oms.state import band_interest, sessions, work
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.trading import market_change_stages
 from replicated_exchange.oms.version import RULES
 
 BEYOND = "PRICE_OUT_OF_BAND"
@@ -374,6 +375,32 @@ def test_a_stop_fills_after_any_gap_on_which_two_accounts_agree(sign, price, is_
         market.order("Y", side, 5, price)
         market.wait(seconds)
     assert (market.fills(), market.pauses) == ([(200, price)], 1)
+
+
+@pytest.mark.parametrize("units", [40, 10**6])
+@pytest.mark.slow
+def test_stops_rank_at_their_reach_also_in_an_auction_in_pieces(units, monkeypatch):
+    market = Market(200)
+    for limit in (0, 50, 0, 75):
+        market.stop(SELL, 50, 95, limit)
+    market.trade("X", "X", 1, 95)
+    market.order("Y", BUY, 130, 80)
+    market.wait(30)
+    market.order("X", BUY, 500, 20)
+    market.order("B", SELL, 10, 20)
+    market.do(Kind.CLOCK_TICK)
+    market.wait(60)
+    monkeypatch.setattr(market_change_stages, "SMALL_MARKET", 0)
+    monkeypatch.setattr(work, "UNITS_TOGETHER", units)
+    market.now_ns += 60 * SECOND_NS
+    market.entry((Kind.CLOCK_TICK,))
+    for _ in range(100):
+        if not market.state.work.waiting:
+            break
+        market.restart()
+        market.apply(CONTINUE)
+    assert not market.state.work.waiting
+    assert market.fills() == [(50, 69.26), (50, 69.26), (20, 69.26)]
 
 
 def test_a_stub_quote_gets_no_shares_and_starts_no_pause():

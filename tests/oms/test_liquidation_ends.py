@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from holds_lab import BUY, SELL, SHORT, Holds, money
 from marks_lab import after, later, mark, quote
-from support.driver import of_kind
+from support.driver import Check, of_kind
 
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.accounts.margin_call_texts import call_text
@@ -100,6 +100,26 @@ def test_an_account_without_positions_is_only_asked_for_the_deposit():
     minutes(lab, 1)
     text = "The account owes 1,400.00. Deposit 1,400.00 to end the call."
     assert (call_text(call_of(lab)), call_of(lab).deadline_ns) == (text, 0)
+
+
+@pytest.mark.parametrize(("price", "worst"), [(65, 52.65), (125, 151.25)])
+def test_its_own_trades_let_a_lone_member_move_the_mark_by_one_band_only(price, worst):
+    lab, step = called(price), 0.9 if price < 100 else 1.1
+    side, opposite = (SELL, BUY) if price < 100 else (BUY, SELL)
+    lab._check = Check.NOTHING
+    for number in range(4):
+        minutes(lab, 2)
+        lab.order("Y", opposite, 1, mark(lab) * step)
+        after(lab, 2)
+        lab.do(Kind.CANCEL_ORDERS, "Y", 1, f"C{number}", "", 0)
+        assert lab.order("Y", side, 100, lab.listing.last_price / 10_000 * step**0.01) == ""
+        minutes(lab, 2)
+        later(lab, 1_000)
+    assert lab.fills()[-1] == (1, worst)
+    lab.order("X", opposite, 100)
+    lab.order("Y", opposite, 2_000, worst * step**0.5)
+    minutes(lab, 3)
+    assert abs(lab.account.positions["AAPL"].quantity) < 100
 
 
 @pytest.mark.parametrize(("price", "bid", "offer"), [(65, 54, 59), (125, 137, 142)])
