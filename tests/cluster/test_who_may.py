@@ -271,6 +271,7 @@ MAY_ASK: Final = {
     "index": WITH_A_ROLE | {"node"},
     "stock_locates": WITH_A_ROLE | {"node"},
     "calendar": WITH_A_ROLE | {"node"},
+    "settlement_days": WITH_A_ROLE | {"node"},
     "takes_receivables": WITH_A_ROLE | {"node"},
     "has_customers": WITH_A_ROLE | {"node"},
     "adjustments": WITH_A_ROLE | {"node"},
