@@ -178,7 +178,8 @@ class Listing:
     mark_range: tuple[int, int] = ANY_PRICE  # the marks that these two allow
     pull: Pull | None = None
     self_trade_mark: int = 0
-    """While the latest trades are those of accounts with themselves: the mark before them."""
+    """While the latest trades are those of accounts with themselves or with a liquidation: the mark
+    before them, or at a later close."""
     replaced_close: int = 0  # the close that an operator's mark has replaced since, or 0
     band_low: int = 0  # inclusive bounds of limit prices, around the last or the reference price
     band_high: int = 0
@@ -517,6 +518,7 @@ class Listing:
         if price != self.traded_price:
             self.kept_price = price
         self.pull = self.pull and self.pull._replace(traded=price)
+        self.self_trade_mark = self.self_trade_mark and price
         if self.move is not None:
             self.move = self.move._replace(confirmed=price, stepped=price)
 

@@ -100,3 +100,26 @@ def test_the_simulated_traders_of_a_competition_keep_bidding_and_offering(tmp_pa
             exchange.jump_to("10:00")
         assert exchange.run("clearing fails")["fails"] == []
         assert exchange.run("status")["warnings"] == []
+
+
+def test_the_mark_follows_a_slide_in_which_only_a_liquidation_trades():
+    accounts = {
+        "ANN": {"type": "margin", "cash": 10_000},
+        "DEALER": {"type": "margin", "cash": 10**7},
+    }
+    held = {"DEALER": {"AAPL": 10_000}}
+    with Exchange(start=FRIDAY, accounts=accounts, positions=held) as exchange:
+        ann, dealer = map(exchange.trader, accounts)
+        trade(exchange, "AAPL", 199, 100, "ANN", "DEALER")
+        for price in (92, 85, 78, 72, 66, 61, 56, 51, 47, 43):
+            dealer.cancel_all()
+            dealer.buy("AAPL", 2_000, price)
+            dealer.sell("AAPL", 2_000, price + 0.2)
+            if price > 70:
+                assert ann.sell("AAPL", 1, price).filled
+            elif price == 66:
+                exchange.run("accounts margin ANN --maintenance-bps 3000")
+            exchange.advance(days=1)
+            assert price <= dealer.positions()["AAPL"].mark <= price + Decimal("0.20")
+            assert ann.portfolio().call is None
+        assert ann.portfolio().equity > 0

@@ -209,8 +209,8 @@ class NaiveDay:
                 for instrument in self.instruments.values():
                     if self.mark_price(instrument) != self.traded_price(instrument):
                         instrument["counts"] = self.mark_price(instrument)
-                    if instrument["unquoted"]:
-                        instrument["unquoted"] = self.mark_price(instrument)
+                    for key in ("unquoted", "alone"):
+                        instrument[key] = instrument[key] and self.mark_price(instrument)
             self.take_marks(0)
             self.hold_gains(values)
             self.note_equities()
