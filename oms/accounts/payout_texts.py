@@ -10,8 +10,8 @@ from replicated_exchange.oms.price import format_exactly
 _REASONS: Final = {
     "GAIN_OF_THE_DAY": "Gains of the day can be withdrawn after the close",
     "CREDIT_VALUES": (
-        "Positions count at their credit values, which follow a better price by one step at the "
-        "close of each date"
+        "Positions and today's trades count at the credit values, which follow a better price by "
+        "one step at the close of each date"
     ),
     "UNCOVERED_TRADES": (
         "Gains wait for an account that traded the same instrument on the same day, until a "

@@ -20,7 +20,7 @@ class AccountReported(NamedTuple):
     the initial, maintenance and short rate in an instrument without rates of its own, and the
     minimum equity. Only a partition states `moved`: the cash that this part of the account has ever
     received from the others, less all that it has sent. `withheld` is (), or three amounts that
-    cannot leave yet: the gain of the day, the lag of the credit values, and the held gains.
+    lower `withdrawable`: the gain of the day, the lag of the credit values, and the held gains.
 
     `positions` are rows of (symbol, quantity, cost, paid, mark, shares of open buy orders, of open
     sell orders, traded today). `remaining` more follow in later events.

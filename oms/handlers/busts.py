@@ -21,13 +21,17 @@ from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY
 from replicated_exchange.oms.state.trades import Bust
 from replicated_exchange.oms.state.trading_state import HIGHEST_VALUE, Listing
 from replicated_exchange.oms.state.venue_fills import as_forgotten, with_more_executed
-from replicated_exchange.oms.trading import reports
+from replicated_exchange.oms.trading import gain_holds, reports
 from replicated_exchange.oms.trading.account_descriptions import report_positions
 from replicated_exchange.oms.trading.allocations import follow_busts
 from replicated_exchange.oms.trading.bust_day_prices import Counted, DayPrices, count_further
 from replicated_exchange.oms.trading.bust_days import is_before_the_session
 from replicated_exchange.oms.trading.bust_past_prices import correct_past_prices
-from replicated_exchange.oms.trading.bust_reversal import refusal_of_reversal, reverse_trade
+from replicated_exchange.oms.trading.bust_reversal import (
+    allocation_of,
+    refusal_of_reversal,
+    reverse_trade,
+)
 from replicated_exchange.oms.trading.corporate_action_checks import price_after
 from replicated_exchange.oms.trading.linked_orders import exits_of
 from replicated_exchange.oms.trading.special_trading import SpecialTrading
@@ -243,6 +247,8 @@ def _bust(state: ExchangeState, sides: list[ExecutedSide], reason: str) -> list[
             bookings, positions = _bust_position(state, state.ledger, side, is_of_today)
             busted += bookings
             changed += positions
+    if not any(allocation_of(state, side) for side in sides):
+        gain_holds.note_bust(state, sides)
     order_ids = tuple(side.order_id for side in sides)
     bust = Bust(state.match_numbers.last, trade.last_qty, trade.last_price, order_ids)
     state.trades.add_bust(trade.match_number, bust)

@@ -27,7 +27,7 @@ from replicated_exchange.oms.state.corporate_actions import AppliedAction
 from replicated_exchange.oms.state.ex_dividend import ExDividend
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.work import Cursor, JobKind
-from replicated_exchange.oms.trading import settlement_cash, settlement_receivables
+from replicated_exchange.oms.trading import gain_holds, settlement_cash, settlement_receivables
 from replicated_exchange.oms.trading.account_descriptions import report_positions
 from replicated_exchange.oms.trading.bookings import book
 from replicated_exchange.oms.trading.cancels import cancel_for_everybody
@@ -87,6 +87,7 @@ def _start_sweep(state: ExchangeState, action: AppliedAction) -> list[Event]:
         return _end_orders(state, terms)
     settlement_cash.note_action(state, action)
     keep_dividend(state, action)
+    gain_holds.note_action(state, action)
     change_securities(state, ledger, terms, action.prices)
     settlement_receivables.note_action(state)
     events, following = _apply_some(state, terms.symbol, (), room_of_a_command(state))
@@ -149,9 +150,7 @@ def _apply_some(state: ExchangeState, symbol: str, cursor: Cursor, room: int) ->
             units += _end_period(action, other)
         if (position := held.get(account.name)) is not None:
             if position.day_trades() != (0, 0) and security.before is not None:
-                # Their shares change, so only their result stays. It is never 0, because the close
-                # must see that the account has traded.
-                position.shift_base(0, position.end_trades(security.before.credit_values) or -1)
+                gain_holds.keep_only_result(state, position, security.before.credit_values)
             # A move of the price since the last revaluation is a result of the day. So is the
             # difference between the mark and the payout of an instrument that ends.
             result = account.equity - account.equity_before

@@ -83,16 +83,23 @@ def _withheld(state: ExchangeState, account: AccountState) -> tuple[int, int, in
     return gain_of_the_day(account), lag, held_gains(state, account.name)
 
 
+def _real_part(account: AccountState, gain: int) -> int:
+    """The rest of a gain of the day exists only at the credit values."""
+    return sorted((0, account.equity - account.equity_before, gain))[1]
+
+
 def withheld(state: ExchangeState, account: AccountState) -> tuple[int, ...]:
-    """`AccountReported.withheld`. It has the lag only where that lowers the withdrawable cash."""
-    if not account.lends_at_marks:
+    """`AccountReported.withheld`: by how much each cause lowers `withdrawable`. The cause that
+    lasts longest counts first."""
+    if not account.lends_at_marks or _has_margin_call(account):
         return ()
     gain, lag, held = _withheld(state, account)
-    if lag:
-        lag = _free_cash(state, account, gain, 0, held) - _free_cash(
-            state, account, gain, lag, held
-        )
-    return (gain, lag, held) if gain or lag or held else ()
+    if not (gain or lag or held):
+        return ()
+    steps = (0, 0, 0), (0, 0, held), (gain - _real_part(account, gain), lag, held)
+    whole, unheld, confirmed = (_free_cash(state, account, *each) for each in steps)
+    amounts = confirmed - withdrawable(state, account), unheld - confirmed, whole - unheld
+    return amounts if any(amounts) else ()
 
 
 def _excess(account: AccountState) -> int:
@@ -115,7 +122,7 @@ def _free_cash(state: ExchangeState, account: AccountState, gain: int, lag: int,
         most = own + _owed_shares(account) - gain
     else:
         most = account.cash - gain
-    return max(min(most, _excess(account) - gain - lag - held, account.equity_before), 0)
+    return max(min(most, _excess(account) - gain - lag - held), 0)
 
 
 def withdrawable(state: ExchangeState, account: AccountState) -> int:
@@ -124,7 +131,9 @@ def withdrawable(state: ExchangeState, account: AccountState) -> int:
         return 0
     if not account.lends_at_marks:
         return old_rules.withdrawable(state, account)
-    free = _free_cash(state, account, *_withheld(state, account))
+    free = min(
+        _free_cash(state, account, *_withheld(state, account)), max(account.equity_before, 0)
+    )
     return min(free, available_cash(account)) if account.account_type == _MARGIN else free
 
 
@@ -204,14 +213,24 @@ def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) 
     return old_rules.with_cause(state, account, amount, problem)
 
 
+def _lagging(position: Position) -> tuple[int, str, int, int]:
+    """The lag of a position or else of its trades of the day, the symbol, and both prices."""
+    lag, price = _lag(position), position.payout_price
+    if not lag:
+        shares, _ = position.day_trades()
+        price = position.security.credit_values_for(position.account)[shares > 0]
+        lag = shares * (price - position.mark)
+    return lag, position.security.symbol, price, position.mark
+
+
 def _causes(state: ExchangeState, account: AccountState, amounts: tuple[int, ...]) -> str:
     """The sentences about withheld amounts, with the credit value that lags most."""
     text = "".join(f". {sentence}" for _, _, sentence in withheld_rows(amounts))
-    if amounts and amounts[1]:
-        most = max(account.positions.values(), key=lambda each: (_lag(each), each.security.symbol))
+    if amounts and amounts[1] and (most := max(map(_lagging, account.positions.values())))[0] > 0:
+        _, symbol, price, mark = most
         text += (
-            f". {most.security.symbol} counts at {format_price(most.payout_price)} instead of "
-            f"{format_price(most.mark)}, and a step is "
+            f". {symbol} counts at {format_price(price)} instead of "
+            f"{format_price(mark)}, and a step is "
             f"{format_amount(state.mark_rules.credit_step_bps * 100)} %"
         )
     return text
@@ -279,7 +298,9 @@ def without_shares(position: Position, shares: int) -> Iterator[None]:
 
 def _judge_rest(state: ExchangeState, account: AccountState, head: str) -> tuple[str, int]:
     """Return why an account has too little after shares have left, or "", and what it can spare."""
-    amounts = _withheld(state, account)
+    gain, lag, held = _withheld(state, account)
+    real = _real_part(account, gain)
+    amounts = real, lag + gain - real, held
     spare = _excess(account) - sum(amounts)
     borrows = account.held_buys > account.cash or borrows_shares(account)
     if account.account_type == _MARGIN and borrows:

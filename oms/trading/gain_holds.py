@@ -4,25 +4,40 @@
 At one price, the results of all trades in an instrument sum to 0. So whatever an account has lost
 there at the credit values, the others who traded it on that day have gained. An account that passes
 a held gain on is uncovered itself, which holds the gains of its partners.
+
+The gainers share a claim. Only a gain that is still in its account takes a share, and a confirmed
+one takes what the others leave. Otherwise a second gain could free the first and then leave too.
 """
 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterator, Sequence
 from operator import add
 from typing import Final
 
-from replicated_exchange.oms.accounts.ledger import AccountState, Position
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.corporate_action_entitlements import payout
+from replicated_exchange.oms.accounts.ledger import AccountState, Position, Security
 from replicated_exchange.oms.accounts.limits import AccountType
+from replicated_exchange.oms.commands import ExecutedSide
+from replicated_exchange.oms.state.corporate_actions import AppliedAction
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.gain_holds import GainHolds, Market, Stake
+from replicated_exchange.oms.state.gain_holds import (
+    ONE_SHARE,
+    GainHolds,
+    Market,
+    Stake,
+    Trades,
+    Weights,
+)
 from replicated_exchange.oms.state.receivables import CASH
 from replicated_exchange.oms.trading.settlement_receivables import follows_ledger, open_amounts
 from replicated_exchange.oms.version import Rules
 
 MARKETS_MAX: Final = 30
 """Of one instrument. Further days join the latest, which bounds the stakes of an account."""
-_STAKE_UNITS: Final = 2
+_STAKE_UNITS: Final = 4
 
 
 def follow_rules(state: ExchangeState, rules: Rules) -> None:
@@ -60,16 +75,101 @@ def gain_of_the_day(account: AccountState) -> int:
     return max(gain, 0)
 
 
+def note_action(state: ExchangeState, action: AppliedAction) -> None:
+    """Let the shares of earlier trades keep their value. No close confirms a merged share."""
+    holds, terms, (before, after, _) = state.gain_holds, action.terms, action.prices
+    if terms.ends_instrument:  # it keeps its last mark, which may differ from its payout
+        before = 0 if terms.into else payout(terms, 0)
+    if terms.symbol in holds.markets:
+        ratio = holds.ratios.get(terms.symbol, ONE_SHARE)
+        holds.ratios[terms.symbol] = ratio * before // max(after, 1)
+
+
+def keep_only_result(state: ExchangeState, position: Position, values: tuple[int, int]) -> None:
+    """Replace the day's trades by their result, as an action is about to change their shares. It
+    is never 0, because the close must see that the account has traded."""
+    spread = abs(position.day_trades()[0]) * (values[1] - values[0])
+    if spread and position.account.lends_at_marks:
+        state.gain_holds.spreads[position.account.name, position.security.symbol] += spread
+    position.shift_base(0, position.end_trades(values) or -1)
+
+
+def note_bust(state: ExchangeState, sides: Sequence[ExecutedSide]) -> None:
+    """The bust of an earlier day's trade is no trade of today, if both accounts can afford it and
+    no corporate action has followed the trade. O(their positions)."""
+    ledger, symbol, number = state.ledger, sides[0].symbol, sides[0].match_number
+    if ledger is None or not ledger.lends_at_marks or not state.closes.includes(number):
+        return
+    if any(each.terms.symbol == symbol for each in state.recent_actions.since(number)):
+        return
+    accounts = [ledger.accounts[side.account] for side in sides]
+
+    def count(sign: int) -> None:
+        for account, side in zip(accounts, sides, strict=True):
+            shares = sign * (side.last_qty if side.side == BUY else -side.last_qty)
+            account.positions[symbol].shift_base(shares, shares * side.last_price)
+
+    def is_covered(account: AccountState) -> bool:
+        cover = sum(cover_of(each, each.payout_price) for each in account.positions.values())
+        return account.cash + cover >= gain_of_the_day(account) + held_gains(state, account.name)
+
+    count(-1)
+    if not all(map(is_covered, accounts)):
+        count(1)
+
+
+def _credit_value(position: Position) -> int:
+    """Unlike `Position.credit_value`, this is the new one during the sweep of a close."""
+    return position.security.long_value if position.quantity > 0 else position.security.short_value
+
+
+def _less_position(position: Position | None, trades: Trades, used: Counter[Position]) -> Trades:
+    """A gain that lies in the traded shares cannot leave as cash, so it holds none. `used` counts
+    the shares that serve other days. The amount never rises, as others rely on the rest."""
+    if not trades.in_position:
+        return trades
+    if position is None or not trades.shares:
+        return trades._replace(in_position=0)
+    still = sorted((0, trades.shares, position.quantity * ONE_SHARE - used[position]))[1]
+    used[position] += still
+    left_out = trades.gain - trades.money - trades.shares * _credit_value(position) // ONE_SHARE
+    amount = max(left_out * still // trades.shares, 0)
+    return trades._replace(in_position=min(trades.in_position, amount))
+
+
+def _present_stakes(
+    holds: GainHolds, account: AccountState, used: Counter[Position]
+) -> Iterator[tuple[Market, Stake]]:
+    for at, (trades, weights) in holds.stakes_of(account.name).items():
+        shares = trades.shares * holds.ratios.get(at[0], ONE_SHARE) // ONE_SHARE
+        now = _less_position(account.positions.get(at[0]), trades._replace(shares=shares), used)
+        yield at, Stake(now, weights)
+
+
+def _payable(trades: Trades) -> int:
+    return trades.gain - trades.in_position - trades.paid_out
+
+
 def _held_in(holds: GainHolds, at: Market, stake: Stake, rise: int) -> int:
-    return min(stake.gain + rise, holds.lacks[at[0]][at[1]] - stake.lack)
+    """The gain of a stake, less the part of it that the claim does not need."""
+    sums, own = holds.sums_of(at), stake.weights
+    held, claim = _payable(stake.trades), sums.claim
+    for mine, of_all in zip(own[2:], sums[2:], strict=True):
+        if of_all > claim:
+            held -= mine * (of_all - claim) // of_all
+        claim = max(claim - of_all, 0)
+    return min(min(held, sums.claim - own.claim) + rise, sums.lack - own.lack)
 
 
 def held_gains(state: ExchangeState, name: str) -> int:
     """The gains of earlier days that an account must keep. O(its stakes)."""
-    holds = state.gain_holds
-    stakes, rise = holds.stakes_of(name), holds.rises.get(name, 0)
-    gains = sum(each.gain for each in stakes.values()) + rise
-    if state.ledger and state.ledger.sweep and state.ledger.sweep.closes:
+    holds, ledger = state.gain_holds, state.ledger
+    if ledger is None or name not in holds.stakes:
+        return 0
+    stakes = dict(_present_stakes(holds, ledger.accounts[name], Counter()))
+    rise = holds.rises.get(name, 0)
+    gains = sum(_payable(each.trades) for each in stakes.values()) + rise
+    if ledger.sweep and ledger.sweep.closes:
         return gains  # the close has yet to find all uncovered accounts
     held = sum(_held_in(holds, *each, rise) for each in stakes.items())
     return min(held, gains, holds.total - holds.uncovered.get(name, 0))
@@ -78,65 +178,91 @@ def held_gains(state: ExchangeState, name: str) -> int:
 def close_account(state: ExchangeState, account: AccountState) -> int:
     """Record what an account has gained today and what it leaves uncovered. The sweep of the close
     has revalued it, and has not yet passed it. Return the units of work."""
+    assert state.ledger is not None, "nobody counts"
     holds, name = state.gain_holds, account.name
-    stakes, rise = holds.stakes_of(name), holds.rises.pop(name, 0)
-    holds.stakes.pop(name, None)
-    cover, step, gains = _end_day(account)
+    cover, step, traded = _end_day(holds, account)
     lack, was_uncovered = _lack(state, account, cover), name in holds.uncovered
     holds.set_uncovered(name, lack or 0)
-    if not (stakes or gains):
+    if not traded and name not in holds.stakes:
         return 0
-    rise = rise if stakes else 0
-    stakes = {at: _revalued(state, account, at[0], each) for at, each in stakes.items()}
+    used = Counter[Position]()
+    stakes = dict(_present_stakes(holds, account, used))
+    holds.stakes.pop(name, None)
+    rise = holds.rises.pop(name, 0) * bool(stakes)
     kept = {at: _held_in(holds, at, each, rise) for at, each in stakes.items()}
-    liable = {at for at, each in stakes.items() if each.lack}
-    for symbol, today in sorted(gains):
-        lacks = holds.lacks.setdefault(symbol, Counter())
-        at = symbol, holds.closes if len(lacks) < MARKETS_MAX else max(lacks)
-        stakes[at] = Stake(*map(add, stakes[at], today)) if at in stakes else today
-        kept[at] = kept.get(at, 0) + today.gain
+    liable = {at for at, each in stakes.items() if each.weights.lack}
+    for symbol, whole in sorted(traded):
+        markets = holds.markets.setdefault(symbol, {})
+        at = symbol, holds.closes if len(markets) < MARKETS_MAX else max(markets)
+        today = _less_position(account.positions[symbol], whole, used)
+        earlier, weights = stakes.get(at, Stake())
+        stakes[at] = Stake(Trades(*map(add, earlier, today)), weights)
+        kept[at] = kept.get(at, 0) + _payable(today)
         liable.add(at)
     total = sum(kept.values())
-    if was_uncovered or (lack is not None and lack + total > 0):
+    is_unpaid = was_uncovered or (lack is not None and lack + total > 0)
+    if is_unpaid and account.account_type != AccountType.MARGIN:
         rise += step
-    for at, each in stakes.items():
-        new = max(lack + total - kept[at], 0) if lack is not None and at in liable else 0
-        holds.lacks[at[0]][at[1]] += new - each.lack
-        if each.gain or new or rise:
-            holds.stakes.setdefault(name, {})[at] = each._replace(lack=new)
+    spare = (cover if lack is None else -lack) - total
+    for at, (trades, old) in stakes.items():
+        free = max(_payable(trades) - kept[at], 0)
+        stayed = sorted((0, spare, free))[1]
+        present = sorted((0, kept[at] + spare, _payable(trades)))[1]
+        spare -= stayed
+        now = _confirmed(trades, state.ledger.securities[at[0]])
+        now = now._replace(paid_out=now.paid_out + free - stayed)
+        owed = max(lack + total - kept[at], 0) if lack is not None and at in liable else 0
+        new = Weights(
+            owed, min(owed, now.loss), *_ranks(account.positions.get(at[0]), now, present)
+        )
+        holds.before[at] = holds.sums_of(at)
+        holds.reweigh(at, old, new)
+        if now.gain or owed or rise:
+            holds.stakes.setdefault(name, {})[at] = Stake(now, new)
     if rise:
         holds.rises[name] = rise
     return _STAKE_UNITS * len(stakes)
 
 
-def _revalued(state: ExchangeState, account: AccountState, symbol: str, stake: Stake) -> Stake:
-    """A buyer has gained nothing from a fall that lasts. So its shares count at the short value
-    again once that has reached the close. A ratio of two values is not changed by a split."""
-    assert state.ledger is not None, "nobody counts"
-    security = state.ledger.securities[symbol]
-    if not stake.value or security.has_ended:
-        return stake
-    value = stake.value * security.short_value // max(security.credit_values_for(account)[1], 1)
-    most = max(stake.rest + value, 0) if security.short_value == security.close else stake.gain
-    return stake._replace(gain=min(stake.gain, most), value=value)
+def _confirmed(trades: Trades, security: Security) -> Trades:
+    """Count the trades at the closing price, if their credit value has reached it."""
+    if not trades.shares:
+        return trades
+    values, close = (security.long_value, security.short_value), security.close
+    result = trades.money + trades.shares * close // ONE_SHARE
+    if values[trades.shares > 0] == close:
+        trades = trades._replace(unconfirmed=min(trades.unconfirmed, max(result, 0)))
+    if values[trades.shares < 0] == close:
+        trades = trades._replace(loss=min(trades.loss, max(-result, 0)))
+    return trades
 
 
-def _end_day(account: AccountState) -> tuple[int, int, list[tuple[str, Stake]]]:
+def _ranks(position: Position | None, trades: Trades, present: int) -> tuple[int, int, int]:
+    """Divide the gain that is in an account into the last three of its `Weights`."""
+    unconfirmed = min(present, trades.unconfirmed)
+    profit = position.quantity * position.mark - position.paid if position else 0
+    profit = sorted((0, profit, unconfirmed))[1]
+    return profit, unconfirmed - profit, present - unconfirmed
+
+
+def _end_day(holds: GainHolds, account: AccountState) -> tuple[int, int, list[tuple[str, Trades]]]:
     """Return the cover at the new credit values, what their step adds to the positions, and the
-    stake in each instrument that the account has traded."""
-    cover, step, gains = account.cash, 0, []
+    day's trades in each instrument."""
+    cover, step, traded = account.cash, 0, []
     for symbol, each in account.positions.items():
-        security = each.security
         if each.quantity:
-            price = security.long_value if each.quantity > 0 else security.short_value
+            price = _credit_value(each)
             cover += cover_of(each, price)
             step += max(each.quantity * (price - each.credit_value), 0)
         shares, money = each.day_trades()
         if shares or money:
-            gain = max(each.end_trades(security.credit_values_for(account)), 0)
-            parts = (shares * security.short_value, money) if shares > 0 and gain else (0, gain)
-            gains.append((symbol, Stake(gain, 0, *parts)))
-    return cover, step, gains
+            values = each.security.credit_values_for(account)
+            gain = max(each.end_trades(values), 0)
+            spread = holds.spreads[account.name, symbol]
+            loss = max(spread - money - shares * values[shares < 0], 0)
+            shares = 0 if spread else shares  # no close can confirm the trades before an action
+            traded.append((symbol, Trades(shares * ONE_SHARE, money, gain, gain, loss, gain)))
+    return cover, step, traded
 
 
 def _lack(state: ExchangeState, account: AccountState, cover: int) -> int | None:
@@ -161,7 +287,12 @@ def end_close(state: ExchangeState) -> None:
     holds = state.gain_holds
     if holds.total:
         holds.closes += 1
-        holds.lacks = {symbol: left for symbol, each in holds.lacks.items() if (left := +each)}
+        holds.markets = {
+            symbol: left
+            for symbol, markets in holds.markets.items()
+            if (left := {close: each for close, each in markets.items() if each.lack})
+        }
+        holds.before, holds.ratios, holds.spreads = {}, {}, Counter()
     else:
         state.gain_holds = GainHolds()
 
@@ -181,9 +312,10 @@ def debtors_behind_holds(state: ExchangeState) -> list[str]:
         for name in (holds.stakes if debtors else ())
         for at, each in holds.stakes_of(name).items()
         if _held_in(holds, at, each, holds.rises.get(name, 0))
+        or (each.trades.in_position and holds.sums_of(at).claim > each.weights.claim)
     }
     return [
         name
         for name in debtors
-        if any(each.lack and at in waiting for at, each in holds.stakes_of(name).items())
+        if any(each.weights.lack and at in waiting for at, each in holds.stakes_of(name).items())
     ]

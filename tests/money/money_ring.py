@@ -336,8 +336,9 @@ class Ring:
             stepped = lowest * (1 - CREDIT_STEP), highest * (1 + CREDIT_STEP)
             self._reach[symbol] = stepped if symbol in self._painted else (true, true)
         for number, (_, symbol, _, factor) in enumerate(self._losses):
-            if factor < 1 and symbol in self.true and self._reach[symbol][0] <= venue.mark(symbol):
-                self._note_confirmed(number)  # the fall has lasted
+            (lowest, highest), close = self._reach[symbol], venue.mark(symbol)
+            if symbol in self.true and (lowest <= close if factor < 1 else close <= highest):
+                self._note_confirmed(number)  # the credit value can have reached the close
         if self._ends_days:
             venue.must(Kind.END_DAY)
             if takes_out:

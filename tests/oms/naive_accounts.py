@@ -99,6 +99,10 @@ class NaiveAccounts:
                         worth += more * self.closing_mark(symbol)
                         self.overnight[account, symbol] += more
                     self.correct_evening(account, worth)
+                if had and all(
+                    self.entries[-2].get(key) == entry[key] for key in ("what", "match")
+                ):
+                    self.leave_out_bust(self.entries[-2:])
                 if event[0] == 2 and first:
                     self.use_locates(first, event)
                 first = event if event[0] == 2 and not first else None

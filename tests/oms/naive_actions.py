@@ -323,7 +323,8 @@ class NaiveActions:
             return 0, 0
         symbol, holders = action["symbol"], self.holders(action["symbol"])
         before = {each: (self.cash(each), self.replay(each)[1]) for each in holders}
-        trades = self.trades_after(action)
+        worth = {MERGER: 0, EXPIRY: action["payout"]}.get(action["kind"], action["before"])
+        trades = self.trades_after(action, worth)
         self.entries.append(action)
         for whose, traded in trades.items():
             self.set_day_trades(*whose, *traded)

@@ -71,6 +71,7 @@ class NaiveBusts:
     def declare_void(self, match, rows, why):
         """`rows` have both sides: number of the event, the last execution of the order, and
         quantity, price and match number of this trade."""
+        self.prices_at_bust = self.prices_now()
         symbol, quantity, price = rows[0][6], *rows[0][-3:-1]
         locate = self.instruments[symbol]["locate"]
         events = [(63, "", locate, symbol, match, quantity, price, why)]

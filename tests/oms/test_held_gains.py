@@ -147,20 +147,93 @@ def test_shares_that_were_bought_too_cheaply_stay_and_the_cash_beside_them_leave
     assert market.take_out("B", 60, "ACME") == ""
 
 
-@pytest.mark.parametrize(("price", "held"), [(7, [300, 300, 300, 0]), (9, [300, 200, 200, 200])])
-def test_a_buyer_keeps_only_what_it_has_gained_once_a_fall_has_lasted(price, held):
+@pytest.mark.parametrize(("price", "nights", "free"), [(7, 3, 63), (7, 4, 100), (9, 2, 70)])
+def test_a_buyer_keeps_only_what_it_has_gained_once_a_fall_has_lasted(price, nights, free):
     market = Market()
     market.trade("Y", "B", 100, 7, side=Side.SELL_SHORT)
-    assert [market.night(price) or market.held("B")[0] for _ in held] == held
+    for _ in range(nights):
+        market.night(price)
+    market.pays_exactly("B", 300)
+    assert market.take_out("B", free + 1, "ACME")
+    assert market.take_out("B", free, "ACME") == ""
 
 
-def test_a_lasting_rise_covers_a_margin_account_and_no_unpaid_purchase():
-    for buyer, held in (("M", [225, 142.5, 51.75, 0]), ("Y", [400] * 4)):
-        market = Market()
-        assert market.withdraw("M", 650) == ""
-        market.paint(14)
-        market.trade("A", buyer, 100, 14)
-        assert [market.night(14) or market.held("A")[0] for _ in held] == held
+@pytest.mark.parametrize(
+    ("buyer", "held"), [("M", [225, 142.5, 51.75, 0]), ("Y", [400, 400, 400, 0])]
+)
+def test_a_gain_is_free_when_closes_have_confirmed_its_price(buyer, held):
+    market = Market()
+    assert market.withdraw("M", 650) == ""
+    market.paint(14)
+    market.trade("A", buyer, 100, 14)
+    assert [market.night(14) or market.held("A")[0] for _ in held] == held
+
+
+def test_a_gain_beyond_the_confirmed_price_stays():
+    market = overpaid()
+    assert [market.night(12) or market.held("A")[0] for _ in range(4)] == [400, 200, 200, 200]
+
+
+@pytest.mark.parametrize(("new", "old"), [(2, 1), (1, 2)])
+def test_a_split_does_not_change_when_a_price_is_confirmed(new, old):
+    market = Market()
+    market.trade("A", "Y", 100, 14, "BOLT")
+    market.night()
+    market.do(Kind.SET_TRADING_STATE, "BOLT", TradingState.CLOSED, "")
+    assert refusal(market.do(Kind.SPLIT_SHARES, "BOLT", new, old)) == ""
+    market.restart()
+    assert [market.night() or market.held("A")[0] for _ in range(3)] == [400, 400, 0]
+
+
+def beside_a_second_gain(price) -> Market:
+    """A gains 400.00 from Y, and B sells 400 shares to X, which pays."""
+    market = Market()
+    assert market.take_out("A", 100, "BOLT") == ""
+    market.do(Kind.ADJUST_POSITIONS, (("B", "ACME", 400, money(4_000)),))
+    market.trade("A", "Y", 100, 14)
+    market.trade("B", "X", 400, price)
+    market.night()
+    return market
+
+
+@pytest.mark.parametrize(("price", "held"), [(11, [200, 200]), (13, [100, 300])])
+def test_gainers_share_a_loss_and_their_later_deposits_are_free(price, held):
+    market = beside_a_second_gain(price)
+    assert market.held("AB") == held
+    market.pays_exactly("A", 2_400 - held[0])
+    market.pays_exactly("B", 1_000 + 400 * price - held[1])
+    market.night()
+    market.do(Kind.ADJUST_CASH, "A", money(5_000))
+    market.night()
+    assert market.held("AB") == held
+    market.pays_exactly("A", 5_000)
+
+
+@pytest.mark.parametrize(("taken", "held"), [(1, [300, 0]), (2_200, [200, 100])])
+def test_a_confirmed_gain_waits_only_for_what_the_others_no_longer_secure(taken, held):
+    market = beside_a_second_gain(11)
+    assert market.withdraw("A", taken) == ""
+    market.night(11)
+    assert market.held("AB") == held
+
+
+def test_a_gain_cannot_leave_as_the_cost_of_a_partner():
+    market = Market()
+    market.trade("A", "B", 50, 14)
+    market.night()
+    market.pays_exactly("A", 1_700)
+    market.trade("B", "Y", 50, 14)
+    market.night()
+    market.pays_exactly("B", 800)
+
+
+def test_a_debtor_that_has_lost_nothing_holds_no_gain():
+    market = Market()
+    market.trade("A", "Y", 100)
+    market.trade("X", "B", 50)
+    market.trade("B", "X", 50, 12)
+    market.night()
+    market.pays_exactly("B", 1_100)
 
 
 def test_a_split_before_the_close_keeps_the_gain_and_its_loser():
