@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 from free_money import TINY_BUDGET, search, search_both
+from money_members import first_commands
+from money_players import Players
 
-from replicated_exchange.harness.whole.broker import Objection
-from replicated_exchange.matching.types import OrderType
+from replicated_exchange.harness.whole.broker import UNIT, Objection
+from replicated_exchange.matching.types import BUY, SELL, OrderType
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import TradingState
 from replicated_exchange.oms.state import work
 from replicated_exchange.oms.trading import credit
 from replicated_exchange.oms.version import CURRENT_RULES
@@ -25,7 +31,6 @@ CORRECTIONS = {
     "margin_at_worst_price": "too much credit",
     "only_market_trades_move_marks": "free money",
     "withholds_gains": "free money",
-    "held_gains": "unpaid gain",
     "busts_reverse_actions": "not what is owed",
     "assigns_exercises": "more rights than issued",
 }
@@ -48,10 +53,7 @@ def test_a_broker_has_no_objection_with_and_without_the_compiled_core(seed, monk
 @pytest.mark.slow
 @pytest.mark.parametrize(("rule", "kind"), CORRECTIONS.items())
 def test_the_search_finds_each_fault_whose_correction_is_taken_out(monkeypatch, rule, kind):
-    if rule == "held_gains":
-        monkeypatch.setattr(credit, rule, lambda state, name: 0)
-    else:
-        monkeypatch.setattr(CURRENT_RULES, rule, False)
+    monkeypatch.setattr(CURRENT_RULES, rule, False)
     if rule == "withholds_gains":  # the later rule withholds them too
         monkeypatch.setattr(CURRENT_RULES, "lends_at_marks", False)
     for seed in range(1, 21):
@@ -61,3 +63,25 @@ def test_the_search_finds_each_fault_whose_correction_is_taken_out(monkeypatch, 
             if objection.kind == kind:
                 return
     pytest.fail(f"without {rule}, 20 seeds have not led to the objection {kind!r}")
+
+
+def hand_over_and_leave(players):
+    """PAL1 sells its collateral to PAL3 for a fifth, and PAL3 takes out what it can."""
+    yield from first_commands(Random(1))[:-1]
+    yield Kind.SET_TRADING_STATE, "", TradingState.TRADING, ""
+    trades = ("MAKER1", "PAL1", 100), ("PAL1", "PAL3", 20), ("PAL3", "MAKER1", 100)
+    for seller, buyer, price in trades:
+        yield Kind.SET_TRADING_STATE, "HIGH", TradingState.AUCTION_CALL, ""
+        for name, side in ((seller, SELL), (buyer, BUY)):
+            yield players._order(name, "HIGH", side, 190, price * UNIT)
+        yield Kind.RESUME_TRADING, "HIGH", ""
+    yield (Kind.END_DAY,)
+    yield from [(Kind.ADJUST_CASH, "PAL3", -1_000 * UNIT)] * 35
+
+
+def test_the_broker_objects_if_the_gain_from_a_debtor_is_not_held(monkeypatch):
+    monkeypatch.setattr(Players, "commands", hand_over_and_leave)
+    assert search(1, is_compiled=False).seen["payouts beside a held gain"] == 30
+    monkeypatch.setattr(credit, "held_gains", lambda state, name: 0)
+    with pytest.raises(Objection, match="unpaid gain"):
+        search(1, is_compiled=False)

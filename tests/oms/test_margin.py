@@ -10,6 +10,7 @@ from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import RejectReason, TradingState
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
 from replicated_exchange.oms.trading.credit import refusal_of_removal
+from replicated_exchange.oms.trading.gain_holds import held_gains
 from replicated_exchange.oms.version import RULES
 
 US = Rates.of(US_RULES, 2_500, 0, 0)
@@ -253,8 +254,9 @@ def test_what_covers_the_debt_of_one_account_stays_with_the_account_that_gained(
     broker.next_day()
     assert broker.sums("equity") == (-2_000,)
     broker.trade("X1", "B1", 200, "40.00")
-    assert "has covered it (2,000.00)" in refusal(broker.say("withdraw 9000.01 from B"))
-    assert broker.withdraws("9000.00", "B")
+    assert held_gains(broker.state, "Y") > 2_5000  # its one cheap share carries the rest
+    assert "has covered it (1,997.5032)" in refusal(broker.say("withdraw 9002.50 from B"))
+    assert broker.withdraws("9002.49", "B")
     assert not broker.withdraws("0.01", "B")
 
 
