@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 
 import pytest
+from click.testing import CliRunner
 
+from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.harness.honest import run
 from replicated_exchange.harness.honest.world import Promise
-from replicated_exchange.harness.whole.campaign import run_campaign
 
 pytestmark = pytest.mark.slow
 
@@ -21,10 +23,11 @@ MUST_HAPPEN = (
 
 
 def test_nobody_complains_in_a_month_with_a_schedule_and_in_one_without():
-    said = []
-    facts = run_campaign("--honest", range(6, 8), 1, 1, said.append)
-    assert not facts["violations"], "\n".join(said)
-    counts = Counter(facts["counts"])
+    line = "dev simulate --honest --seed 6 --seeds 2 --rounds 1 --jobs 1 --json"
+    assert CliRunner().invoke(cli, f"{line} --mutations").exit_code == 2
+    result = CliRunner().invoke(cli, line)
+    assert result.exit_code == 0, result.output
+    counts = Counter(json.loads(result.stdout)["counts"])
     assert [what for what in MUST_HAPPEN if not counts[what]] == []
     alerts = sum(number for what, number in counts.items() if what.startswith("alerts"))
     assert 100 * alerts < counts["trades"]

@@ -43,7 +43,7 @@ def test_a_failure_shows_the_last_actions_and_the_command_that_repeats_it(monkey
     ]
 
 
-@pytest.mark.parametrize("options", campaign.SIMULATIONS)
+@pytest.mark.parametrize("options", [each for each in campaign.SIMULATIONS if each != "--honest"])
 def test_the_options_select_a_simulation_and_its_mistakes(monkeypatch, options):
     own = campaign.SIMULATIONS[options]
     failing = own._replace(run_seed=lambda seed, rounds: Outcome(seed, "wrong", [], {}, {}, 0))

@@ -121,4 +121,4 @@ def test_the_start_does_not_depend_on_the_age_of_the_file(tmp_path, monkeypatch)
             CandleStore(tmp_path / f"{days}").close()
         return len(steps)
 
-    assert 0 < steps_of_a_start(400) == steps_of_a_start(10)
+    assert 0 < steps_of_a_start(400) == steps_of_a_start(15)  # both beyond the reach of a bust
