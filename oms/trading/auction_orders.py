@@ -94,8 +94,8 @@ def _read_result(
     at_reach: dict[int, _AtReach] = {}
     for side in (BUY, SELL):
         at_reach[side] = yield from _read_at_reach(listing, side, limits)
-        for order in at_reach[side]:
-            left_out[side == BUY, order.price] += order.leaves_qty
+        for stop in at_reach[side]:
+            left_out[side == BUY, stop.price] += stop.leaves_qty
             yield _ORDER_UNITS
 
     def interest(side: int) -> Iterator[tuple[int, int]]:
