@@ -121,11 +121,18 @@ async def test_a_held_gain_is_shown_to_its_owner_and_its_debtor_to_operators(tmp
         web = WebLab(exchange, http)
         await exchange.verb("clearing", "set", "--settled-cash", "yes")
         await exchange.verb("accounts", "withdraw", "ACC1", "1000000.00")
-        keys = {name: await web.add_user(name.lower(), name) for name in ("ACC1", "ACC2")}
-        for name, side in (("ACC1", "BUY"), ("ACC2", "SELL")):
-            order = {"symbol": "AAPL", "side": side, "quantity": 100, "price": "104.00"}
-            assert (await web.ask(keys[name], "POST", "/v1/orders", order)).status == 201
+        (shares := tmp_path / "held.csv").write_text(
+            "account,symbol,quantity,price\nACC2,AAPL,100,100\nACC4,AAPL,100,100\n"
+        )
+        await exchange.verb("accounts", "import-positions", str(shares))
+        keys = {}
+        for *names, price in (("ACC1", "ACC2", "104.00"), ("ACC3", "ACC4", "100.00")):
+            for name, side in zip(names, ("BUY", "SELL"), strict=True):
+                keys[name] = await web.add_user(name.lower(), name)
+                order = {"symbol": "AAPL", "side": side, "quantity": 100, "price": price}
+                assert (await web.ask(keys[name], "POST", "/v1/orders", order)).status == 201
         await exchange.verb("market", "end-day")
+        await exchange.verb("clearing", "settle")
         await asyncio.sleep(2)
 
         (held,) = (await web.ask(keys["ACC2"], "GET", "/v1/portfolio")).body["withheld"]
