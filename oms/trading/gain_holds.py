@@ -17,7 +17,7 @@ from operator import add
 from typing import Final
 
 from replicated_exchange.matching.types import BUY
-from replicated_exchange.oms.accounts.corporate_action_entitlements import payout
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind, payout
 from replicated_exchange.oms.accounts.ledger import AccountState, Position, Security
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.commands import ExecutedSide
@@ -76,10 +76,13 @@ def gain_of_the_day(account: AccountState) -> int:
 
 
 def note_action(state: ExchangeState, action: AppliedAction) -> None:
-    """Let the shares of earlier trades keep their value. No close confirms a merged share."""
+    """Let the shares of earlier trades keep their value in a split or an expiry. After any other
+    action no close confirms them: their value would be converted at a price that may be false."""
     holds, terms, (before, after, _) = state.gain_holds, action.terms, action.prices
-    if terms.ends_instrument:  # it keeps its last mark, which may differ from its payout
-        before = 0 if terms.into else payout(terms, 0)
+    if terms.action == ActionKind.EXPIRY:  # it keeps its last mark, whatever its payout
+        before = payout(terms, 0)
+    elif terms.action != ActionKind.SPLIT:
+        before = 0
     if terms.symbol in holds.markets:
         ratio = holds.ratios.get(terms.symbol, ONE_SHARE)
         holds.ratios[terms.symbol] = ratio * before // max(after, 1)

@@ -22,6 +22,7 @@ from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import EventKind, TradingState
 from replicated_exchange.oms.settlement_dates import plus_days
+from replicated_exchange.oms.trading.gain_holds import held_gains
 from replicated_exchange.posttrade.clearing import views
 
 CASH, MARGIN, HOUSE = AccountType
@@ -84,9 +85,12 @@ class Ring:
     def _note_remainders(self) -> None:
         """The bound of the manual: what a margin account can have borrowed beyond the true value of
         its positions, after so many dates with a false close. An account that has lost to a partner
-        frees that gain as soon as it has its maintenance margin."""
-        for name in self._losers | {name for name, (_, kind) in RING.items() if kind == MARGIN}:
-            beyond, (long, short) = 0, MAINTENANCE_RATES if name in self._losers else INITIAL_RATES
+        frees that gain as soon as it has its maintenance margin, and shares secure a held gain at
+        that rate."""
+        state = self.venue.machine.state
+        owing = self._losers | {name for name in RING if held_gains(state, name)}
+        for name in owing | {name for name, (_, kind) in RING.items() if kind == MARGIN}:
+            beyond, (long, short) = 0, MAINTENANCE_RATES if name in owing else INITIAL_RATES
             for symbol in self._painted & self.true.keys():
                 shares, (lowest, highest) = self.venue.shares(name, symbol), self._reach[symbol]
                 lent = highest * (1 - long) if shares > 0 else lowest * (1 + short)
@@ -248,7 +252,8 @@ class Ring:
         loser, symbol, value, factor = self._losses[number]
         lowest, highest = (Fraction(each) / self.true[symbol] for each in self._reach[symbol])
         confirmed = value * abs(min(max(factor, lowest), highest) - 1)
-        unpaid = ceil(min(confirmed, -self._worth(loser)))
+        debt = held_gains(self.venue.machine.state, loser) - self._worth(loser)
+        unpaid = ceil(min(confirmed, debt))  # a gain from another debtor pays nothing
         self._remainders[number] = max(self._remainders[number], unpaid)
 
     def deal(self, name: str, side: int, symbol: str, most: int = MOST_SHARES) -> None:

@@ -70,6 +70,12 @@ def test_seeds_in_which_credit_values_follow_a_false_price_for_days(seed):
     assert search(seed)["days"] > 10
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [803, 768, 1891], ids=["spin-off", "shares", "second debtor"])
+def test_seeds_in_which_a_held_gain_meets_a_further_false_price(seed):
+    assert search(seed)["false prices from auctions"]
+
+
 @pytest.mark.parametrize(("scheme", "changes"), CORRECTIONS.values(), ids=CORRECTIONS)
 def test_the_search_finds_each_fault_whose_correction_is_taken_out(monkeypatch, scheme, changes):
     for change in changes:

@@ -323,7 +323,7 @@ class NaiveActions:
             return 0, 0
         symbol, holders = action["symbol"], self.holders(action["symbol"])
         before = {each: (self.cash(each), self.replay(each)[1]) for each in holders}
-        worth = {MERGER: 0, EXPIRY: action["payout"]}.get(action["kind"], action["before"])
+        worth = {SPLIT: action["before"], EXPIRY: action["payout"]}.get(action["kind"], 0)
         trades = self.trades_after(action, worth)
         self.entries.append(action)
         for whose, traded in trades.items():
