@@ -242,7 +242,7 @@ LATER = {
 def test_a_command_in_the_middle_of_an_action_has_the_result_of_one_after_it(name, tiny):
     whole, in_pieces = Holders(), Holders()
     for each in (whole, in_pieces):  # X has bought on credit, and could give no share away
-        each.in_turn((Kind.ADJUST_CASH, "X", 1_000_0000))
+        each.in_turn((Kind.ADJUST_CASH, "X", 10_000_0000))
     whole.in_turn(ACTIONS["split"], LATER[name])
     tiny()
     in_pieces.apply(ACTIONS["split"])

@@ -125,8 +125,7 @@ CASES = [
     Case(
         "GET",
         "/v2/calendar",
-        followed={"start": "2200-01-02", "end": "2020-01-02"},
-        ignored={"date_type": "SETTLEMENT"},
+        followed={"start": "2200-01-02", "end": "2020-01-02", "date_type": "SETTLEMENT"},
     ),
     Case("POST", "/v2/watchlists", {"name": "new"}, {"name": "other", "symbols": ["MSFT"]}),
     Case("PUT", "/v2/watchlists/{watchlist_id}", followed={"name": "new", "symbols": ["MSFT"]}),
