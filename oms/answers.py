@@ -64,7 +64,7 @@ class Payout(TypedDict, total=False):
     buying_power: int
     withdrawable: int
     settled_cash: int
-    withheld: list[int]  # as in AccountReported
+    withheld: dict[str, int]  # by reason, in the order of AccountReported
 
 
 class Rates(TypedDict, total=False):

@@ -18,6 +18,8 @@ _REASONS: Final = {
         "deposit or a close has covered it"
     ),
 }
+WITHHELD_KEYS: Final = tuple(map(str.lower, _REASONS))
+"""Of the same amounts in the answers for operators."""
 
 
 def withheld_rows(withheld: Sequence[int]) -> list[tuple[str, int, str]]:

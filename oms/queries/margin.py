@@ -10,6 +10,7 @@ from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
 from replicated_exchange.oms.accounts.limits import AccountType, clamped
 from replicated_exchange.oms.accounts.margin import OF_THE_EXCHANGE, OwnMargin
 from replicated_exchange.oms.accounts.margin_calls import CallReason, Calls
+from replicated_exchange.oms.accounts.payout_texts import WITHHELD_KEYS
 from replicated_exchange.oms.price import format_cents
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading.credit import withheld
@@ -31,7 +32,7 @@ def payout_facts(state: ExchangeState, account: AccountState) -> answers.Payout:
         {"settled_cash": clamped(account.cash - unsettled[0])} if is_held else {}
     )
     if waiting := withheld(state, account):
-        settled["withheld"] = list(map(clamped, waiting))
+        settled["withheld"] = dict(zip(WITHHELD_KEYS, map(clamped, waiting), strict=True))
     return {"buying_power": power, "withdrawable": free, **settled}
 
 

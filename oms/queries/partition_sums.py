@@ -13,6 +13,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from replicated_exchange.oms.accounts.limits import Status
+from replicated_exchange.oms.accounts.payout_texts import WITHHELD_KEYS
 from replicated_exchange.oms.price import BASIS_POINTS
 
 if TYPE_CHECKING:
@@ -86,7 +87,7 @@ _OF_ACCOUNT: Final[dict[str, Rule]] = {
     **_sums(*_WITH_CASH, "moved", "margin", "maintenance", "day_result", "realized", "unrealized"),
     **_sums("gross_value", "net_value", "bought_value", "sold_value", "orders", "order_count"),
     **dict.fromkeys(("available", "buying_power", "unsettled"), _sum_if_stated),
-    "withheld": lambda parts: tuple(map(sum, zip(*filter(None, parts), strict=True))),
+    "withheld": row(**_sums(*WITHHELD_KEYS)),
     "has_call": any,
     "call": first_set,
     "status": _strictest,
@@ -104,7 +105,11 @@ def account(parts: Iterable[Row | None], *, is_whole: bool = True) -> Row | None
 
 def account_report(parts: Sequence[AccountReported], *, is_whole: bool = True) -> AccountReported:
     """The same for the answers to QueryAccount."""
-    own: dict[str, Rule] = {"status": max, "positions": lambda rows: tuple(sorted(joined(rows)))}
+    own: dict[str, Rule] = {
+        "status": max,
+        "positions": lambda rows: tuple(sorted(joined(rows))),
+        "withheld": lambda parts: tuple(map(sum, zip(*filter(None, parts), strict=True))),
+    }
     total = _fields(_OF_ACCOUNT | own, (each._asdict() for each in parts))
     return parts[0]._replace(**_completed(total, is_whole), moved=0)
 

@@ -60,7 +60,6 @@ from replicated_exchange.oms.price import (
     format_cents,
     format_due,
     format_exactly,
-    money_text,
 )
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.trading.payments import DELIVERIES_TOGETHER, digest_of
@@ -133,10 +132,9 @@ def show(config: Config, account: str) -> None:
     apart = "raised_from", "withheld"
     shown = {name: _text(name, value) for name, value in found.items() if name not in apart}
     tables = Table.of_values(account, shown), Table("positions", rows)
-    waiting = withheld_rows(found.get("withheld", ()))
-    withheld = {reason.lower(): money_text(amount) for reason, amount, _ in waiting}
+    waiting = withheld_rows([*found.get("withheld", {}).values()])
     notes = (f"withheld: {sentence}" for _, _, sentence in waiting)
-    report({**found, "withheld": withheld, "positions": positions}, *tables, *notes)
+    report({**found, "positions": positions}, *tables, *notes)
 
 
 _quantity_option = click.option(

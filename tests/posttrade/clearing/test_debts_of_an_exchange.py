@@ -137,9 +137,11 @@ async def test_a_held_gain_is_shown_to_its_owner_and_its_debtor_to_operators(tmp
 
         (held,) = (await web.ask(keys["ACC2"], "GET", "/v1/portfolio")).body["withheld"]
         assert (held["reason"], held["amount"]) == ("UNCOVERED_TRADES", "400.00")
+        shown = await exchange.verb("accounts", "show", "ACC2")
+        assert shown["withheld"]["uncovered_trades"] == 400_0000
         assert held["message"] in await exchange.output("accounts", "show", "ACC2")
         assert "the debts of ACC1 are covered" in (await exchange.command("status")).stdout
         await exchange.verb("accounts", "deposit", "ACC1", "10400.00")
         await asyncio.sleep(2)
-        assert (await exchange.verb("accounts", "show", "ACC2"))["withheld"] == {}
+        assert "withheld" not in await exchange.verb("accounts", "show", "ACC2")
         assert "gains of other accounts" not in (await exchange.command("status")).stdout
