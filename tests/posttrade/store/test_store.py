@@ -80,7 +80,7 @@ def whole(tmp_path_factory):
 def test_the_rows_equal_the_events(whole):
     counts = assert_equals_events(whole, events_of(random_history()))
     assert all(counts.values()), counts
-    assert len(select(whole, "SELECT DISTINCT kind FROM order_events")) == 10
+    assert len(select(whole, "SELECT DISTINCT kind FROM order_events")) == 11
     assert len(select(whole, "SELECT day FROM days")) == 5
     assert select(whole, "SELECT 1 FROM busts WHERE fee > 0")
     later = "SELECT 1 FROM orders o JOIN order_events e USING (order_id) WHERE e.day > o.day"
