@@ -167,11 +167,9 @@ async def test_each_process_is_lost_in_turn_and_nothing_is_missing_or_doubled(tm
             assert (await check_store(exchange, other))["trades"] == len(prices)
             assert (await exchange.verb("clearing", "check"))["is_ok"]
             # The nodes have the ledger's statement of the fail.
-            sale = {"symbol": symbol, "side": "SELL", "quantity": 1, "price": "100"}
-            refusal = await WebLab(exchange, ann.http).ask(
-                ann.users["bob"], "POST", "/v1/orders", sale
-            )
-            assert "2 not delivered" in refusal.body["detail"]
+            web = WebLab(exchange, ann.http)
+            status = (await web.ask(ann.users["bob"], "GET", "/v1/trading-status")).body
+            assert {each["symbol"]: each["lacking"] for each in status["closeOuts"]}[symbol] == 2
         await ann.gets(hooks[0], *prices[1:])
         assert len((await exchange.verb("clearing", "status"))["runs"]) == 2
         await exchange.settle()
