@@ -82,6 +82,7 @@ class RecordedMarket(BacktestMarket):
         state = self.machine.state
         waiting = [state.listings[symbol] for symbol, _ in state.stop_edges.prices]
         state.stop_edges.prices.clear()
+        state.stop_edges.reaches.clear()
         for listing in waiting:  # a tick centers the band on the last price, so it must be wider
             low, high = _band_of(self.floor.tickers[listing.symbol].latest)
             last = listing.auction_reference
