@@ -137,13 +137,13 @@ def test_an_offer_lowers_no_circuit_breaker_and_a_trade_does():
     assert index_sums(lab.state, lab.state.rules)[0] == level * 9 // 10
 
 
-def test_one_account_that_leads_the_band_away_calls_nobody():
+def test_one_account_that_leads_the_band_away_moves_the_mark_by_one_band_a_day():
     lab = borrower()
     lab.walk(50, "Y", "Y", 1)
-    for _ in range(3):
+    for close in (90, 81, 72.9):
         quote(lab, 49, 50, 1_000)
         later(lab, 4_000)
-        assert closing_prices(lab.close()) == [("AAPL", money(90))]
+        assert closing_prices(lab.close()) == [("AAPL", money(close))]
         lab.open()
     assert not of_kind(lab.log, "ACCOUNT_CALLED")
     lab.trade("B", "Y", 1, 50)
