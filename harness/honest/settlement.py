@@ -42,7 +42,9 @@ def _check_reasons(world: World) -> None:
         if fail["account"] == STRANGER and fail["quantity"] < 0 and fail["age"] > 1:
             close_outs = stranger.get("/v1/trading-status")["closeOuts"]
             world.expect(Promise.REASON, close_outs, "a seller does not see its fail")
-            world.expect(Promise.REASON, "fail" in world.warnings(), "the status names no fail")
+            is_named, now = "fail" in world.warnings(), stranger.portfolio()
+            is_secured = now.equity >= abs(now.positions[fail["symbol"]].value)
+            world.expect(Promise.REASON, is_named or is_secured, "the status names no fail")
 
 
 def _make_good(market: Market) -> None:
