@@ -65,6 +65,7 @@ def _play(world: World, days: int, is_scheduled: bool) -> None:
         next(stranger, None)
         if chance.random() < 0.12:
             _corporate_action(market, customers)
+    world.trader(DEALER).cancel_all()  # a sell-out of the stranger would not be due in time
     world.wait(4 * 86_400)
     for account in (*CUSTOMERS, *SWITCHERS, DEALER, FUND):
         check_settlement(world, account, first)
