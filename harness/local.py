@@ -347,6 +347,20 @@ class LocalExchange(WatchedExchange):
         self._children[name] = child
         return child
 
+    async def run(self, *words: str) -> None:
+        """Run `exchange WORDS` for this exchange. Raises LocalExchangeError if that fails."""
+        child = await asyncio.create_subprocess_exec(
+            *(*self._command(), *words, "--config", str(self.config.source)),
+            stdin=asyncio.subprocess.DEVNULL,
+            stdout=asyncio.subprocess.DEVNULL,
+            **self._surroundings(),
+        )
+        try:
+            if code := await child.wait():
+                raise LocalExchangeError(f"`exchange {words[0]}` ended with code {code}")
+        finally:
+            await _end(child)
+
     async def start_traders(self, *words: str) -> asyncio.subprocess.Process:
         """Start `exchange sim traders WORDS`, and wait until it trades. Raises
         LocalExchangeError."""

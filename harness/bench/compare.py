@@ -14,11 +14,14 @@ from typing import Final
 
 from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.exchange.output import say
-from replicated_exchange.harness.bench.figures import Facts, host_facts
-from replicated_exchange.harness.bench.suite import problems_of
+from replicated_exchange.harness.bench.figures import Facts, host_facts, problems_of
+from replicated_exchange.harness.bench.machine_use import REPEATS_MAX, is_disturbed
 
 SIDES: Final = ("other", "this")
-_FIGURES: Final = ("orders_per_s", "python_share", "ack_us.p50", "ack_us.p99")
+_FIGURES: Final = (
+    *("orders_per_s", "python_share", "ack_us.p50", "ack_us.p99", "ack_us.max"),
+    *("written_bytes_per_order", "stolen_share"),
+)
 _TABLES: Final = ("cpu_us_by_role", "commit_to_socket_us.A")
 
 
@@ -33,21 +36,25 @@ class RunFailed(Exception):
 def run_comparison(program: Path, runs: int, arguments: Sequence[str]) -> Facts:
     """Run `exchange dev bench ARGUMENTS` so many times for each side. Raises RunFailed."""
     results: dict[str, list[Facts]] = {side: [] for side in SIDES}
+    problems, discarded = [], 0
     for run in range(1, runs + 1):
         for side, option in zip(SIDES, (["--program", str(program)], []), strict=True):
-            say(f"--- run {run} of {runs}: {side} program")
-            results[side].append(_run([*arguments, *option]))
+            for repeats_left in reversed(range(REPEATS_MAX + 1)):
+                say(f"--- run {run} of {runs}: {side} program")
+                result = _run([*arguments, *option])
+                problems += [f"{side} program, run {run}: {each}" for each in problems_of(result)]
+                if not (repeats_left and is_disturbed(result)):
+                    break
+                discarded += 1
+                say(f"the host took {result['stolen_share']:.0%} of the time: this run is repeated")
+            results[side].append(result)
     return {
         "measurement": list(arguments),
         "program": str(program),
         "runs": runs,
+        "discarded_runs": discarded,
         "figures": compared(results),
-        "problems": [
-            f"{side} program, run {run}: {problem}"
-            for side in SIDES
-            for run, result in enumerate(results[side], 1)
-            for problem in problems_of(result)
-        ],
+        "problems": problems,
         "host": host_facts(),
     }
 

@@ -76,12 +76,18 @@ class Driver:
         """At a rate: how late the first request of each group left. Large values mean that this
         process got no CPU, or that the exchange did not read."""
         self._schedule: Schedule | None = None
+        self.is_stopped = False
+        """Another thread sets this to end a load early."""
+
+    @property
+    def recorded_bytes(self) -> int:
+        return sum(each.recording.size for each in (*self._senders, *self._readers))
 
     def closed(self, window: int, until: Callable[[], bool]) -> None:
         """Keep `window` requests of each session unanswered until `until()`. Raises LoadError."""
         for session in self.sessions:
             self._send_now(session, window)
-        while not until():
+        while not (self.is_stopped or until()):
             for session, answered in self._exchange(self._sweep()):
                 if session not in self._sweepers:
                     self._send_now(session, answered)
@@ -120,7 +126,7 @@ class Driver:
         schedule = Schedule(per_s, len(self.sessions), time.perf_counter_ns() + TICK_NS)
         self._schedule = schedule
         try:
-            while (now_ns := time.perf_counter_ns()) < until_ns:
+            while (now_ns := time.perf_counter_ns()) < until_ns and not self.is_stopped:
                 due = schedule.due(now_ns)
                 self._send_due(schedule, due, now_ns)
                 wait_ns = min(self._sweep(), schedule.due_ns(due) - time.perf_counter_ns())

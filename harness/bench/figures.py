@@ -54,6 +54,13 @@ def over_time(offsets_ns: Sequence[int], values_ns: Sequence[int], seconds: floa
     return rows
 
 
+def problems_of(result: Facts) -> list[str]:
+    """The problems of one measurement."""
+    found = list(result.get("problems", []))
+    found += [f"{result[what]} {what}" for what in ("lost", "duplicated") if result.get(what)]
+    return found if result.get("hash_equal", True) else [*found, "state hashes differ"]
+
+
 def host_facts() -> Facts:
     """The machine and build of a measurement."""
     model = re.search(r"^model name.*?:(.*)", Path("/proc/cpuinfo").read_text(), re.MULTILINE)

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
-import time
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from replicated_exchange.exchange.config.process_table import (
@@ -12,7 +11,7 @@ from replicated_exchange.exchange.config.process_table import (
     POST_TRADE,
 )
 from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json, get_text
-from replicated_exchange.harness.bench.figures import NS_PER_S, Facts
+from replicated_exchange.harness.bench.figures import Facts
 from replicated_exchange.harness.bench.rig import ask_node
 from replicated_exchange.harness.bench.stages import metric_total
 from replicated_exchange.harness.bench.usage import node_status
@@ -21,6 +20,9 @@ from replicated_exchange.harness.local import LocalExchange, LocalExchangeError
 
 BEHIND_S_MAX: Final = 2.0
 """Readers collect events for up to a second before they write them."""
+SIGNING_S_MAX: Final = 15.0
+"""A checkpoint must be signed so long after it is due."""
+_SIGNER: Final = "signer-"
 _TIMEOUT_S: Final = scaled(20.0)
 
 
@@ -33,9 +35,14 @@ class Place(NamedTuple):
 
 async def places(exchange: LocalExchange, node_id: int) -> dict[str, Place]:
     """The place of each reader, against the numbers of this node. Raises LocalExchangeError."""
+    signed = {}
+    for each in exchange.config.node_ids if exchange.config.audit.checkpoint_s else ():
+        signed[f"{_SIGNER}{each}"] = 0
+        with suppress(LocalExchangeError):  # it was killed, and is starting again
+            signed[f"{_SIGNER}{each}"] = (await node_status(exchange, each))["signed_event_seq"]
     last_event = (await node_status(exchange, node_id))["event_seq"]
     last_message = int(await ask_node(exchange, node_id, "itch", "position")) - 1
-    found = {}
+    found = {name: Place(read, last_event) for name, read in signed.items()}
     for process in exchange.config.processes(POST_TRADE, MARKET_DATA, FIX_MARKET_DATA):
         try:
             if process.kind is FIX_MARKET_DATA:
@@ -54,14 +61,28 @@ async def places(exchange: LocalExchange, node_id: int) -> dict[str, Place]:
     return found
 
 
-async def count_checkpoints(exchange: LocalExchange, until_ns: int) -> int:
-    """The checkpoints that all nodes sign until that time, looked for once a second."""
-    seen = set()
-    while (left_ns := until_ns - time.perf_counter_ns()) > 0:
-        await asyncio.sleep(min(1, left_ns / NS_PER_S))
-        statuses = await exchange.statuses()
-        seen |= {(node, status.get("signed_event_seq")) for node, status in statuses.items()}
-    return sum(bool(event_seq) for _, event_seq in seen)
+class Progress:
+    """The places of all readers in the course of a load."""
+
+    def __init__(self, first: dict[str, Place], checkpoint_s: float) -> None:
+        self._first, self._checkpoint_s = first, checkpoint_s
+        self._checkpoints: set[tuple[str, int]] = set()
+        self.readers: Facts = {}
+        """As followed() returns them, with the largest `behind_s` so far as `behind_s_max`."""
+
+    def add(self, now: dict[str, Place], seconds: float) -> None:
+        """Take the places so many seconds after the first ones."""
+        for name, facts in followed(self._first, now, seconds).items():
+            if name.startswith(_SIGNER):  # its latest events are not due yet
+                facts["behind_s"] = round(max(0, facts["behind_s"] - self._checkpoint_s), 2)
+                self._checkpoints.add((name, now[name].read))
+            most_s = max(facts["behind_s"], self.readers.get(name, {}).get("behind_s_max", 0))
+            self.readers[name] = facts | {"behind_s_max": most_s}
+
+    @property
+    def checkpoints(self) -> int:
+        """How many were seen, of all nodes together."""
+        return sum(bool(event_seq) for _, event_seq in self._checkpoints)
 
 
 def followed(before: dict[str, Place], after: dict[str, Place], seconds: float) -> Facts:
@@ -78,12 +99,15 @@ def followed(before: dict[str, Place], after: dict[str, Place], seconds: float) 
     return facts
 
 
-def fallen_behind(readers: Facts, rate: int, answered: int, seconds: float) -> list[str]:
-    """A sentence for each reader that has not kept up with a rate, and one for the answers."""
+def fallen_behind(
+    readers: Facts, rate: int, answered: int, seconds: float, grace_s: float = 0.0
+) -> list[str]:
+    """A sentence for each reader that has not kept up with a rate, and one for the answers. Each
+    may be `grace_s` further behind than usual."""
     behind_s = {name: each["behind_s"] for name, each in readers.items()}
     behind_s["order entry"] = seconds - answered / rate
     return [
         f"{name} does not keep up with {rate:,} requests/s: it is {late_s:.1f} s behind"
         for name, late_s in behind_s.items()
-        if late_s > BEHIND_S_MAX
+        if late_s - grace_s > (SIGNING_S_MAX if name.startswith(_SIGNER) else BEHIND_S_MAX)
     ]

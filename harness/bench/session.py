@@ -31,7 +31,7 @@ SERVER_NAME: Final = node_name(1)
 _READ_BYTES: Final = 1 << 18
 _UNSENT_BYTES_MAX: Final = 1 << 20
 """Bounds the client's memory when the exchange does not read."""
-_BUFFER_BYTES: Final = 1 << 20
+_BUFFER_BYTES: Final = 1 << 17
 """A recording is written back in such pieces; a large backlog would delay the exchange's syncs."""
 
 
@@ -62,6 +62,10 @@ class Recording:
             self._file.flush()
             self._content.begin_write_back(self._handed_over, self._size - self._handed_over)
             self._handed_over = self._size
+
+    @property
+    def size(self) -> int:
+        return self._size
 
     def __iter__(self) -> Iterator[tuple[int, bytes]]:
         """(time.perf_counter_ns, data) of each piece."""

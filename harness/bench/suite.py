@@ -17,7 +17,7 @@ from replicated_exchange.harness.bench.calibration import calibrate
 from replicated_exchange.harness.bench.engine import run_engine
 from replicated_exchange.harness.bench.failover import run_failover
 from replicated_exchange.harness.bench.fanout import Fanout, run_fanout
-from replicated_exchange.harness.bench.figures import Facts, host_facts
+from replicated_exchange.harness.bench.figures import Facts, host_facts, problems_of
 from replicated_exchange.harness.bench.latency import run_latency
 from replicated_exchange.harness.bench.rig import temporary_folder
 from replicated_exchange.harness.bench.throughput import Load, run_throughput
@@ -116,13 +116,6 @@ def problems(facts: Facts) -> list[str]:
     """The problems of all measurements."""
     results = facts["results"].items()
     return [f"{name}: {problem}" for name, result in results for problem in problems_of(result)]
-
-
-def problems_of(result: Facts) -> list[str]:
-    """The problems of one measurement."""
-    found = list(result.get("problems", []))
-    found += [f"{result[what]} {what}" for what in ("lost", "duplicated") if result.get(what)]
-    return found if result.get("hash_equal", True) else [*found, "state hashes differ"]
 
 
 def append_to_history(path: Path, facts: Facts) -> None:

@@ -9,10 +9,11 @@ import signal
 import time
 from dataclasses import dataclass
 from functools import partial
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.exchange.output import say
-from replicated_exchange.exchange.processes import cpu_seconds
+from replicated_exchange.exchange.processes import cpu_seconds, resident_bytes
+from replicated_exchange.harness.bench.chores import back_up, take_snapshots
 from replicated_exchange.harness.bench.figures import (
     NS_PER_S,
     NS_PER_US,
@@ -21,14 +22,10 @@ from replicated_exchange.harness.bench.figures import (
     percentiles,
 )
 from replicated_exchange.harness.bench.flow import MIX
-from replicated_exchange.harness.bench.followed import (
-    count_checkpoints,
-    fallen_behind,
-    followed,
-    places,
-)
+from replicated_exchange.harness.bench.followed import Progress, fallen_behind, places
 from replicated_exchange.harness.bench.load import Market, Setup, set_up
-from replicated_exchange.harness.bench.rig import feed_facts
+from replicated_exchange.harness.bench.machine_use import MachineUse, machine_use, use_between
+from replicated_exchange.harness.bench.rig import feed_facts, per_process
 from replicated_exchange.harness.bench.stages import read_clocks, stages_us
 from replicated_exchange.harness.bench.usage import (
     NODE_CHILDREN,
@@ -39,6 +36,10 @@ from replicated_exchange.harness.bench.usage import (
     snapshot_figures,
 )
 from replicated_exchange.harness.local import LocalExchange
+
+_LOOK_EVERY_NS: Final = 5 * NS_PER_S
+_HOPELESS_S: Final = 8.0
+"""A load gives up when a reader is so much further behind than it may be at the end."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -52,6 +53,12 @@ class Load(Market):
     rate: int | None = None
     kill_leader: bool = False
     """SIGKILL to the leader in the middle of the measurement."""
+    snapshot: bool = False
+    """Each node that has no snapshot in the middle of the measurement then takes one."""
+    backup: bool = False
+    """`exchange backup` starts in the middle of the measurement."""
+    gives_up: bool = False
+    """A whole exchange that does not keep up with the rate ends early, and without figures."""
 
 
 async def run_throughput(load: Load) -> Facts:
@@ -73,13 +80,23 @@ async def _measure(setup: Setup, load: Load) -> Facts:
     else:
         send = partial(driver.opened, load.rate, ended_ns)
     driving = asyncio.create_task(setup.drive(send))
+    chores = asyncio.create_task(_do_chores(exchange, load, (begun_ns + ended_ns) // 2))
     try:
-        watched, checkpoints = await asyncio.gather(
-            _watch(exchange, load, begun_ns, ended_ns),
-            count_checkpoints(exchange, ended_ns if load.whole else 0),
-        )
+        watched = await _watch(setup, load, begun_ns, ended_ns)
+        gives_up = load.gives_up and bool(watched.behind)
+        backup_s = None if gives_up else await chores
     finally:
+        driver.is_stopped = True
+        chores.cancel()
+        await asyncio.gather(chores, return_exceptions=True)
         problems = await driving
+    verdict: Facts = {"rate": load.rate, "seconds": load.seconds, "behind": watched.behind}
+    verdict["kept_up"] = not watched.behind if load.whole and load.rate else None
+    if verdict["kept_up"] is not None:
+        for line in watched.behind or [f"all readers have kept up with {load.rate:,} requests/s"]:
+            say(line)
+    if gives_up:
+        return verdict | {"stolen_share": use_between(*watched.use, 0)["stolen_share"]}
     if load.kill_leader:
         await exchange.wait_until_whole()
     stages = await stages_us(exchange, entry, clocks)
@@ -87,13 +104,7 @@ async def _measure(setup: Setup, load: Load) -> Facts:
     say("reconciling")
     feed = await feed_facts(exchange)
     audit, shared = await setup.reconcile(begun_ns, ended_ns, problems + feed.pop("problems"))
-    kept_up = None
-    if watched.readers is not None and load.rate is not None:
-        behind = fallen_behind(watched.readers, load.rate, audit.answered, load.seconds)
-        shared["problems"] += behind
-        kept_up = not behind
-        for line in behind or [f"all readers have kept up with {load.rate:,} requests/s"]:
-            say(line)
+    shared["problems"] += watched.behind
     sent = audit.mix.total()
     facts: Facts = {
         "orders_per_s": round(audit.answered / load.seconds),
@@ -101,7 +112,6 @@ async def _measure(setup: Setup, load: Load) -> Facts:
         "executions": audit.executions,
         "over_time": over_time(audit.sent_offsets_ns, audit.latencies_ns, load.seconds),
         "loop": "closed" if load.rate is None else "open",
-        "rate": load.rate,
         "window": load.window if load.rate is None else None,
         "send_lag_us": percentiles(driver.lags_ns, NS_PER_US) if load.rate else None,
         "gateways": load.gateways,
@@ -109,14 +119,16 @@ async def _measure(setup: Setup, load: Load) -> Facts:
         "clients": load.clients,
         "symbols": load.symbols,
         "mix": {kind: round(audit.mix[kind] / max(1, sent), 3) for kind in MIX},
-        "seconds": load.seconds,
         "warm_up_s": load.warm_up_s,
         **_cpu_figures(watched, audit.answered),
         "snapshots": snapshots,
-        "checkpoints": checkpoints if load.whole else None,
+        **use_between(*watched.use, audit.answered),
+        "resident_mib": watched.resident_mib,
+        "backup_s": backup_s,
+        "checkpoints": watched.progress and watched.progress.checkpoints,
         "whole": load.whole,
-        "followed": watched.readers,
-        "kept_up": kept_up,
+        "followed": watched.progress and watched.progress.readers,
+        **verdict,
         "stages_us": stages,
         "feed": feed,
         "killed_after_s": watched.killed_after_s,
@@ -131,10 +143,26 @@ class _Watched(NamedTuple):
     python_share: float | None
     leader_id: int
     killed_after_s: float | None
-    readers: Facts | None
+    progress: Progress | None
+    behind: list[str]
+    use: tuple[MachineUse, MachineUse]
+    resident_mib: dict[str, list[int]]
 
 
-async def _watch(exchange: LocalExchange, load: Load, begun_ns: int, ended_ns: int) -> _Watched:
+async def _do_chores(exchange: LocalExchange, load: Load, due_ns: int) -> float | None:
+    """Returns the seconds of the backup."""
+    await _sleep_until(due_ns)
+    if load.snapshot:
+        await take_snapshots(exchange)
+    return await back_up(exchange) if load.backup else None
+
+
+async def _watch(setup: Setup, load: Load, begun_ns: int, ended_ns: int) -> _Watched:
+    exchange, middle_ns = setup.exchange, (begun_ns + ended_ns) // 2
+
+    def answered() -> int:
+        return sum(session.answered for session in setup.sessions)
+
     def used_s() -> dict[str, float]:
         return cpu_by_process(exchange) | {"clients": cpu_seconds(os.getpid())}
 
@@ -142,25 +170,39 @@ async def _watch(exchange: LocalExchange, load: Load, begun_ns: int, ended_ns: i
     follower_id = next(each for each in exchange.config.node_ids if each != leader_id)
     await _sleep_until(begun_ns)
     before, killed_after_s = used_s(), None
+    use_before, answered_before = machine_use(setup.driver.recorded_bytes), answered()
     counts = await count_commands(exchange, follower_id)
-    first_places = await places(exchange, follower_id) if load.whole else None
-    if load.kill_leader:
-        leader = f"node-{leader_id}"
-        await _sleep_until((begun_ns + ended_ns) // 2)
-        alive = used_s()
-        exchange.signal(leader, signal.SIGKILL)
-        killed_after_s = round((time.perf_counter_ns() - begun_ns) / NS_PER_S, 3)
-        await exchange.gone(leader)
-        dead = used_s()
-        for name in (leader, NODE_CHILDREN):  # keep what the ended processes have used
-            before[name] -= alive[name] - dead[name]
-        await exchange.restart(leader)
-    await _sleep_until(ended_ns)
-    cpu_s = {name: round(used - before[name], 3) for name, used in used_s().items()}
-    readers = None
-    if first_places is not None:
-        readers = followed(first_places, await places(exchange, follower_id), load.seconds)
-    return _Watched(cpu_s, await python_share(exchange, counts), leader_id, killed_after_s, readers)
+    progress, behind = None, []
+    if load.whole:
+        progress = Progress(await places(exchange, follower_id), exchange.config.audit.checkpoint_s)
+    resident_mib: dict[str, list[int]] = {}
+    for due_ns in sorted({*range(ended_ns, begun_ns, -_LOOK_EVERY_NS), middle_ns}):
+        await _sleep_until(due_ns)
+        seconds = (min(ended_ns, time.perf_counter_ns()) - begun_ns) / NS_PER_S
+        count, use = answered() - answered_before, machine_use(setup.driver.recorded_bytes)
+        used = used_s() if due_ns == ended_ns else before
+        if due_ns in (middle_ns, ended_ns):
+            for name, size in per_process(exchange, resident_bytes).items():
+                resident_mib.setdefault(name, []).append(int(size) >> 20)
+        if progress is not None:
+            progress.add(await places(exchange, follower_id), seconds)
+        if progress is not None and load.rate is not None:
+            grace_s = 0 if due_ns == ended_ns else _HOPELESS_S
+            behind = fallen_behind(progress.readers, load.rate, count, seconds, grace_s)
+            if behind and load.gives_up:
+                break
+        if load.kill_leader and due_ns == middle_ns:
+            leader, alive = f"node-{leader_id}", used_s()
+            exchange.signal(leader, signal.SIGKILL)
+            killed_after_s = round((time.perf_counter_ns() - begun_ns) / NS_PER_S, 3)
+            await exchange.gone(leader)
+            dead = used_s()
+            for name in (leader, NODE_CHILDREN):  # keep what the ended processes have used
+                before[name] -= alive[name] - dead[name]
+            await exchange.restart(leader)
+    cpu_s = {name: round(used[name] - before[name], 3) for name in used}
+    share, uses = await python_share(exchange, counts), (use_before, use)
+    return _Watched(cpu_s, share, leader_id, killed_after_s, progress, behind, uses, resident_mib)
 
 
 async def _sleep_until(time_ns: int) -> None:

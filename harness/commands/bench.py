@@ -77,7 +77,7 @@ _PROGRAM = click.Path(path_type=Path, exists=True, dir_okay=False, executable=Tr
 _PROGRAM_IS = "the `exchange` command of another installation, such as old/.venv/bin/exchange"
 _VERSION_TIMEOUT_S = scaled(60)
 _FLOWS = click.Choice(["plain", "self-trade", "mixed", "sweeps"])
-_COMPARABLE = ["throughput", "latency", "fanout"]
+_COMPARABLE = ["sustained", "throughput", "latency", "fanout"]
 
 
 def _installation(ctx: click.Context, param: click.Parameter, path: Path | None) -> Path | None:
@@ -342,6 +342,30 @@ def growth(orders: int) -> Run:
     return run_growth(orders)
 
 
+@verb(bench, "sustained", "exchange dev bench sustained --start 20000")
+@_number("--start", 10_000, 100, 900_000, "The first rate to try, in requests per second.")
+@click.option("--program", type=_PROGRAM, callback=_installation, help=f"Measure {_PROGRAM_IS}.")
+@json_option
+def sustained(start: int, program: Path | None, as_json: bool) -> int:
+    """Find the rate that the default exchange sustains.
+
+    Sends the mixed flow over FIX to all processes of `exchange init`. A rate counts if the answers,
+    all records, the feed and the signers keep up with it through two checkpoints and a snapshot.
+    Prints that rate, the latency at half of it, the bytes written per request, and the time that
+    the host took away. It takes about a quarter of an hour.
+    """
+    from replicated_exchange.harness.bench.sustained import headline, run_sustained
+
+    facts = _run(run_sustained(start, program), "sustained")
+    if as_json:
+        print_json(facts)
+    elif not facts["problems"]:
+        print_table("sustained", ["figure", "value"], headline(facts))
+    for problem in facts["problems"]:
+        say(problem)
+    return EXIT_PROBLEM if facts["problems"] else EXIT_OK
+
+
 @_measurement("throughput", "--entry ouch --rate 20000 --json")
 @_number("--clients", 4, 1, 64)
 @_number("--symbols", 8, 1, 100)
@@ -363,6 +387,8 @@ def growth(orders: int) -> Run:
     "--rate, exit 1 if one falls behind.",
 )
 @click.option("--kill-leader", is_flag=True, help="Send SIGKILL to the leader halfway through.")
+@click.option("--snapshot", is_flag=True, help="The nodes take snapshots halfway through.")
+@click.option("--backup", is_flag=True, help="Start `exchange backup` halfway through.")
 @entry_option
 @durability_option
 @tls_option
@@ -377,6 +403,8 @@ def throughput(warm_up: float, seconds: float | None, **options: Any) -> Run:
     """
     from replicated_exchange.harness.bench.throughput import Load, run_throughput
 
+    if options["kill_leader"] and (options["snapshot"] or options["backup"]):
+        raise click.UsageError("--snapshot and --backup need all nodes: leave out --kill-leader")
     seconds = seconds or (70.0 if options["whole"] else 8.0)  # the first checkpoint is due at 60 s
     return run_throughput(Load(warm_up_s=warm_up, seconds=seconds, **options))
 
