@@ -29,6 +29,7 @@ from support.layout import LAYERS
 from support.stories import Story, rewrite_story
 
 from replicated_exchange import native
+from replicated_exchange.cluster.machine import priority
 from replicated_exchange.cluster.server import tls
 from replicated_exchange.cluster.server.admission import passwords
 from replicated_exchange.cluster.server.disk_reserve import RESERVE
@@ -307,9 +308,9 @@ def empty_disk_reserve() -> None:
 @pytest.fixture(scope="session", autouse=True)
 def priority_stays() -> Iterator[None]:
     """A verb that runs inside a test must not lower the priority of all later tests."""
-    nice, worker = os.nice, os.getpid()
+    give_way, worker = priority.give_way, os.getpid()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(os, "nice", lambda more: nice(0 if os.getpid() == worker else more))
+        patch.setattr(priority, "give_way", lambda: os.getpid() == worker or give_way())
         yield
 
 

@@ -27,12 +27,12 @@ from pathlib import Path
 from typing import Any, Final, NoReturn
 
 from replicated_exchange.cluster.codec import CodecError, pack, unpack
+from replicated_exchange.cluster.machine import priority
 from replicated_exchange.cluster.machine.cores import move_helper
 
 TIME_LIMIT_S: Final = 600.0
 """A child that runs longer is killed. Python alone writes a million orders in a few seconds."""
 CRASHES: Final = (signal.SIGSEGV, signal.SIGBUS, signal.SIGABRT, signal.SIGFPE, signal.SIGILL)
-_NICENESS: Final = 5
 _PR_SET_PDEATHSIG: Final = 1
 _RESULT: Final = 3
 """The child's descriptor of the pipe. All higher ones are closed."""
@@ -130,12 +130,7 @@ def give_way() -> None:
     this machine."""
     with contextlib.suppress(OSError):  # out of memory: let it be this process, not the node
         Path("/proc/self/oom_score_adj").write_bytes(b"1000")
-    os.nice(_NICENESS)
-    with contextlib.suppress(OSError):
-        # Where Linux shares a processor out by session first, niceness counts within one session
-        # only: this process gets its own, and that one is nice.
-        os.setsid()
-        Path("/proc/self/autogroup").write_bytes(b"%d" % _NICENESS)
+    priority.give_way_as_helper()
 
 
 def _refuse(error: OSError) -> NoReturn:

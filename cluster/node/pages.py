@@ -19,7 +19,7 @@ from collections.abc import Sequence
 from typing import Any, Final, NoReturn
 
 from replicated_exchange.cluster.codec import unpack
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import priority, system
 from replicated_exchange.cluster.machine.timings import Pauses, Timings, histograms
 from replicated_exchange.cluster.node.http import (
     ANSWER_BYTES_MAX,
@@ -36,7 +36,6 @@ ANSWER_S: Final = 1.0
 """A node that takes longer counts as one that hangs."""
 _QUESTION_EVERY_S: Final = 0.05
 _ELECTION_S: Final = 0.1
-_NICENESS: Final = 5
 
 
 def _not_ready(why: str = f"the node has not answered for {ANSWER_S:g} s") -> web.HTTPException:
@@ -202,11 +201,7 @@ def serve(node: socket.socket, port: str, *names: str) -> None:
 
 
 def _main(port: str, *names: str) -> None:
-    # Give matching priority: a batch process that the node wakes waits for its turn instead of
-    # preempting the node. Not before the imports: the supervisor waits for the pages.
-    os.nice(_NICENESS)
-    with contextlib.suppress(PermissionError):  # only root may leave SCHED_IDLE
-        os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+    priority.give_way_as_helper()  # not before the imports: the supervisor waits for the pages
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)  # this process ends with the node
     node = socket.socket(fileno=os.dup(sys.stdin.fileno()))

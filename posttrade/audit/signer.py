@@ -20,7 +20,7 @@ from typing import Any, Final, TypeAlias
 
 from replicated_exchange.cluster.access import EDGE_QUERY
 from replicated_exchange.cluster.codec import pack, unpack
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import priority, system
 from replicated_exchange.cluster.server.small_files import PRIVATE, is_missing_or_empty, write_file
 from replicated_exchange.cluster.server.tls import TlsError, client_context
 from replicated_exchange.cluster.settings import Address, TlsSettings
@@ -46,7 +46,6 @@ from replicated_exchange.posttrade.audit.signer_link import (
 SLICE_S: Final = 2.0
 """The longest time that one request hashes, so that other requests get their turn."""
 _PEERS_PATIENCE_S: Final = 3.0
-_NICENESS: Final = 10
 
 AskPeers: TypeAlias = Callable[[tuple[int | str, ...]], dict[int, Answer]]
 
@@ -195,9 +194,7 @@ def _check_size(situation: Situation, tree: Tree, size: int) -> int:
 
 
 def _main() -> None:
-    os.nice(_NICENESS)
-    with suppress(PermissionError):  # only root may leave SCHED_IDLE
-        os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+    priority.give_way_as_helper()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)  # this process ends with the node
     serve(socket.socket(fileno=os.dup(sys.stdin.fileno())))

@@ -9,7 +9,6 @@ consumers.
 from __future__ import annotations
 
 import gzip
-import os
 import sys
 from collections.abc import Collection, Iterator
 from datetime import UTC, datetime
@@ -17,6 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
+from replicated_exchange.cluster.machine import priority
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.history.candles import candles_of
 from replicated_exchange.posttrade.history.database import Database, reading
@@ -33,7 +33,6 @@ from replicated_exchange.posttrade.tables import (
 from replicated_exchange.protocols.binaryfile import frame
 
 FORMAT_VERSION: Final = 1
-_NICENESS: Final = 5
 _FIRST: Final = (Column("symbol"), Column("time", Kind.TIME))
 COLUMNS: Final = {
     "trades": (
@@ -128,5 +127,5 @@ def main(folder: str, date: str, state: str, *names: str) -> str | None:
 
 
 if __name__ == "__main__":
-    os.nice(_NICENESS)
+    priority.give_way()
     sys.exit(main(*sys.argv[1:]))

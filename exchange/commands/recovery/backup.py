@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
 from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
 
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import priority, system
 from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.backups.destinations import announce_takeover
 from replicated_exchange.exchange.backups.undone import undone_facts, undone_warning, warnings_of
@@ -42,7 +41,6 @@ if TYPE_CHECKING:
     from replicated_exchange.exchange.backups.encryption import Keys
     from replicated_exchange.exchange.backups.manifest import Manifest
 
-_NICENESS = 5
 EXISTING: Final = click.Path(path_type=Path, exists=True)
 key_option = click.option(
     "--key",
@@ -116,7 +114,7 @@ def backup(
         )
     keys = keys_in(key)
     if system.owns_process():
-        os.nice(_NICENESS)  # matching goes first
+        priority.give_way()
     begun_s = system.monotonic()
     *others, first = home_last(config)
     with reraised(BackupError, Failed):

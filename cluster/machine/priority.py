@@ -1,0 +1,48 @@
+"""Shares the processors between trading and the work beside it. docs/reference/tuning.md has the
+rules. Each call acts on the calling thread, and on the threads that it starts afterwards."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+import time
+from pathlib import Path
+from typing import Final
+
+NICENESS: Final = 5
+"""A third of the share of a node. With less, snapshots and signers fall behind under full load."""
+_SESSION: Final = Path("/proc/self/autogroup")
+_SESSION_EVERY_S: Final = 0.11
+"""Linux lets users change the niceness of one session in a tenth of a second, on the whole
+machine. The helpers of several nodes often start together."""
+_SESSION_TRIES: Final = 5
+
+
+def wait_for_turns() -> None:
+    """Keep a full share, but do not interrupt another process after a sleep."""
+    if sys.platform == "linux":
+        with contextlib.suppress(OSError):  # only root may leave SCHED_IDLE
+            os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+
+
+def give_way() -> None:
+    """Also take a smaller share. A command stays in its session, so that Ctrl-C reaches it."""
+    wait_for_turns()
+    os.nice(NICENESS)
+
+
+def give_way_as_helper() -> None:
+    """The same in a child that ends with its parent.
+
+    Linux may divide a processor among sessions first. In its parent's session, the time of a helper
+    would count against the parent, and its niceness would mean nothing to any other process.
+    """
+    give_way()
+    with contextlib.suppress(OSError):
+        os.setsid()
+        for _ in range(_SESSION_TRIES):
+            with contextlib.suppress(BlockingIOError):
+                _SESSION.write_bytes(b"%d" % NICENESS)
+                return
+            time.sleep(_SESSION_EVERY_S)
