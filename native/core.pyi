@@ -99,6 +99,10 @@ def connect_sqlite(module_path: str | None, connect: Callable[[], Connection], /
     (native/src/records/sql_rows.c), if the core finds the library of the module _sqlite3. The path
     is None if that is built in."""
 
+def step_sqlite(module_path: str | None, step_bytes: int, sync_bytes: int, /) -> bool:
+    """Make all connections of the process write in steps (native/src/records/sqlite_steps.c), and
+    return whether that is possible. The sizes of the first call stay."""
+
 class Blocks(Sequence[bytes]):
     """Messages in one buffer, each behind its length (native/src/codecs/blocks.h)."""
 

@@ -39,6 +39,7 @@ from replicated_exchange.cluster.service import Command, Service
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
 from replicated_exchange.cluster.snapshots.store import encode_snapshot
 from replicated_exchange.cluster.storage.day_files import DayFileError
+from replicated_exchange.cluster.storage.disk import write_in_steps
 from replicated_exchange.cluster.storage.event_store import EventStoreError, Record
 from replicated_exchange.native.events import kinds_in
 
@@ -198,8 +199,7 @@ class ArchiveSource:
         size = 0
         with closing(self._storage.disk.create(self._copy_path)) as file:
             for data in pieces:
-                file.write_at(size, data)
-                file.write_back(size, len(data))  # or the journal's syncs would wait for all of it
+                write_in_steps(file, size, data)
                 size += len(data)
 
     def _remove_copy(self) -> None:

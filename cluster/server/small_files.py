@@ -10,7 +10,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import disk_steps, system, write_behind
+from replicated_exchange.cluster.machine.disk_steps import STEP_BYTES
 from replicated_exchange.cluster.server.disk_reserve import new_file
 
 PRIVATE: Final = 0o600
@@ -41,9 +42,13 @@ def write_file(
             if mode is not None:
                 os.fchmod(file.fileno(), mode)
             file.writelines((content,) if isinstance(content, bytes) else content)
+            file.flush()
             if is_synced:
-                file.flush()
+                for offset in range(0, file.tell() - STEP_BYTES, STEP_BYTES):
+                    disk_steps.write_back(file.fileno(), offset, STEP_BYTES)
                 system.sync(file.fileno())
+            else:
+                write_behind.send_rest(file.fileno())
         if is_new:
             os.link(temporary, path)
         else:

@@ -29,7 +29,7 @@ from replicated_exchange.cluster.snapshots.transfer import (
     Message,
     Send,
 )
-from replicated_exchange.cluster.storage.disk import Disk, DiskFile
+from replicated_exchange.cluster.storage.disk import Disk, DiskFile, sync_in_steps
 
 _REPEAT_AFTER_S: Final = 0.25
 """A request without an answer is repeated after this time."""
@@ -126,6 +126,7 @@ class SnapshotReceiver:
             return
         assert self._part is not None
         self._part.write_at(self._offset, data)
+        self._part.write_behind(self._offset, len(data))
         self._offset += len(data)
         self.bytes_received += len(data)
         if self._offset == file.size:
@@ -256,7 +257,7 @@ class SnapshotReceiver:
 
         def work() -> SnapshotError | None:
             with closing(part):
-                part.sync_data()
+                sync_in_steps(part, file.size)
             if file.folder == SNAPSHOTS:
                 try:
                     check_received(self.disk.read(part_path), part_path, index)

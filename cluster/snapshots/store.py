@@ -26,7 +26,7 @@ from replicated_exchange.cluster.codec import CodecError, pack, unpack
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.replica import Replica
 from replicated_exchange.cluster.service import NewerSnapshot, Service
-from replicated_exchange.cluster.storage.disk import Disk, number_in
+from replicated_exchange.cluster.storage.disk import Disk, number_in, write_in_steps
 from replicated_exchange.cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
 
 MAGIC: Final = b"EXCHSNP\n"
@@ -224,10 +224,9 @@ class SnapshotStore:
         size = 0
         try:
             for data in pieces:
-                file.write_at(size, data)
+                write_in_steps(file, size, data)
                 size += len(data)
-                # Piece by piece: the journal's syncs wait behind all that the disk has to write.
-                file.sync_data()
+            file.sync_data()
         except OSError:
             # If the disk is full, the journal needs the space.
             with contextlib.suppress(OSError):

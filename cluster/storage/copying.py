@@ -8,11 +8,11 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from replicated_exchange.cluster.storage.database import open_to_read
-from replicated_exchange.cluster.storage.disk import Disk
+from replicated_exchange.cluster.storage.database import open_to_read, use_steps
+from replicated_exchange.cluster.storage.disk import Disk, write_in_steps
 
 _PIECE_BYTES: Final = 1 << 20
-_PIECE_PAGES: Final = 256
+_PIECE_PAGES: Final = 64
 
 
 class Copied(NamedTuple):
@@ -26,10 +26,7 @@ def copy_file(
     disk: Disk, source: Path, target: Path, *, size: int | None = None, begin: bytes = b""
 ) -> Copied:
     """Copy the first `size` bytes of a file (None: its current size) and sync the copy. `begin`
-    replaces the first bytes. The source may grow or be removed meanwhile.
-
-    Each piece is written back at once, because a journal's sync would wait for all accumulated
-    data. Raises OSError."""
+    replaces the first bytes. The source may grow or be removed meanwhile. Raises OSError."""
     digest = hashlib.sha256()
     with source.open("rb") as reader:
         left = reader.seek(0, 2) if size is None else size
@@ -41,8 +38,7 @@ def copy_file(
                 if written == 0:
                     piece = begin + piece[len(begin) :]
                 digest.update(piece)
-                file.write_at(written, piece)
-                file.write_back(written, len(piece))
+                write_in_steps(file, written, piece)
                 written += len(piece)
             file.sync_data()
     if left > 0:
@@ -63,6 +59,7 @@ def copy_database(disk: Disk, source: Path, target: Path, *, is_frozen: bool = F
     SQLite starts its backup again after each write of another connection, so it might never end. A
     read transaction around it hides those writes, and does not hold up the writer.
     """
+    use_steps()
     with (
         closing(open_to_read(source, is_frozen=is_frozen)) as reader,
         closing(disk.create(target)) as file,

@@ -9,6 +9,7 @@ beside the database, so that a restart does not make the process ready again.
 
 from __future__ import annotations
 
+import _sqlite3
 import asyncio
 import contextlib
 import os
@@ -21,8 +22,9 @@ from pathlib import Path
 from typing import Any, Final, Generic, TypeAlias, TypeVar
 from weakref import WeakValueDictionary
 
+from replicated_exchange import native
 from replicated_exchange.cluster.codec import Position
-from replicated_exchange.cluster.machine import system, versions
+from replicated_exchange.cluster.machine import disk_steps, system, versions
 from replicated_exchange.cluster.server.disk_reserve import RESERVE
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.small_files import write_file
@@ -123,6 +125,18 @@ def usual_syncing() -> str:
     return f"synchronous = {'NORMAL' if system.current().has_lasting_files else 'OFF'}"
 
 
+def use_steps() -> bool:
+    """Make SQLite write all files of this process in the steps of cluster/machine/disk_steps.py.
+    Returns False if they are wanted but need the compiled core: only small checkpoints help
+    then."""
+    if not disk_steps.are_taken():
+        return True
+    sizes = disk_steps.STEP_BYTES, disk_steps.SYNC_BYTES
+    return native.IS_COMPILED and native.core.step_sqlite(
+        getattr(_sqlite3, "__file__", None), *sizes
+    )
+
+
 def open_database(path: Path, migrations: Sequence[Migration] = ()) -> sqlite3.Connection:
     """Open or create a file, and bring it to the version `len(migrations)`. Migration N leads from
     version N to N + 1, in one transaction. Without migrations the version is not checked.
@@ -135,6 +149,7 @@ def open_database(path: Path, migrations: Sequence[Migration] = ()) -> sqlite3.C
     elif migrations and not path.stat().st_size:
         logger.warning(_EMPTY, path, path.parent.name)
     check_not_marked(path)
+    use_steps()
     connection = sqlite3.connect(path, timeout=_BUSY_S, check_same_thread=False)
     try:
         (version,) = connection.execute("PRAGMA user_version").fetchone()

@@ -49,7 +49,14 @@ from typing import Final, NamedTuple
 from crc32c import crc32c
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.storage.disk import Disk, DiskFile, NoSpace, is_full, number_in
+from replicated_exchange.cluster.storage.disk import (
+    Disk,
+    DiskFile,
+    NoSpace,
+    is_full,
+    number_in,
+    sync_in_steps,
+)
 from replicated_exchange.cluster.storage.segment import JournalError
 
 FORMAT_VERSION: Final = 2
@@ -59,14 +66,9 @@ BLOCK_BYTES: Final = 64 << 10
 """Size of one write. Writes happen on the event loop: copying this much to the kernel takes about
 50 us, like a round trip to a thread. Items that are only in memory are lost in a crash and rebuilt
 from the journal."""
-WRITE_BACK_BYTES: Final = 1 << 20
-"""Written data is handed to the disk in pieces of this size. Otherwise a sync of the whole machine,
-or the kernel's own write-back, would delay the journal's syncs by half a second."""
 WAITING_BYTES_MAX: Final = 64 << 20
 """Limit for blocks that wait for a full disk: the size of a new journal file, for which a node
 cannot wait."""
-_PAGE_BYTES: Final = 4_096
-"""Only whole pages are written back: the next write would wait for a page in transit."""
 
 _HEADER = struct.Struct("<8sIQ16sI")
 HEADER_BYTES: Final = _HEADER.size
@@ -194,13 +196,11 @@ class DayFiles:
     def __post_init__(self) -> None:
         assert self.resume_at >= 1, f"resume_at is {self.resume_at}: items are numbered from 1"
         self._writing: DiskFile | None = None
-        self._handed_over = 0
-        """Offset up to which the current file was handed to the disk."""
         self._waiting: deque[Block] = deque()
         """Blocks that found the disk full, in order."""
         self._reading: tuple[_Segment, DiskFile] | None = None
         self._given_up: deque[Path] = deque()
-        """Files up to a damaged one. They go one by one, because each removal stalls the node."""
+        """Files up to a damaged one. They go one by one, because there may be hundreds."""
         self.next_number = self.resume_at
         """Number of the next item to be appended."""
         self.disk.make_directory(self.directory)
@@ -285,10 +285,7 @@ class DayFiles:
             assert self._writing is not None
             segment = self._segments[-1]
             self._writing.write_at(segment.size, data)
-            written = (segment.size + len(data)) // _PAGE_BYTES * _PAGE_BYTES
-            if written - self._handed_over >= WRITE_BACK_BYTES:
-                self._writing.begin_write_back(self._handed_over, written - self._handed_over)
-                self._handed_over = written
+            self._writing.write_behind(segment.size, len(data))
         except OSError as error:
             if is_full(error):
                 return error
@@ -365,7 +362,6 @@ class DayFiles:
             file.close()
             raise
         self._writing = file
-        self._handed_over = 0
         self._segments.append(_Segment(first, path, first))
         if self._given_up:
             self.disk.remove(self._given_up.popleft())
@@ -458,16 +454,13 @@ def sync_files(disk: Disk, directory: Path) -> None:
 
 
 def _sync_file(disk: Disk, path: Path) -> None:
-    """Piece by piece: there may be 100 MB to write, for which the journal's syncs would wait 0.1 s.
-    A file that the writer removes meanwhile is not needed."""
+    """A file that the writer removes meanwhile is not needed."""
     try:
         size, file = disk.file_size(path), disk.open(path)
     except FileNotFoundError:
         return
     with closing(file):
-        for offset in range(0, size, WRITE_BACK_BYTES):
-            file.write_back(offset, WRITE_BACK_BYTES)
-        file.sync_data()
+        sync_in_steps(file, size)
 
 
 def stored_label(kind: FileKind, directory: Path) -> bytes | None:

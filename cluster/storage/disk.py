@@ -21,32 +21,23 @@ import ctypes
 import errno
 import fcntl
 import os
-import queue
 import re
 import struct
 import sys
-import threading
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Final, Protocol
 
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import disk_steps, system, write_behind
 from replicated_exchange.cluster.machine.folders import make_folder
 
 _libc: Final = ctypes.CDLL(None, use_errno=True)
-_WRITE: Final = 2
-"""SYNC_FILE_RANGE_WRITE"""
-_WRITE_AND_WAIT: Final = 7
-"""SYNC_FILE_RANGE_WAIT_BEFORE | _WRITE | _WAIT_AFTER"""
 _AT_FDCWD: Final = -100
 _STATX_BTIME: Final = 0x800
 _STATX_BYTES: Final = 256
 _STATX_BTIME_AT: Final = 80
 """Offset of the birth time in the result of statx."""
-_CANNOT: Final = (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
-"""Errors of a file system that does not support a call."""
-_WRITE_BACKS_MAX: Final = 64
 
 
 class NoSpace(OSError):
@@ -77,8 +68,9 @@ class DiskFile(Protocol):
         """Write this range to the disk and wait, as far as the system supports it. Guarantees
         nothing, but shortens `sync_data`, for which the syncs of other files wait."""
 
-    def begin_write_back(self, offset: int, size: int) -> None:
-        """The same without waiting for it, and without an error: `sync_data` reports that."""
+    def write_behind(self, offset: int, size: int) -> None:
+        """Have a thread do the same for a range that was just appended. It neither waits nor
+        fails: `sync_data` reports an error."""
 
     def read_at(self, offset: int, size: int) -> bytes:
         """Up to `size` bytes from `offset` on, fewer only at the end of the file."""
@@ -126,7 +118,7 @@ class Disk(Protocol):
         """Give the file another name, atomically."""
 
     def remove(self, path: Path) -> None:
-        """Remove the file."""
+        """Remove the file. Unless space is scarce, that of a large one is freed a little later."""
 
     def sync_directory(self, path: Path) -> None:
         """Return when every create, rename and remove so far would survive a power loss."""
@@ -134,6 +126,23 @@ class Disk(Protocol):
     def lock(self, path: Path) -> Callable[[], None]:
         """Lock the directory against other journals, until the process ends or calls the result.
         Raises BlockingIOError if it is taken."""
+
+
+def write_in_steps(file: DiskFile, offset: int, data: bytes) -> None:
+    """Append to a large file, and wait for the disk after each step. An OSError may be that of a
+    sync."""
+    done = 0
+    while piece := data[done : done + disk_steps.room_in_step(offset + done)]:
+        file.write_at(offset + done, piece)
+        done += len(piece)
+        disk_steps.end_step(offset + done, file.write_back, file.sync_data)
+
+
+def sync_in_steps(file: DiskFile, size: int) -> None:
+    """Sync a file of which much may be unwritten, because `write_behind` has not kept up."""
+    for offset in range(0, size, disk_steps.STEP_BYTES):
+        file.write_back(offset, disk_steps.STEP_BYTES)
+    file.sync_data()
 
 
 def _born_ns(path: Path) -> int | None:
@@ -150,53 +159,15 @@ def _born_ns(path: Path) -> int | None:
     return int(born_ns) if mask & _STATX_BTIME and born_ns > 0 else None
 
 
-def _sync_file_range(descriptor: int, offset: int, size: int, flags: int) -> int:
-    """Call sync_file_range, which Python's os module lacks. Returns errno, or 0."""
-    if sys.platform != "linux":
-        return 0
-    place = ctypes.c_int64(offset), ctypes.c_int64(size)
-    return ctypes.get_errno() if _libc.sync_file_range(descriptor, *place, flags) else 0
-
-
-class _WriteBacks:
-    """The thread that starts the write-back of all files of this process.
-
-    While the disk is behind, requests beyond _WRITE_BACKS_MAX are dropped: the kernel writes those
-    pages later.
-    """
-
-    def __init__(self) -> None:
-        self._requests: queue.Queue[tuple[int, int, int]] = queue.Queue(_WRITE_BACKS_MAX)
-        self._thread: threading.Thread | None = None
-
-    def add(self, descriptor: int, offset: int, size: int) -> None:
-        """Returns at once. The file may be closed meanwhile. Raises OSError when it is already."""
-        if self._thread is None:
-            self._thread = threading.Thread(target=self._run, name="write-back", daemon=True)
-            self._thread.start()
-        own = os.dup(descriptor)
-        try:
-            self._requests.put_nowait((own, offset, size))
-        except queue.Full:
-            os.close(own)
-
-    def _run(self) -> None:
-        while True:
-            descriptor, offset, size = self._requests.get()
-            _sync_file_range(descriptor, offset, size, _WRITE)
-            os.close(descriptor)
-
-
-_write_backs: Final = _WriteBacks()
-
-
 class RealDiskFile:
     """A file of the operating system."""
 
-    __slots__ = ("_descriptor",)
+    __slots__ = ("_descriptor", "_end", "_growing")
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
+        self._growing: write_behind.GrowingFile | None = None
+        self._end = 0
 
     def write_at(self, offset: int, data: bytes) -> None:
         """One pwrite, and more only where the system takes less than it was given."""
@@ -226,18 +197,13 @@ class RealDiskFile:
             system.sync_data(self._descriptor)
 
     def write_back(self, offset: int, size: int) -> None:
-        """sync_file_range. An error is reported only once, so it must not be lost here."""
-        if not system.owns_process():
-            return  # it only spreads the writes of a large file over time
-        code = _sync_file_range(self._descriptor, offset, size, _WRITE_AND_WAIT)
-        if code and code not in _CANNOT:
-            raise OSError(code, os.strerror(code))
+        disk_steps.write_back(self._descriptor, offset, size)
 
-    def begin_write_back(self, offset: int, size: int) -> None:
-        """sync_file_range in a thread: while the disk is busy even a call that does not wait for
-        the writes blocks, until its queue has room."""
-        if system.owns_process():
-            _write_backs.add(self._descriptor, offset, size)
+    def write_behind(self, offset: int, size: int) -> None:
+        if self._growing is None:
+            self._end = offset
+            self._growing = write_behind.GrowingFile(self._descriptor, lambda: self._end)
+        self._end = offset + size
 
     def allocate(self, size: int) -> None:
         """posix_fallocate where the file system has it; else a sparse file of that size."""
@@ -250,6 +216,9 @@ class RealDiskFile:
         os.ftruncate(self._descriptor, size)
 
     def close(self) -> None:
+        if self._growing is not None:
+            self._growing.stop()
+            self._growing = None
         os.close(self._descriptor)
 
 
@@ -297,7 +266,7 @@ class RealDisk:
         os.rename(source, target)
 
     def remove(self, path: Path) -> None:
-        os.unlink(path)
+        write_behind.remove(path)
 
     def sync_directory(self, path: Path) -> None:
         system.sync_path(path)

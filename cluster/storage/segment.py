@@ -39,7 +39,13 @@ from typing import Final, NamedTuple
 from crc32c import crc32c
 
 from replicated_exchange import native
-from replicated_exchange.cluster.storage.disk import Disk, DiskFile, is_full, number_in
+from replicated_exchange.cluster.storage.disk import (
+    Disk,
+    DiskFile,
+    is_full,
+    number_in,
+    write_in_steps,
+)
 
 MAGIC: Final = b"EXCHWAL\n"
 FORMAT_VERSION: Final = 1
@@ -312,7 +318,7 @@ class SegmentWriter:
                 with contextlib.suppress(OSError):
                     self._disk.remove(temporary)
             raise
-        self._file.write_at(0, content)
+        write_in_steps(self._file, 0, content)
         self._written_end = len(content)
         self._file.sync_data()
         self._disk.rename(temporary, path)

@@ -10,9 +10,13 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import BinaryIO, Final, Protocol
 
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.storage.copying import Copied, copy_file, describe_file
-from replicated_exchange.cluster.storage.disk import DiskFile, RealDisk
+from replicated_exchange.cluster.storage.disk import (
+    DiskFile,
+    RealDisk,
+    write_in_steps,
+)
 from replicated_exchange.cluster.tools.rescue import appearing_whole, partial_of
 from replicated_exchange.exchange.backups.encryption import (
     Keys,
@@ -120,7 +124,7 @@ def _unpack(plain: BinaryIO, folder: Path) -> None:
             content = archive.extractfile(member)
             assert content is not None, "it is a plain file"
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
-            with (folder / name).open("xb") as file:
+            with disk_steps.open_file(folder / name, "x") as file:
                 shutil.copyfileobj(content, file, _PIECE_BYTES)
 
 
@@ -174,7 +178,7 @@ class _Archive:
 
     def move(self, source: Path, name: str) -> Copied:
         copied = self.copy(source, name)
-        source.unlink()
+        disk_steps.remove(source)
         return copied
 
 
@@ -194,11 +198,8 @@ class _Appender:
 
     def __init__(self, file: DiskFile) -> None:
         self._file = file
-        self._size = self._handed_over = 0
+        self._size = 0
 
     def write(self, data: bytes) -> None:
-        self._file.write_at(self._size, data)
+        write_in_steps(self._file, self._size, data)
         self._size += len(data)
-        if self._size - self._handed_over >= _PIECE_BYTES:
-            self._file.write_back(self._handed_over, _PIECE_BYTES)
-            self._handed_over += _PIECE_BYTES

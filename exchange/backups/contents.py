@@ -6,7 +6,6 @@ The journals and snapshots of nodes are checked by cluster/tools/verify.py.
 
 from __future__ import annotations
 
-import shutil
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
@@ -15,6 +14,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Final
 
+from replicated_exchange.cluster.machine import disk_steps
 from replicated_exchange.cluster.snapshots.node_storage import EVENTS
 from replicated_exchange.cluster.snapshots.store import SnapshotError, SnapshotStore
 from replicated_exchange.cluster.storage.database import (
@@ -126,14 +126,14 @@ def _database(path: Path, is_in_use: bool) -> Iterator[sqlite3.Connection]:
         return
     # A backup of format 1 has the log beside the file. Reading it there would change the backup.
     with scratch_folder() as scratch:
-        shutil.copyfile(log, scratch / log.name)
-        with closing(open_to_read(shutil.copyfile(path, scratch / path.name))) as connection:
+        disk_steps.copy(log, scratch / log.name)
+        with closing(open_to_read(disk_steps.copy(path, scratch / path.name))) as connection:
             yield connection
 
 
 def _fix_progress(path: Path) -> int:
     with scratch_folder() as scratch:  # ProgressFile opens it for writing
-        copy = shutil.copyfile(path, scratch / path.name)
+        copy = disk_steps.copy(path, scratch / path.name)
         try:
             with closing(ProgressFile(copy)) as progress:
                 return progress.event_seq

@@ -12,6 +12,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
 
+from replicated_exchange.cluster.machine import disk_steps
 from replicated_exchange.cluster.storage.database import open_to_read
 from replicated_exchange.exchange.backups.manifest import BackupError, Manifest
 from replicated_exchange.exchange.config.file import Config
@@ -143,7 +144,7 @@ def load_store(path: Path, location: Location) -> None:
     """Move the rows of a restored file into PostgreSQL. Raises OSError."""
     with _as_os_error():
         store_copy.load(path, location)
-    path.unlink()
+    disk_steps.remove(path)
 
 
 @contextmanager

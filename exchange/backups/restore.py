@@ -18,13 +18,12 @@ These terms also make the first leader skip all numbers that were given out afte
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
 from replicated_exchange.cluster.identity import Identity
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.member_view import configured_membership
 from replicated_exchange.cluster.new_history import term_after_restore, term_of_restored_entry
 from replicated_exchange.cluster.server.small_files import is_missing_or_empty
@@ -169,7 +168,7 @@ def restore(
             made += stage_local_candles(config, manifest, staging)
             clear_the_way(config, made)
         except BaseException:
-            shutil.rmtree(staging, ignore_errors=True)
+            disk_steps.remove_folder(staging, ignore_errors=True)
             raise
         move_into_place(config, made, staging)
         staging.rmdir()

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from replicated_exchange.cluster.machine import disk_steps
+
 
 @contextmanager
 def scratch_folder(parent: Path | None = None) -> Iterator[Path]:
@@ -24,5 +26,6 @@ def scratch_folder(parent: Path | None = None) -> Iterator[Path]:
             start_new_session=True,
         ):
             yield folder
+            disk_steps.remove_folder(folder, ignore_errors=True)
     finally:
         shutil.rmtree(folder, ignore_errors=True)

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.settings import Address
 
@@ -55,7 +55,7 @@ async def download(address: Address, name: str, folder: Path) -> dict[str, Any]:
     sha256 = facts["sha256"]
     if not path.exists() or _sha256_of(path) != sha256:
         part = folder / f"{name}.{sha256[:12]}.part"
-        with part.open("ab") as file:
+        with disk_steps.open_file(part, "a") as file:
             query = {"name": name, "sha256": sha256, "start": str(file.tell())}
             async with _get(address, "content", query) as response:
                 async for piece in response.content.iter_chunked(_PIECE_BYTES):

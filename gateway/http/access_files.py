@@ -23,7 +23,7 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import Meta
 
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import disk_steps, system, write_behind
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server.small_files import write_file
 
@@ -138,20 +138,20 @@ class Series:
         first_date = moment(max(0, now_ns - self._kept_ns))[:_DATE_LENGTH]
         for path in self._folder.glob(f"{self._name}_*_*.jsonl*"):
             if path.suffix == ".tmp":
-                path.unlink()
+                write_behind.remove(path)
             elif _stamp_of(path) < first_date:
-                path.unlink()
+                write_behind.remove(path)
                 logger.info("removed %s: the access log is kept from %s on", path.name, first_date)
         for path in _files(self._folder, self._name):
             if path.suffix == ".jsonl" and path != self._path:
                 write_file(_packed(path), gzip.compress(path.read_bytes(), 3, mtime=0), _MODE)
-                path.unlink()
+                write_behind.remove(path)
         complete = [each for each in _files(self._folder, self._name) if each != self._path]
         size = 0
         for path in reversed(complete):
             size += path.stat().st_size
             if size > self._complete_bytes:
-                path.unlink()
+                write_behind.remove(path)
                 self.removed_early.append(path.name)
 
 
@@ -171,6 +171,9 @@ def _append(path: Path, data: bytes) -> None:
         except OSError:
             os.ftruncate(descriptor, size)
             raise
+        step = disk_steps.STEP_BYTES
+        if size // step < (size + len(data)) // step:
+            write_behind.send_rest(descriptor, size - size % step)
     finally:
         os.close(descriptor)
 

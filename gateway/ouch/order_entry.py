@@ -23,7 +23,7 @@ from replicated_exchange import native
 from replicated_exchange.cluster.client import EventBatch
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import system, write_behind
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server.connection_slots import eviction_candidate
 from replicated_exchange.gateway.audience import Numbered, events_by_reader
@@ -253,7 +253,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         known = {path for stream in streams for path in stream.paths}
         for path in set(self._directory.iterdir()) - known:
             if path.suffix != SESSION and path.name != POSITIONS:
-                path.unlink()
+                write_behind.remove(path)
 
     @property
     def queue_capacity(self) -> int:

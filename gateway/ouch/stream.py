@@ -17,6 +17,7 @@ from typing import TypeAlias
 from crc32c import crc32c
 
 from replicated_exchange import native
+from replicated_exchange.cluster.machine import write_behind
 from replicated_exchange.cluster.server.disk_reserve import RESERVE
 from replicated_exchange.cluster.storage.disk import RealDiskFile
 from replicated_exchange.protocols.soupbintcp import HEADER_LENGTH, encode_sequenced_data
@@ -24,9 +25,8 @@ from replicated_exchange.protocols.soupbintcp import HEADER_LENGTH, encode_seque
 PIECE_BYTES = 256 << 10
 """Approximate size of one result of `read`."""
 
-_WRITE_BACK_BYTES = 1 << 20
-"""Data is written back to disk in pieces of this size as it arrives, so that no other sync has to
-wait for a whole day's data."""
+_CHECKED_BYTES = 1 << 20
+"""Size of one read for a checksum."""
 
 
 SavedStream: TypeAlias = tuple[int, int, int]
@@ -41,7 +41,7 @@ class MessageStream:
     """Appended to as events arrive, read by lagging clients. Memory: 8 bytes per message."""
 
     __slots__ = (
-        "__dict__", "_checksum", "_ends", "_files", "_handed_over", "_new", "_size",
+        "__dict__", "_checksum", "_ends", "_files", "_new", "_size",
         "_written_count",
     )  # fmt: skip
 
@@ -57,6 +57,7 @@ class MessageStream:
         self._checksum_of_ends = 0
         if saved is None:
             self.remove()  # another process may still have it open
+        self._growing: list[write_behind.GrowingFile] = []
         self._files = [_open(each, saved is None) for each in self.paths]
         self._content, self._content_of_ends = map(RealDiskFile, self._files)
         if saved is not None:
@@ -68,7 +69,9 @@ class MessageStream:
         self._new: list[bytes] = []
         """Packets that are not in the file yet."""
         self._written_count = self.count
-        self._handed_over = self._size = self._offset(self.count)
+        self._size = self._offset(self.count)
+        sizes = (lambda: self._size), (lambda: 8 * self._saved_ends)
+        self._growing += map(write_behind.GrowingFile, self._files, sizes)
 
     def _restore(self, saved: SavedStream) -> None:
         count, checksum, checksum_of_ends = saved
@@ -77,8 +80,8 @@ class MessageStream:
             raise StreamLost(f"{self._path} does not match the saved messages")
         self._ends.frombytes(ends)
         size = self._offset(count)
-        for place in range(0, size, _WRITE_BACK_BYTES):
-            piece = self._content.read_at(place, min(_WRITE_BACK_BYTES, size - place))
+        for place in range(0, size, _CHECKED_BYTES):
+            piece = self._content.read_at(place, min(_CHECKED_BYTES, size - place))
             self._checksum = crc32c(piece, self._checksum)
         if self._checksum != checksum:
             raise StreamLost(f"{self._path} is damaged")
@@ -125,16 +128,10 @@ class MessageStream:
         self._checksum = crc32c(packets, self._checksum)
         self._size = end = self._size + len(packets)
         assert end == self._offset(total), "a packet is header and message"
-        if end - self._handed_over >= _WRITE_BACK_BYTES:
-            self._write_back()
         return packets, count
 
     def _write(self, packets: bytes) -> None:
         RESERVE.write(self._content.write_at, self._size, packets)
-
-    def _write_back(self) -> None:
-        self._content.begin_write_back(self._handed_over, _WRITE_BACK_BYTES)
-        self._handed_over += _WRITE_BACK_BYTES
 
     def read(self, first: int) -> tuple[bytes, int]:
         """Packets from message `first` (1 .. count) on, about PIECE_BYTES of them and at least one;
@@ -154,6 +151,8 @@ class MessageStream:
 
     def close(self) -> None:
         """Close the files without deleting them."""
+        while self._growing:
+            self._growing.pop().stop()
         for descriptor in self._files:
             os.close(descriptor)
         self._files = []
@@ -161,7 +160,7 @@ class MessageStream:
     def remove(self) -> None:
         """Delete the files, once they are closed."""
         for path in self.paths:
-            path.unlink(missing_ok=True)
+            write_behind.remove(path, missing_ok=True)
 
 
 def is_as_saved(path: Path, saved: SavedStream) -> bool:
@@ -173,7 +172,7 @@ def is_as_saved(path: Path, saved: SavedStream) -> bool:
         return False
     left, found = sum(array("Q", ends[-8:])) + HEADER_LENGTH * count, 0
     with path.open("rb") as file:
-        while piece := file.read(min(left, _WRITE_BACK_BYTES)):
+        while piece := file.read(min(left, _CHECKED_BYTES)):
             left, found = left - len(piece), crc32c(piece, found)
     return not left and found == checksum
 

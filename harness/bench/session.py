@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from replicated_exchange.cluster.machine import write_behind
 from replicated_exchange.cluster.server.tls import node_name
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.cluster.storage.disk import RealDiskFile
 from replicated_exchange.harness.bench.fix_load import (
     DEFAULT_VERSION,
     FixFrames,
@@ -31,8 +31,7 @@ SERVER_NAME: Final = node_name(1)
 _READ_BYTES: Final = 1 << 18
 _UNSENT_BYTES_MAX: Final = 1 << 20
 """Bounds the client's memory when the exchange does not read."""
-_BUFFER_BYTES: Final = 1 << 17
-"""A recording is written back in such pieces; a large backlog would delay the exchange's syncs."""
+_BUFFER_BYTES: Final = 128 << 10
 
 
 class LoadError(Exception):
@@ -47,8 +46,8 @@ class Recording:
         self._file = tempfile.TemporaryFile(  # noqa: SIM115  it lives as long as this does
             dir=folder, buffering=_BUFFER_BYTES
         )
-        self._content = RealDiskFile(self._file.fileno())
-        self._size = self._handed_over = 0
+        self._size = 0
+        self._growing = write_behind.GrowingFile(self._file.fileno(), lambda: self._size)
         self._sizes = array("I")
         self._times_ns = array("q")
 
@@ -58,14 +57,6 @@ class Recording:
         self._sizes.append(len(data))
         self._file.write(data)
         self._size += len(data)
-        if self._size - self._handed_over >= _BUFFER_BYTES:
-            self._file.flush()
-            self._content.begin_write_back(self._handed_over, self._size - self._handed_over)
-            self._handed_over = self._size
-
-    @property
-    def size(self) -> int:
-        return self._size
 
     def __iter__(self) -> Iterator[tuple[int, bytes]]:
         """(time.perf_counter_ns, data) of each piece."""
@@ -74,6 +65,7 @@ class Recording:
             yield time_ns, self._file.read(size)
 
     def close(self) -> None:
+        self._growing.stop()
         self._file.close()
 
 

@@ -41,6 +41,7 @@ static PyModuleDef definition = {
             {"count_business", count_business, METH_VARARGS, NULL},
             {"are_rows", are_rows, METH_VARARGS, NULL},
             {"connect_sqlite", connect_sqlite, METH_VARARGS, NULL},
+            {"step_sqlite", step_sqlite, METH_VARARGS, NULL},
             {"copy_data", copy_data, METH_O, NULL},
             {"leaf_hashes", leaf_hashes, METH_VARARGS, NULL},
             {"tile_root", tile_root, METH_O, NULL},

@@ -17,7 +17,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.machine.extras import missing_extra
 from replicated_exchange.cluster.server.plain_text import plain
 from replicated_exchange.posttrade.archive.storage import Conflict, missing, sha256_of
@@ -171,8 +171,8 @@ class Bucket:
     @contextmanager
     def opened(self, key: str, version: str = "") -> Iterator[Path]:
         with tempfile.NamedTemporaryFile(dir=self._scratch, suffix=".tmp") as file:
-            self._download(key, version, file)
-            file.flush()
+            with disk_steps.open_file(file.fileno()) as content:
+                self._download(key, version, content)
             yield Path(file.name)
 
     def _download(self, key: str, version: str, file: Any) -> None:

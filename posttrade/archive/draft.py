@@ -17,7 +17,7 @@ from typing import Any, BinaryIO, Final
 import zstandard
 
 from replicated_exchange.cluster.codec import embedded, frame, unpack
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.storage.event_store import Record
@@ -58,7 +58,7 @@ class _Output:
     def __init__(self, path: Path) -> None:
         self.path, self.size = path, 0
         compressor: Any = zstandard.ZstdCompressor(write_checksum=True).stream_writer(
-            path.open("wb")
+            disk_steps.open_file(path)
         )
         # The compressor releases the GIL for each write, which can cost a thread switch.
         self.file: BinaryIO = io.BufferedWriter(compressor, _BUFFER_BYTES)
@@ -173,16 +173,20 @@ class Draft:
 
 def _encrypted(path: Path, cipher: Cipher) -> Path:
     target = path.with_suffix(".age")
-    with path.open("rb") as plain, target.open("wb") as file, cipher.writing(file.write) as into:
+    with (
+        path.open("rb") as plain,
+        disk_steps.open_file(target) as file,
+        cipher.writing(file.write) as into,
+    ):
         shutil.copyfileobj(plain, into)
-    path.unlink()
+    disk_steps.remove(path)
     return target
 
 
 def discard(folder: Path) -> None:
     (folder / _COMPLETE).unlink(missing_ok=True)
     if folder.exists():
-        shutil.rmtree(folder)
+        disk_steps.remove_folder(folder)
 
 
 def completed(folder: Path) -> Manifest | None:

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Final, Protocol
 
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.posttrade.archive.manifest import Damaged
 from replicated_exchange.posttrade.consumer import Unavailable
@@ -120,7 +120,7 @@ class Folder:
 
 def _copy(source: Path, target: Path) -> None:
     try:
-        with source.open("rb") as content, target.open("xb") as file:
+        with source.open("rb") as content, disk_steps.open_file(target, "x") as file:
             shutil.copyfileobj(content, file)
             file.flush()
             os.fchmod(file.fileno(), _READ_ONLY)

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import hashlib
 import os
-import shutil
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server.small_files import write_file
 
@@ -88,7 +87,7 @@ class Files:
         make_folder(path.parent)
         unfinished = path.with_name(f"{name}.{os.getpid()}.tmp")
         try:
-            with unfinished.open("w+b") as file:
+            with disk_steps.open_file(unfinished) as file:
                 write(file)
                 file.flush()
                 system.sync(file.fileno())
@@ -103,7 +102,7 @@ class Files:
         kept = {path.parent, *(each.path.parent for each in previous)}
         for other in self._paths(date):
             if other.suffix == ".tmp" or (other.name.startswith(name) and other.parent not in kept):
-                other.unlink(missing_ok=True)
+                disk_steps.remove(other, missing_ok=True)
                 with suppress(OSError):  # it has other files
                     other.parent.rmdir()
 
@@ -115,7 +114,7 @@ class Files:
         return size
 
     def remove(self, date: str) -> None:
-        shutil.rmtree(self._folder / date, ignore_errors=True)
+        disk_steps.remove_folder(self._folder / date, ignore_errors=True)
 
     def keep_only(self, dates: Collection[str]) -> None:
         for folder in self._folder.glob("*"):

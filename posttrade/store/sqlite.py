@@ -15,7 +15,7 @@ from typing import Final
 
 from replicated_exchange import native
 from replicated_exchange.cluster.machine.folders import make_folder
-from replicated_exchange.cluster.storage.database import statement_remedy, usual_syncing
+from replicated_exchange.cluster.storage.database import statement_remedy, use_steps, usual_syncing
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.store.database import Database, Location, Parameters, Row
 from replicated_exchange.posttrade.store.packed_rows import PackedRows, in_pieces
@@ -42,6 +42,8 @@ _WRITER_SETTINGS: Final = (
     "wal_autocheckpoint = 8192",  # pages
     f"journal_size_limit = {128 << 20}",
 )
+_WITHOUT_STEPS: Final = "wal_autocheckpoint = 512"
+"""The journals of the nodes then wait for a whole checkpoint."""
 _DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 
 
@@ -81,6 +83,8 @@ class Sqlite(Database):
                     settings = usual_syncing(), *_OF_A_NEW_FILE * is_new, *_WRITER_SETTINGS
                     for setting in settings * writes:
                         self._db.execute(f"PRAGMA {setting}")
+                    if writes and not use_steps():
+                        self._db.execute(f"PRAGMA {_WITHOUT_STEPS}")
             except sqlite3.Error:
                 self._db.close()
                 raise

@@ -106,7 +106,7 @@ class RecordingFile:
         self._file = file
         self.read_at = file.read_at
         self.write_back = file.write_back
-        self.begin_write_back = file.begin_write_back
+        self.write_behind = file.write_behind
         self.close = file.close
 
     def write_at(self, offset: int, data: bytes) -> None:

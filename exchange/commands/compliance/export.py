@@ -6,7 +6,6 @@ import contextlib
 import gzip
 import hashlib
 import os
-import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import IO, Any, Final
@@ -14,7 +13,7 @@ from typing import IO, Any, Final
 import click
 
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.exchange.commands.compliance.reference import identifiers_of_nodes
 from replicated_exchange.exchange.commands.compliance.short_codes import (
     opened_register,
@@ -118,7 +117,7 @@ class _Export:
         """Return the SHA-256 of the file. `ends` gives its head and its tail."""
         is_compressed, digest = self._path.suffix == ".gz", hashlib.sha256()
         is_file = self._path.is_file() or not self._path.exists()
-        with tempfile.TemporaryFile(dir=self._path.parent if is_file else None) as body:
+        with disk_steps.temporary_file(self._path.parent if is_file else None) as body:
             _spool(lines, body, is_compressed)
             head, tail = (
                 gzip.compress(x.encode()) if is_compressed else x.encode() for x in ends()

@@ -13,7 +13,7 @@ from typing import Any, BinaryIO, Final
 import click
 
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.dates import (
@@ -343,7 +343,7 @@ def opened(path: Path | None) -> Iterator[BinaryIO]:
     target = path.resolve()
     partial = target.with_name(f".{target.name[:100]}.{os.getpid()}.part")
     try:
-        with partial.open("wb") as file:
+        with disk_steps.open_file(partial) as file:
             yield file
         partial.replace(target)
     finally:

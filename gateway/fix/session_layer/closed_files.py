@@ -25,7 +25,7 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import system, write_behind
 from replicated_exchange.cluster.server.disk_reserve import RESERVE
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.gateway.fix.session_layer.records import (
@@ -74,7 +74,7 @@ def remove(store: Path, file: ClosedFile) -> None:
     """Delete a closed file. Its index goes first, so that none is left behind."""
     path = store.with_suffix(FOLDER_SUFFIX) / file.name
     path.with_suffix(".index").unlink(missing_ok=True)
-    path.unlink(missing_ok=True)
+    write_behind.remove(path, missing_ok=True)
 
 
 class ClosedFiles:

@@ -58,7 +58,7 @@ from crc32c import crc32c
 
 from replicated_exchange import native
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import system, write_behind
 from replicated_exchange.cluster.server.disk_reserve import RESERVE, new_file
 from replicated_exchange.cluster.server.small_files import is_missing_or_empty, write_file
 from replicated_exchange.gateway.fix.session_layer import closed_files
@@ -191,6 +191,7 @@ class SessionStore:
         self._clock_ns = clock_ns
         self._is_read_only = is_read_only
         self._pending: list[bytes] = []
+        self._growing: write_behind.GrowingFile | None = None
         self.marks: dict[str, int] = {}
         self.further: dict[int, int] = {}
         if not is_read_only and (is_missing_or_empty(path) or _is_unwritten(path)):
@@ -205,11 +206,22 @@ class SessionStore:
             if not is_read_only:
                 with suppress(PermissionError):  # another user owns the file and has set its mode
                     os.fchmod(self._file, OWNER_ONLY)
+                self._follow()
                 if self.size >= FILE_BYTES:
                     self.skip_to(self.next_out)
         except OSError:
-            os.close(self._file)
+            self.abandon()
             raise
+
+    def _follow(self) -> None:
+        if not self._sync:
+            start = os.fstat(self._file).st_size
+            self._growing = write_behind.GrowingFile(self._file, lambda: self.size, start)
+
+    def _stop_following(self) -> None:
+        if self._growing is not None:
+            self._growing.stop()
+            self._growing = None
 
     def _start_without_file(self) -> None:
         """A file that was moved away resets the session. One without content is left by a power
@@ -280,6 +292,7 @@ class SessionStore:
 
     def abandon(self) -> None:
         """Close the file without flushing: no write may follow a failed one."""
+        self._stop_following()
         file, self._file = self._file, -1  # a client's socket may get its number
         os.close(file)
 
@@ -415,7 +428,9 @@ class SessionStore:
 
     def _open_again(self) -> None:
         replaced, self._file = self._file, os.open(self.path, os.O_RDWR | os.O_APPEND)
-        os.close(replaced)
+        self._stop_following()
+        write_behind.close(replaced, self.path.parent)
+        self._follow()
         self._day = self._now_s() // _DAY_S
 
     def tidy(self, kept_days: int, needed_from: int) -> bool:
@@ -575,6 +590,7 @@ class NextFile:
         self._file = new_file(self._path, OWNER_ONLY)
         self._file.write(bytes(FIRST_RECORD_AT))
         self.size += self._file.write(store._common_records())  # a mark precedes the messages
+        self._growing = write_behind.GrowingFile(self._file.fileno(), lambda: self.size)
 
     @property
     def next_out(self) -> int:
@@ -593,6 +609,7 @@ class NextFile:
         self, header: bytes, numbering: Numbering, records: bytes, *, sync: bool
     ) -> None:
         """For SessionStore.continue_in."""
+        self._growing.stop()
         with self._file as file:
             self.size += file.write(records)
             for payload in (_numbering_payload(numbering), _SEQ.pack(_KIND_UNSENT, 1)):
@@ -607,9 +624,10 @@ class NextFile:
             system.sync_path(self._path.parent)
 
     def discard(self) -> None:
+        self._growing.stop()
         with suppress(OSError):  # a full disk may be the reason
             self._file.close()
-        self._path.unlink(missing_ok=True)
+        write_behind.remove(self._path, missing_ok=True)
 
 
 def check_store(path: Path) -> int:

@@ -18,6 +18,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from replicated_exchange.cluster.machine import write_behind
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.gateway.fix.checksum_line import checked, with_checksum
 from replicated_exchange.gateway.fix.session_layer import closed_files
@@ -83,7 +84,7 @@ class KeptStore(SessionStore):
         """A checkpoint has this place, so the files before it are no longer needed."""
         for kept in self._kept:
             if kept[:2] < place[:2]:
-                _kept_path(self.path, kept).unlink(missing_ok=True)
+                write_behind.remove(_kept_path(self.path, kept), missing_ok=True)
         self._kept = tuple(kept for kept in self._kept if kept[:2] >= place[:2])
 
     def _keep(self) -> None:

@@ -142,9 +142,7 @@ static bool flush_stream(Ref stream, const Ref *Py_UNUSED(values))
         CALL(stream, _write, packets.object);
     uint32_t checksum = (uint32_t)GET_INT(stream, _checksum);
     PUT_INT(stream, _checksum, continue_crc32c(checksum, text_of(packets)));
-    wide end = ADD_INT(stream, _size, size);
-    if (end - GET_INT(stream, _handed_over) >= int_of(GLOBAL(stream, _WRITE_BACK_BYTES)))
-        CALL(stream, _write_back);
+    ADD_INT(stream, _size, size);
     return give_back(stream, TUPLE(stream, packets.object, as_int(stream, count)).object);
 }
 

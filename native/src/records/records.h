@@ -11,6 +11,7 @@ extern PyTypeObject OrderRowsType;
 PyObject *count_business(PyObject *module, PyObject *args);
 PyObject *are_rows(PyObject *module, PyObject *args);
 PyObject *connect_sqlite(PyObject *module, PyObject *args);
+PyObject *step_sqlite(PyObject *module, PyObject *args);
 PyObject *copy_data(PyObject *module, PyObject *rows);
 
 static inline int64_t read_signed(Reader *reader)
