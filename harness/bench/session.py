@@ -46,8 +46,8 @@ class Recording:
         self._file = tempfile.TemporaryFile(  # noqa: SIM115  it lives as long as this does
             dir=folder, buffering=_BUFFER_BYTES
         )
-        self._size = 0
-        self._growing = write_behind.GrowingFile(self._file.fileno(), lambda: self._size)
+        self.size = 0
+        self._growing = write_behind.GrowingFile(self._file.fileno(), lambda: self.size)
         self._sizes = array("I")
         self._times_ns = array("q")
 
@@ -56,7 +56,7 @@ class Recording:
         self._times_ns.append(time.perf_counter_ns())
         self._sizes.append(len(data))
         self._file.write(data)
-        self._size += len(data)
+        self.size += len(data)
 
     def __iter__(self) -> Iterator[tuple[int, bytes]]:
         """(time.perf_counter_ns, data) of each piece."""
