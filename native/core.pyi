@@ -443,14 +443,23 @@ def fix_reports(
 def fix_stored_frames(records: bytes, count: int, /) -> bytes | None:
     """The first `count` messages in records of a FIX store; None if they are not intact."""
 
+def use_sha256(path: str | None, sha256: Callable[[bytes], object], /) -> bool:
+    """Let the next three functions hash with the libcrypto of this loaded module (None: of the
+    program), or else by calls of `sha256`. Returns whether they use the library."""
+
 def leaf_hashes(
     salt_key: bytes, first_event_seq: int, time_ns: int, packed: bytes, blank_kinds: bytes, /
 ) -> bytes | None:
     """The leaf hashes of a msgpack array of events. `blank_kinds` has a flag for each kind. None
-    for anything else, and on a processor without SHA instructions."""
+    for anything else."""
+
+def block_hashes(
+    salt_key: bytes, first: int, end: int, payload: bytes, blank_kinds: bytes, /
+) -> bytes | None:
+    """The same for the records in a block of the event files."""
 
 def tile_root(tile: bytes, /) -> bytes | None:
-    """The root over 256 hashes; None as above."""
+    """The root over 1, 2, 4 and so on up to 256 hashes; None for anything else."""
 
 class OuchOrders:
     """The part of a dict from names to tails that gateway.ouch.outbound.Outbound uses."""

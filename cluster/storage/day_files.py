@@ -523,21 +523,36 @@ def read_files(kind: FileKind, disk: Disk, paths: list[Path]) -> Iterator[Block]
             raise DayFileError(f"{path}: ends with item {reached - 1}, the next file has {end}")
 
 
-def blocks_from(kind: FileKind, disk: Disk, directory: Path, number: int) -> Iterator[Block]:
+@dataclass(slots=True)
+class Bookmark:
+    """The place behind the last block that `blocks_from` has read. It saves the next call the way
+    from the start of the file, and is valid until the writer restarts."""
+
+    path: Path | None = None
+    number: int = 0
+    offset: int = 0
+
+
+def blocks_from(
+    kind: FileKind, disk: Disk, directory: Path, number: int, bookmark: Bookmark | None = None
+) -> Iterator[Block]:
     """The blocks of a folder from the one with item `number` on, for a process beside their
     writer. The caller stops at the last item that the writer has flushed. Raises DayFileError if a
     file is damaged or the items end, and OSError."""
     firsts = sorted(kind.firsts(disk.list_directory(directory)))
-    place = bisect_right(firsts, number) - 1
+    place, mark = bisect_right(firsts, number) - 1, bookmark or Bookmark()
     for first, end in pairwise([*firsts[place:], _NO_END] if place >= 0 else ()):
         path = directory / kind.name(first)
         size = disk.file_size(path)
         segment = _Segment(first, path, end, size, unindexed=(first, _HEADER.size))
+        if mark.path == path and mark.number <= number:
+            segment.unindexed = mark.number, mark.offset
         with closing(disk.open(path)) as file:
             _check_header(file.read_at(0, _HEADER.size), path, kind, first=first)
             while number < end:
                 segment.index_through(number, file.read_at)
-                block, _ = _read_block(file.read_at, path, segment.block_offsets[-1], size)
+                block, behind = _read_block(file.read_at, path, segment.block_offsets[-1], size)
+                mark.path, mark.number, mark.offset = path, block.end, behind
                 number = min(block.end, end)
                 yield block._replace(end=number)
     raise DayFileError(f"{directory}: no file has item {number}")

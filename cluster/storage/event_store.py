@@ -274,10 +274,11 @@ class EventStore:
                 f"{error}. Restart this node if the error repeats: it continues without the "
                 "damaged file and the older ones; other nodes have the events"
             ) from error
-        return _records_in(block, seq)
+        return records_in(block, seq)
 
 
-def _records_in(block: Block, seq: int) -> Iterator[Record]:
+def records_in(block: Block, seq: int) -> Iterator[Record]:
+    """The records of a block, from the one with event `seq` on."""
     payload, at = block.payload, 0
     if not payload:  # a gap: a record without events advances the reader
         yield Record(0, 0, 0, block.end, 0, pack(()))
@@ -296,7 +297,7 @@ def stored_records(directory: Path, event_seq: int, end: int) -> Iterator[Record
     """The records with the events from `event_seq` until before `end`, for a process beside the
     store, which has flushed them. Raises DayFileError and OSError."""
     for block in blocks_from(EVENT_FILES, _REAL_DISK, directory, event_seq):
-        for record in _records_in(block, event_seq):
+        for record in records_in(block, event_seq):
             yield record
             if record.first_event_seq + record.events >= end:
                 return

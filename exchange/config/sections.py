@@ -347,7 +347,7 @@ class Audit:
     """[Proofs](proofs.md) of events."""
 
     checkpoint_s: Annotated[int, Meta(ge=0, le=3_600)] = 60
-    """How often each node hashes its new events and signs a checkpoint; 0: the nodes sign nothing,
+    """How often each node signs a checkpoint over its new events; 0: the nodes sign nothing,
     and no event can be proved."""
 
 

@@ -24,7 +24,7 @@ _NUMBER_BYTES: Final = 8
 _BLANK_BYTES: Final = _SALT_BYTES + _NUMBER_BYTES
 _BLANK_KINDS: Final = kinds_of([Category.SECRET, Category.ANSWER])
 """A kind that moved into or out of these categories would change all roots."""
-_BLANK_FLAGS: Final = bytes(kind in _BLANK_KINDS for kind in range(max(_BLANK_KINDS) + 1))
+BLANK_FLAGS: Final = bytes(kind in _BLANK_KINDS for kind in range(max(_BLANK_KINDS) + 1))
 
 
 class Tree(NamedTuple):
@@ -66,7 +66,7 @@ class Tree(NamedTuple):
         """The hashes of `leaves`, joined."""
         record = first_event_seq, time_ns, packed
         if native.IS_COMPILED and (
-            hashes := native.core.leaf_hashes(self.salt_key, *record, _BLANK_FLAGS)
+            hashes := native.core.leaf_hashes(self.salt_key, *record, BLANK_FLAGS)
         ):
             return hashes
         return b"".join(map(leaf_hash, self.leaves(*record)))

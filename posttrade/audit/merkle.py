@@ -6,6 +6,7 @@ level is the root of one full tile of the level below.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from hashlib import sha256
@@ -17,6 +18,11 @@ HASH_BYTES: Final = 32
 TILE_HEIGHT: Final = 8
 TILE_WIDTH: Final = 1 << TILE_HEIGHT
 _TILE_BYTES: Final = TILE_WIDTH * HASH_BYTES
+
+SHA256_MODULE: Final = getattr(sys.modules.get("_hashlib"), "__file__", None)
+"""The file through which hashlib has loaded its library; None if that is Python itself."""
+if native.IS_COMPILED:
+    native.core.use_sha256(SHA256_MODULE, sha256)
 
 
 class Tile(NamedTuple):

@@ -7,21 +7,25 @@
 
 The other tiles of level 0 would take half as much room as the events, and are computed from them.
 The root in `checkpoint` is the checksum of all tiles. A crash leaves the earlier checkpoint with
-its tiles, because they are removed last.
+its tiles, because they are removed last. The leaves after the checkpoint are then hashed again.
 """
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from replicated_exchange import native
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server.small_files import write_file
-from replicated_exchange.cluster.storage.event_store import Record, stored_records
-from replicated_exchange.posttrade.audit.leaves import Tree
+from replicated_exchange.cluster.storage.day_files import Block, Bookmark, blocks_from
+from replicated_exchange.cluster.storage.disk import RealDisk
+from replicated_exchange.cluster.storage.event_store import EVENT_FILES, records_in
+from replicated_exchange.posttrade.audit.leaves import BLANK_FLAGS, Tree
 from replicated_exchange.posttrade.audit.merkle import (
     HASH_BYTES,
     TILE_WIDTH,
@@ -53,6 +57,18 @@ class Contradicted(Exception):
         )
 
 
+def block_hashes(tree: Tree, block: Block) -> bytes:
+    """The leaf hashes of the records in a block of the event files, joined."""
+    if native.IS_COMPILED and (
+        hashes := native.core.block_hashes(tree.salt_key, *block, BLANK_FLAGS)
+    ):
+        return hashes
+    return b"".join(
+        tree.leaf_hashes(record.first_event_seq, record.time_ns, record.packed)
+        for record in records_in(block, block.first)
+    )
+
+
 class OwnTree:
     """Every method raises Lacking, Contradicted, DayFileError and OSError. After any but the
     first, make a new object."""
@@ -62,6 +78,7 @@ class OwnTree:
         """The first one in the node's event files."""
         self._tree, self._folder, self._events, self._key = tree, folder, events, key
         self._edge, self._latest, self._since = Edge(), None, 0
+        self._bookmark = Bookmark()
         if not (folder / _LATEST).exists():
             return
         try:
@@ -79,27 +96,37 @@ class OwnTree:
         return self._edge.size
 
     @property
+    def signed_size(self) -> int:
+        """The size of the latest checkpoint. Nothing beyond it may be handed out."""
+        return self._latest.size if self._latest else 0
+
+    @property
     def can_grow(self) -> bool:
         """Whether the node still has the next event."""
         return self._tree.first_event + self.size >= self.oldest_event
 
     def grow(self, size: int, for_s: float) -> None:
-        """Hash events until the tree has this size or the time is over, and sign the result."""
+        """Hash events until the tree has this size or the time is over."""
         edge, give_up_s = self._edge, system.monotonic() + for_s
         # A checkpoint that was handed out needs its tile after the events have been deleted.
         kept = Tile(0, edge.size // TILE_WIDTH)
-        sizes = range(kept.number * TILE_WIDTH + 1, edge.size + 1)
-        is_kept = any(self._handed_out(each).exists() for each in sizes)
-        for hashes in self._hashes(edge.size, size):
+        sizes = range(kept.number * TILE_WIDTH + 1, min(edge.size, self.signed_size) + 1)
+        is_kept = any(os.access(f"{self._folder}/checkpoints/{each}", os.F_OK) for each in sizes)
+        for hashes in self._hashes(edge.size, size, self._bookmark):
             for tile, content in edge.append(hashes):
                 if tile.level or (is_kept and tile == kept):
                     self._write(tile.path, content)
             if system.monotonic() > give_up_s:
                 break
-        self._store_edge()
+
+    def checkpoint(self) -> None:
+        """Sign and store the tree as far as it has grown."""
+        if self.size > self.signed_size:
+            self._store_edge()
 
     def continue_from(self, edge: Edge) -> None:
-        """Take the hashes of the events that the node does not have. `grow` must follow."""
+        """Take the hashes of the events that the node does not have. `grow` and `checkpoint`
+        must follow."""
         self._write(_SINCE, b"%d\n" % edge.size)
         self._edge, self._since = edge, edge.size
 
@@ -109,7 +136,7 @@ class OwnTree:
         size -= size % TILE_WIDTH
         self._write(f"checkpoints/{self._latest.size}", str(self._latest).encode())
         if size <= self._since:
-            self._edge, self._since = Edge(), 0
+            self._edge, self._latest, self._since = Edge(), None, 0
             (self._folder / _LATEST).unlink()
             (self._folder / _SINCE).unlink(missing_ok=True)
         else:
@@ -123,7 +150,7 @@ class OwnTree:
             first = self._tree.first_event + self._since
             raise Lacking(f"it has hashed the events only from event {first} on")
         signed = self._key.sign(Checkpoint(self._tree.origin, size, self._root(size)))
-        if not self._handed_out(size).exists():
+        if not (self._folder / f"checkpoints/{size}").exists():
             last = Tile(0, size // TILE_WIDTH)
             if size % TILE_WIDTH and last.leaves <= self.size:
                 self._write(last.path, self.tile(last))
@@ -150,7 +177,7 @@ class OwnTree:
         return b"".join(self._hashes(tile.number * TILE_WIDTH, tile.leaves))
 
     def leaf(self, event_seq: int) -> bytes:
-        record = next(self._records(event_seq, event_seq + 1))
+        record = next(records_in(next(self._blocks(event_seq)), event_seq))
         leaves = self._tree.leaves(record.first_event_seq, record.time_ns, record.packed)
         return leaves[event_seq - record.first_event_seq]
 
@@ -162,22 +189,24 @@ class OwnTree:
             raise Contradicted(self._folder, f"the first {size} leaves have changed")
         return root
 
-    def _records(self, first_event: int, end: int) -> Iterator[Record]:
+    def _blocks(self, first_event: int, bookmark: Bookmark | None = None) -> Iterator[Block]:
         if first_event < self.oldest_event:
             raise Lacking(f"its oldest event is {self.oldest_event}")
-        return stored_records(self._events, first_event, end)
+        return blocks_from(EVENT_FILES, RealDisk(), self._events, first_event, bookmark)
 
-    def _hashes(self, start: int, end: int) -> Iterator[bytes]:
-        tree = self._tree
-        first, end = tree.first_event + start, tree.first_event + end
-        for _, _, time_ns, at, count, packed in self._records(first, end):
-            if not count:
-                raise Contradicted(self._folder, f"the events have a gap before {at}")
-            hashes = tree.leaf_hashes(at, time_ns, packed)
-            yield hashes[max(first - at, 0) * HASH_BYTES : (end - at) * HASH_BYTES]
+    def _hashes(self, start: int, end: int, bookmark: Bookmark | None = None) -> Iterator[bytes]:
+        first, end = self._tree.first_event + start, self._tree.first_event + end
+        for block in self._blocks(first, bookmark):
+            if not block.payload:
+                raise Contradicted(self._folder, f"the events have a gap before {block.end}")
+            stop = min(block.end, end)
+            hashes = block_hashes(self._tree, block._replace(end=stop))
+            yield hashes[(first - block.first) * HASH_BYTES : (stop - block.first) * HASH_BYTES]
+            if (first := stop) == end:
+                return
 
     def _store_edge(self) -> None:
-        tiles, before = self._edge.tiles(), edge_tiles(self._latest.size if self._latest else 0)
+        tiles, before = self._edge.tiles(), edge_tiles(self.signed_size)
         for tile, content in tiles.items():
             if not (tile in before and (self._folder / tile.path).exists()):
                 self._write(tile.path, content)
@@ -188,9 +217,6 @@ class OwnTree:
             with suppress(OSError):  # a folder with a wider tile stays
                 path.unlink()
                 path.parent.rmdir()
-
-    def _handed_out(self, size: int) -> Path:
-        return self._folder / "checkpoints" / str(size)
 
     def _write(self, name: str, content: bytes) -> None:
         path = self._folder / name

@@ -1,7 +1,7 @@
 """A node's signer: it hashes the node's event files, and holds the node's key.
 
-It is a process of its own with a low priority, which the node starts when it first needs it
-(signing_node.py). It answers one request at a time, and ends with the node.
+It is a process of its own with a low priority, which starts and ends with the node
+(signing_node.py). It answers one request at a time.
 
     python -m replicated_exchange.posttrade.audit.signer       its stdin is the socket of the node
 """
@@ -55,7 +55,8 @@ class _Waits(Exception):
 
 
 class Signer:
-    """Carries out the requests of questions.py, and `grow`, which brings all trees up to date."""
+    """Carries out the requests of questions.py, and two of the node: `hash` adds the new events to
+    the newest tree, and `grow` brings all trees up to date and signs them."""
 
     def __init__(self, node_id: int, folder: Path, events: Path, ask_peers: AskPeers) -> None:
         self._node_id, self._folder, self._events = node_id, folder, events
@@ -74,16 +75,20 @@ class Signer:
         except (Contradicted, DayFileError, TlsError, OSError) as error:
             self._own.clear()
             answer = Answer(State.FAILED, str(error))
-        signed, needs_tree = 0, False
+        signed, hashed, needs_tree = 0, 0, False
         for tree in situation.trees[-1:]:
-            own, needs_tree = self._own.get(tree.name), tree.name in self._nobody_has
-            signed = tree.first_event + own.size - 1 if own and own.size else 0
-        return answer, Progress(signed, tuple(self._lacking), needs_tree)
+            needs_tree = tree.name in self._nobody_has
+            if own := self._own.get(tree.name):
+                signed = own.signed_size and tree.first_event + own.signed_size - 1
+                hashed = own.size and tree.first_event + own.size - 1
+        return answer, Progress(signed, tuple(self._lacking), needs_tree, hashed)
 
     def _carry_out(self, situation: Situation, request: tuple[Any, ...]) -> Any:
         match request:
             case ("key",):
                 return str(self._key().key)
+            case ("hash",):
+                return self._hash_newest(situation)
             case ("grow", bool(ends_day)):
                 return self._grow_all(situation, ends_day)
             case ("sign", name, size):
@@ -113,12 +118,20 @@ class Signer:
     def _open(self, situation: Situation, tree: Tree) -> OwnTree:
         folder = self._folder / "trees" / tree.name
         own = self._own.get(tree.name)
-        if own is None or (own.size and not folder.exists()):
+        # Only a tree that ends at its checkpoint can be cut back.
+        has_ended = own and tree.last_event and own.size > own.signed_size
+        if own is None or has_ended or (own.signed_size and not folder.exists()):
             own = self._own[tree.name] = OwnTree(tree, folder, self._events, self._key())
         own.oldest_event = situation.oldest_event
         if tree.last_event and own.size > tree.size_through(tree.last_event):
             own.cut_back(tree.size_through(tree.last_event))
         return own
+
+    def _hash_newest(self, situation: Situation) -> None:
+        tree = situation.trees[-1]
+        own, present = self._open(situation, tree), tree.size_through(situation.last_event)
+        if own.size < present:
+            own.grow(present, SLICE_S)
 
     def _grow_all(self, situation: Situation, ends_day: bool) -> None:
         """The newest tree goes first. An older one that the node lacks is no problem."""
@@ -134,13 +147,15 @@ class Signer:
     def _grown(
         self, situation: Situation, name: str, size: int, *, may_ask_peers: bool = False
     ) -> OwnTree:
-        """The tree with at least `size` leaves."""
+        """The tree with a checkpoint of at least `size` leaves."""
         tree = _named(situation, name)
         present = _check_size(situation, tree, size)
         own = self._open(situation, tree)
         if own.size > present:  # the node has restarted, and is applying its log again
             raise _Waits(f"its last event is {situation.last_event}")
         if own.size >= size:
+            if own.signed_size < size:
+                own.checkpoint()
             return own
         if not own.can_grow:
             self._lacking.add(name)
@@ -150,6 +165,7 @@ class Signer:
         self._lacking.discard(name)
         self._nobody_has.discard(name)
         own.grow(present, SLICE_S)
+        own.checkpoint()
         if own.size < size:
             raise _Waits(f"it has hashed the events up to {tree.first_event + own.size - 1}")
         return own

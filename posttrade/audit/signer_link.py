@@ -34,6 +34,7 @@ class Progress(NamedTuple):
     """The names of the trees that it cannot continue from its own files."""
     needs_tree: bool = False
     """No node can continue the newest tree."""
+    hashed_event: int = 0
 
 
 def framed(message: bytes) -> bytes:
@@ -41,7 +42,7 @@ def framed(message: bytes) -> bytes:
 
 
 class SignerLink:
-    """Starts the process at the first request, and again after it has ended."""
+    """A request starts the process unless it runs."""
 
     def __init__(self, settings: NodeSettings, folder: Path, events: Path) -> None:
         own, tls = settings.node_id, settings.tls
@@ -55,11 +56,15 @@ class SignerLink:
         self._greeting = framed(pack((own, str(folder), str(events), peers, files)))
         self._process: system.Helper | None = None
         self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
+        self._is_greeted = False
 
     async def call(self, situation: Situation, request: tuple[Any, ...]) -> tuple[Answer, Progress]:
         """One call at a time."""
         try:
-            reader, writer = self._streams or await self._start()
+            reader, writer = self._streams or await self.start()
+            if not self._is_greeted:
+                self._is_greeted = True
+                writer.write(self._greeting)
             writer.write(framed(pack((situation, request))))
             length = int.from_bytes(await reader.readexactly(LENGTH_BYTES))
             answer, progress = unpack(await reader.readexactly(length))
@@ -71,14 +76,15 @@ class SignerLink:
             return Answer(State.FAILED, sentence), Progress()
         return Answer(*answer), Progress(*progress)
 
-    async def _start(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def start(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        """Start the process, which opens no file before its first request. Raises OSError."""
         ours, theirs = socket.socketpair()
         with theirs:
             self._streams = await asyncio.open_unix_connection(sock=ours)
             self._process = system.start_helper(
                 "replicated_exchange.posttrade.audit.signer", theirs
             )
-        self._streams[1].write(self._greeting)
+        self._is_greeted = False
         return self._streams
 
     def _end_process(self) -> None:

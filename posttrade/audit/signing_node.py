@@ -23,6 +23,11 @@ from replicated_exchange.posttrade.audit.signer_link import Progress, SignerLink
 
 _LOOK_EVERY_S: Final = 1.0
 _AGAIN_S: Final = 5.0
+STEP_EVENTS: Final = 4_096
+"""The signer gets about so many events at a time, which it hashes in some milliseconds."""
+STEP_EVENTS_MIN: Final = 1_024
+"""Fewer events wait for the next checkpoint."""
+_STEP_S_MIN: Final = 0.05
 _REQUESTS_MAX: Final = 64
 """The limit for waiting requests, and for answers that nobody has fetched."""
 _BUSY: Final = Answer(State.WAITS, "its signer is busy")
@@ -34,6 +39,7 @@ logger = system.logger(__name__)
 
 class SigningNode(Node):
     """Signs every `checkpoint_s` if there are new events, at the end of a day, and when asked.
+    Between the checkpoints, the signer hashes the events in small steps.
     `folder` holds the key and the trees. The other arguments are those of Node."""
 
     def __init__(self, folder: Path, checkpoint_s: int, settings: NodeSettings, *others: Any):
@@ -47,7 +53,7 @@ class SigningNode(Node):
         self._progress, self._problem = Progress(), ""
         self._due_s = system.monotonic() + checkpoint_s
         self._was_over = self._ends_day = False
-        self._started_tree_s = 0.0
+        self._started_tree_s = self._stepped_s = self._next_step_s = 0.0
         self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
@@ -66,6 +72,7 @@ class SigningNode(Node):
         condition = super().condition()
         status, signed = condition.status, self._progress.signed_event
         status["signed_event_seq"] = signed
+        status["hashed_event_seq"] = self._progress.hashed_event
         status["service_metrics"] = [
             *status["service_metrics"],
             (
@@ -139,6 +146,13 @@ class SigningNode(Node):
             self.core.submit_own(StartAuditTree(CommandKind.START_AUDIT_TREE, number, first, key))
 
     async def _work(self) -> None:
+        if system.owns_process():
+            # Later, the signers of all nodes would load their modules at once, during trading.
+            try:
+                await self._signer.start()
+            except OSError:  # the first request tries again, and reports the error
+                self._signer.close()
+        wait_s = _LOOK_EVERY_S
         while True:
             self._has_requests.clear()
             for request in list(self._requests):
@@ -147,9 +161,27 @@ class SigningNode(Node):
                 if len(self._answers) > _REQUESTS_MAX:
                     del self._answers[next(iter(self._answers))]
             if self._is_due():
+                self._stepped_s = system.monotonic()
                 await self._grow()
+            else:
+                wait_s = await self._step()
             if system.monotonic() < self._due_s:
-                await wait_at_most(self._has_requests, _LOOK_EVERY_S)
+                await wait_at_most(self._has_requests, wait_s)
+
+    async def _step(self) -> float:
+        """Have the new events hashed if there are enough. Returns the time until the next look."""
+        before, now_s = self._progress.hashed_event, system.monotonic()
+        waiting = self.events.next_event_seq - max(before + 1, self.events.first_event_seq)
+        if waiting < STEP_EVENTS_MIN or self._problem or now_s < self._next_step_s:
+            return _LOOK_EVERY_S
+        if not self._trees():
+            self._start_tree_if_needed()
+            return _LOOK_EVERY_S
+        await self._call(("hash",))
+        if self._progress.hashed_event <= before:  # the next checkpoint reports the reason
+            self._next_step_s = now_s + _AGAIN_S
+        took_s, self._stepped_s = min(now_s - self._stepped_s, _LOOK_EVERY_S), now_s
+        return min(max(took_s * STEP_EVENTS / waiting, _STEP_S_MIN), _LOOK_EVERY_S)
 
     def _is_due(self) -> bool:
         is_over = self.state.system_hours_ended and self.core.service.continuation() is None

@@ -17,7 +17,9 @@ PyObject *split_blocks(PyObject *module, PyObject *args);
 PyObject *split_packets(PyObject *module, PyObject *args);
 PyObject *select_events(PyObject *module, PyObject *args);
 PyObject *read_piece(PyObject *module, PyObject *args);
+PyObject *use_sha256(PyObject *module, PyObject *args);
 PyObject *leaf_hashes(PyObject *module, PyObject *args);
+PyObject *block_hashes(PyObject *module, PyObject *args);
 PyObject *tile_root(PyObject *module, PyObject *tile);
 
 /* What the messages of one batch need of an ItchFeed. The time counts from midnight. */

@@ -2,6 +2,7 @@
 
 import random
 import re
+import struct
 from hashlib import sha256
 from pathlib import Path
 from textwrap import dedent
@@ -11,9 +12,10 @@ from pymerkle import InmemoryTree
 
 from replicated_exchange import native
 from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.storage.day_files import Block
 from replicated_exchange.oms.events import EventKind
-from replicated_exchange.posttrade.audit import proofs
-from replicated_exchange.posttrade.audit.leaves import Tree, read_leaf, trees_of
+from replicated_exchange.posttrade.audit import merkle, proofs
+from replicated_exchange.posttrade.audit.leaves import BLANK_FLAGS, Tree, read_leaf, trees_of
 from replicated_exchange.posttrade.audit.merkle import (
     Edge,
     Tile,
@@ -23,6 +25,7 @@ from replicated_exchange.posttrade.audit.merkle import (
     leaf_hash,
 )
 from replicated_exchange.posttrade.audit.notes import Checkpoint, Invalid, Key, PrivateKey
+from replicated_exchange.posttrade.audit.own_tree import block_hashes
 
 TREE = Tree("x", 1, bytes(range(32)))
 SIGNERS = [PrivateKey(f"node-{n}.0000000{n}", bytes([n]) * 32) for n in (1, 2, 3)]
@@ -86,12 +89,58 @@ def test_tiles_have_the_paths_of_c2sp():
     assert Tile(1, 1_234_067, 8).path == "tile/1/x001/x234/067.p/8"
 
 
+@pytest.fixture(params=["libcrypto", "hashlib"])
+def each_sha256(request):
+    """Both ways of the core. It calls hashlib exactly if it has not found the library."""
+    calls = []
+
+    def counted(message):
+        calls.append(message)
+        return sha256(message)
+
+    path = merkle.SHA256_MODULE if request.param == "libcrypto" else "no such library"
+    has_library = native.core.use_sha256(path, counted)
+    calls.clear()
+    yield
+    native.core.use_sha256(merkle.SHA256_MODULE, sha256)
+    assert bool(calls) != has_library
+    if path and "/libcrypto.so" in Path("/proc/self/maps").read_text():
+        assert has_library == (request.param == "libcrypto")
+
+
 @pytest.mark.skipif(not native.IS_COMPILED, reason="needs the compiled core")
-def test_the_compiled_hashes_are_those_of_hashlib_at_every_length():
+def test_the_compiled_hashes_of_blocks_and_tiles_are_those_of_python(each_sha256, monkeypatch):
+    monkeypatch.setattr(native, "IS_COMPILED", False)
+    chance, payload = random.Random(1), b""
+    for first, count in (7, 1), (8, 3), (11, 2):
+        events = pack([(chance.choice(list(EventKind)), "S", n) for n in range(count)])
+        payload += (
+            struct.pack("<IQQQQI", 36 + len(events), 1, 1, first << 50, first, count) + events
+        )
+
+    def compiled(data, end=13):
+        return native.core.block_hashes(TREE.salt_key, 7, end, data, BLANK_FLAGS)
+
+    for end in range(8, 14):
+        assert compiled(payload, end) == block_hashes(TREE, Block(7, end, payload))
+    for at in range(len(payload)):
+        assert compiled(payload[:at]) is None
+        damaged = payload[:at] + bytes([payload[at] ^ 1]) + payload[at + 1 :]
+        # The core does not check the types of an event's fields; the block has a checksum.
+        if (hashes := compiled(damaged)) is not None and payload[at] != 0xA1:
+            assert hashes == block_hashes(TREE, Block(7, 13, damaged))
+    for hashes in (chance.randbytes(32 << height) for height in range(9)):
+        assert native.core.tile_root(hashes) == merkle._full_root(hashes)
+    assert {native.core.tile_root(bytes(size)) for size in (0, 16, 96, 32 << 9)} == {None}
+
+
+@pytest.mark.skipif(not native.IS_COMPILED, reason="needs the compiled core")
+def test_the_compiled_hashes_are_those_of_hashlib_at_every_length(each_sha256):
     chance, kinds = random.Random(1), [int(kind) for kind in EventKind]
     events = [(1, "S", chance.randbytes(length)) for length in (*range(200), 70_000)]
     record = 2**53, 2**62, pack(events + [(kind, "S", -1, None, (1.5, {})) for kind in kinds])
-    assert TREE.leaf_hashes(*record) == b"".join(map(leaf_hash, TREE.leaves(*record)))
+    hashes = native.core.leaf_hashes(TREE.salt_key, *record, BLANK_FLAGS)
+    assert hashes == b"".join(map(leaf_hash, TREE.leaves(*record)))
     for damaged in b"", b"\xdd\xff\xff\xff\xff", record[2][:-1], record[2] + b"\0":
         assert native.core.leaf_hashes(TREE.salt_key, 1, 1, damaged, b"") is None
 

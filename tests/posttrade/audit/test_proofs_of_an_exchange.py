@@ -110,6 +110,7 @@ async def test_a_trade_is_proved_and_checked_offline(tmp_path, monkeypatch):
     async with web_lab(tmp_path, CHANGES, tls=True) as lab, AsyncExitStack() as stack:
         local = lab.exchange
         config = "--config", local.config.source
+        assert all(signer_of(local, node) for node in (1, 2, 3)), "they start before trading"
         await trade(lab, stack)
         await check_sources(config)
         await local.wait_until_level()

@@ -1,9 +1,15 @@
 """What nodes sign after losses, restores and changed files, and what the archive then proves."""
 
+import asyncio
+import os
+from unittest.mock import Mock
+
 import pytest
 from signer_lab import SignerLab
+from support.embedded import embedded_exchange
 
-from replicated_exchange.posttrade.audit import own_tree, signer
+from replicated_exchange import native
+from replicated_exchange.posttrade.audit import own_tree, signer, signing_node
 from replicated_exchange.posttrade.audit.archive_check import check_segments
 from replicated_exchange.posttrade.audit.leaves import read_leaf
 from replicated_exchange.posttrade.audit.notes import Invalid, PrivateKey
@@ -43,13 +49,73 @@ def test_nodes_with_different_files_and_restarts_sign_one_tree(lab):
 
 def test_a_backlog_is_hashed_in_slices(lab, monkeypatch):
     monkeypatch.setattr(signer, "SLICE_S", -1)
-    lab.add(200)
+    lab.add(400)
     signed = []
     while lab.handle(1, "grow", False).state == State.WAITS:
         signed.append(lab.progress[1].signed_event)
     assert len(signed) > 3
     assert signed == sorted(set(signed))
-    assert lab.handle(1, "sign", lab.trees[0].name, 200).state == State.DONE
+    assert lab.handle(1, "sign", lab.trees[0].name, 400).state == State.DONE
+
+
+def test_steps_sign_nothing_and_give_the_tree_of_the_other_nodes(lab):
+    lab.add(300)
+    old = lab.prover().checkpoint()
+    for count in 1, 300, 0, 77, 500:
+        lab.add(count)
+        for node in 1, 2:
+            assert lab.handle(node, "hash").state == State.DONE
+        assert (lab.progress[1].signed_event, lab.progress[1].hashed_event) == (300, lab.last)
+    lab.restart(2)
+    assert proved(lab, 700) == 3
+    assert lab.progress[1].signed_event == lab.last
+    lab.oldest = dict.fromkeys(lab.node_ids, 1_100)
+    lab.restart(1)
+    lab.down = {3}
+    assert len(lab.prover().consistency(old).checkpoint.signed_by(lab.keys)) == 2
+
+
+def test_a_step_reads_only_the_new_block_and_a_checkpoint_after_it_none(lab, monkeypatch):
+    for _ in range(50):
+        lab.add(1)
+        lab.handle(3, "hash")
+    for module, name in (os, "pread"), (own_tree, "write_file"), (own_tree, "records_in"):
+        monkeypatch.setattr(module, name, Mock(wraps=getattr(module, name)))
+    for _ in range(20):
+        lab.add(1)
+    lab.handle(3, "hash")
+    assert (os.pread.call_count, own_tree.write_file.call_count) == (4, 0)
+    assert own_tree.records_in.called != native.IS_COMPILED
+    lab.handle(3, "grow", False)
+    assert (os.pread.call_count, lab.progress[3].signed_event) == (4, 70)
+
+
+@pytest.mark.parametrize("signed", [0, 100, 700])
+def test_a_tree_may_end_before_the_events_that_a_node_has_hashed(lab, signed):
+    lab.add(signed)
+    lab.handle(1, "grow", False)
+    lab.add(1_000 - signed)
+    lab.handle(1, "hash")
+    lab.starts.append((601, bytes(32)))
+    assert (proved(lab, 600), proved(lab, 601)) == (3, 3)
+
+
+@pytest.mark.slow
+@pytest.mark.embedded
+async def test_nodes_hash_between_checkpoints_unless_few_events_wait(tmp_path, monkeypatch):
+    async with embedded_exchange(tmp_path / "x", {"audit.checkpoint_s": "20"}) as exchange:
+
+        async def after(seconds):
+            await asyncio.sleep(seconds)
+            keys = "event_seq", "hashed_event_seq", "signed_event_seq"
+            (same,) = {tuple(map(each.get, keys)) for each in (await exchange.statuses()).values()}
+            return same
+
+        last, hashed, signed = await after(3)
+        assert (hashed, signed) == (0, 0)
+        monkeypatch.setattr(signing_node, "STEP_EVENTS_MIN", last)
+        assert await after(4) == (last, last, 0)
+        assert await after(16) == (last, last, last)
 
 
 def test_a_majority_suffices_and_a_minority_does_not(lab):
