@@ -3,10 +3,12 @@
 import random
 import re
 import struct
+from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
 from textwrap import dedent
 
+import msgspec
 import pytest
 from pymerkle import InmemoryTree
 
@@ -123,12 +125,15 @@ def test_the_compiled_hashes_of_blocks_and_tiles_are_those_of_python(each_sha256
 
     for end in range(8, 14):
         assert compiled(payload, end) == block_hashes(TREE, Block(7, end, payload))
+    compared = 0
     for at in range(len(payload)):
         assert compiled(payload[:at]) is None
         damaged = payload[:at] + bytes([payload[at] ^ 1]) + payload[at + 1 :]
-        # The core does not check the types of an event's fields; the block has a checksum.
-        if (hashes := compiled(damaged)) is not None and payload[at] != 0xA1:
-            assert hashes == block_hashes(TREE, Block(7, 13, damaged))
+        if (hashes := compiled(damaged)) is not None:
+            with suppress(msgspec.ValidationError):  # only Python checks the type of the owner
+                assert hashes == block_hashes(TREE, Block(7, 13, damaged))
+                compared += 1
+    assert compared >= 3 * 24, "log index, term and time may have any value"
     for hashes in (chance.randbytes(32 << height) for height in range(9)):
         assert native.core.tile_root(hashes) == merkle._full_root(hashes)
     assert {native.core.tile_root(bytes(size)) for size in (0, 16, 96, 32 << 9)} == {None}
