@@ -106,6 +106,7 @@ class Monitor:
             asyncio.gather(*map(self._process, self._others)),
             asyncio.gather(*(self._read_answers(p) for p in self._others if p.kind.takes_orders)),
         )
+        self._sampler.note_viewer()
         measured = await self._sampler.take(self._before, now)
         self._before = now
         self._measured.append(measured)

@@ -19,10 +19,15 @@ from replicated_exchange.gateway.operations.health import leader_of
 from replicated_exchange.gateway.operations.history import SAMPLE_S, History, Measurement
 from replicated_exchange.gateway.records.log_search import Readers
 from replicated_exchange.gateway.web.page.status import Questions
+from replicated_exchange.native.events import NumberedEvents
 from replicated_exchange.oms.events import EventKind
 
 EVENTS_READ_MAX: Final = 10_000
 """Of one interval. This bounds the cost for a follower; beyond it, the counts are estimates."""
+EVENTS_READ_UNWATCHED: Final = 2_000
+"""The same while nobody looks at the figures."""
+WATCHED_S: Final = 120.0
+"""A browser may run the timers of a hidden page only once a minute."""
 _LONGEST_S: Final = 5 * SAMPLE_S
 """A longer interval would hide what has happened in it, and becomes a gap."""
 _NODE_TIMEOUT_S: Final = 1.0
@@ -101,10 +106,15 @@ class Sampler:
         self.history = History()
         self._cluster = cluster
         self._node_ids = node_ids
-        self._events = readers(kinds=_COUNTED)
+        self._events = readers(kinds=_COUNTED, keeps_packed=True)
+        self._watched_until_s = float("-inf")
         self._leader: tuple[int, int] | None = None
         """The node and the term of the last leader."""
         self._started_s: dict[int, float] = {}
+
+    def note_viewer(self) -> None:
+        """Somebody looks at the figures, so the next intervals are counted more exactly."""
+        self._watched_until_s = system.monotonic() + WATCHED_S
 
     async def run(self) -> None:
         """Measure at each multiple of SAMPLE_S, until canceled."""
@@ -129,8 +139,10 @@ class Sampler:
         first, last = leader_of(before.nodes), leader_of(now.nodes)
         if first and last and measured.start_s < measured.end_s:
             events = distance(first["event_seq"], last["event_seq"])
-            counts = await self._count(last["event_seq"], events) if events >= 0 else {}
-            is_estimate = bool(counts) and events > EVENTS_READ_MAX
+            is_watched = system.monotonic() < self._watched_until_s
+            read = min(events, EVENTS_READ_MAX if is_watched else EVENTS_READ_UNWATCHED)
+            counts = await self._count(last["event_seq"], events, read) if events >= 0 else {}
+            is_estimate = bool(counts) and events > read
             measured = measured._replace(
                 counts={**measured.counts, **counts}, is_estimate=is_estimate
             )
@@ -161,17 +173,19 @@ class Sampler:
             return None
         return {**status, "timings": timings}
 
-    async def _count(self, last: int, events: int) -> dict[str, float]:
-        """The counts among so many events up to number `last`; none if they cannot be read."""
-        read = min(events, EVENTS_READ_MAX)
-        counts = {name: 0.0 for name, _ in _COUNTED.values()}
+    async def _count(self, last: int, events: int, read: int) -> dict[str, float]:
+        """The counts among so many events up to number `last`, judged by the last `read` of them;
+        none if they cannot be read."""
+        kinds: list[int] = []
         ends = Position(number=last - read), Position(number=last)
         try:
             async with asyncio.timeout(_READ_TIMEOUT_S):
                 async for batch in self._events.batches(*ends):
-                    for _, event in batch.events:
-                        name, weight = _COUNTED[event[0]]
-                        counts[name] += weight * events / read
+                    if type(batch.events) is NumberedEvents:
+                        kinds += batch.events.kinds()
+                    else:
+                        kinds += (event[0] for _, event in batch.events)
         except (TimeoutError, ClientRefused, NoQuorum, Unreachable):
             return {}
-        return counts
+        found, scale = Counter(kinds), events / max(read, 1)
+        return {name: weight * found[kind] * scale for kind, (name, weight) in _COUNTED.items()}

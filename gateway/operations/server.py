@@ -392,7 +392,12 @@ class OperationsSite:
                 return problem_response(error)
         return await handler(request)
 
+    def _note_viewer(self) -> None:
+        for source in self._sources:
+            source.sampler.note_viewer()
+
     async def _show_overview(self, call: Call) -> dict[str, Any]:
+        self._note_viewer()
         asked, user = call.query, call.identity.user
         found = await self._overview.read(asked.find, asked.session, asked.action, user.role)
         if self._log is not None and self._log.problem:
@@ -400,6 +405,7 @@ class OperationsSite:
         return found | {"user": user.name}
 
     async def _show_history(self, call: Call) -> dict[str, Any]:
+        self._note_viewer()
         asked: HistoryQuery = call.query
         if self._partitions and asked.partition is None and not asked.node:
             histories = (each.sampler.history for each in self._sources)

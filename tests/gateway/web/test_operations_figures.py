@@ -109,11 +109,16 @@ async def test_what_was_not_counted_is_a_gap_and_not_zero(fault):
     assert cluster.last(2, "orders", "rate") == [None, 1]
 
 
-async def test_a_busy_exchange_costs_a_bounded_read_and_its_rates_are_marked_as_estimates():
+@pytest.mark.parametrize(("watched_s", "read"), [(0, 2_000), (120, 10_000)])
+async def test_a_busy_exchange_costs_a_bounded_read_and_its_rates_are_marked_as_estimates(
+    watched_s, read, monkeypatch
+):
+    monkeypatch.setattr(sampler, "WATCHED_S", watched_s)
     cluster = Cluster()
+    cluster.sampler.note_viewer()
     await cluster.read()
     await cluster.read(800_000)
-    assert cluster.events.read == sampler.EVENTS_READ_MAX
+    assert cluster.events.read == read
     assert cluster.last(1, "orders", "rate") == [100_000]
     assert cluster.sampler.history.read("5m", [])["isEstimate"][-2:] == [False, True]
 
