@@ -48,6 +48,10 @@ log = system.logger(__name__)
 class Follower(Protocol):
     """Is told of each change of the message store, right after it."""
 
+    @property
+    def has_readers(self) -> bool:
+        """Whether a client waits for new messages. The first one must `wake` the receiver."""
+
     def on_messages(self, messages: Sequence[bytes]) -> None: ...
     def on_gap(self, gap: Gap) -> None: ...
 
@@ -85,13 +89,14 @@ class LiveBooks:
             joins=True,
             # The readers of the ITCH stream wait for each message.
             gathers=settings.itch_bind is None and system.owns_process(),
+            is_awaited=lambda: any(each.has_readers for each in self.followers),
             on_gap=self._skip,
             on_lost=lambda text: on_failure(FeedError(f"{text}: restart this process")),
         )
         self.history = TradeHistory(
             settings.store_dir / file_name(session), settings.time_zone, self.nodes
         )
-        self.indices = LiveIndices(self.nodes, self.history, lambda: self.sequence)
+        self.indices = LiveIndices(self.nodes, self.history, self._last_arrived)
         self._settings = settings
         self._cluster = cluster
         self._on_failure = on_failure
@@ -164,6 +169,10 @@ class LiveBooks:
             self._older_s = float("inf")  # one query at a time
             self._tasks.spawn(self._fetch_older(first))
 
+    def _last_arrived(self) -> int:
+        self.receiver.catch_up()
+        return self.sequence
+
     def _apply(self, first: int, messages: Sequence[bytes]) -> None:
         store = self.store
         assert first == store.next_sequence_number, f"{first}, not {store.next_sequence_number}"
@@ -233,7 +242,7 @@ class LiveBooks:
             with awaiting_page(depth, first):
                 if (page := await self.nodes.facts(first)) is None:
                     return False
-                while depth.next_sequence_number < page.next_sequence_number:
+                while self._last_arrived() + 1 < page.next_sequence_number:
                     if system.monotonic() > deadline_s:
                         return False
                     await asyncio.tasks.sleep(0.005)

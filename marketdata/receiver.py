@@ -48,6 +48,15 @@ GATHER_S = 0.002
 """A receiver that gathers reads its lines at this interval while they are busy."""
 _BUSY_TURNS = 16
 """The lines are busy when so many turns have come within as many ms."""
+REST_S = 0.1
+"""Lines for which nobody waits are read at this interval, if their buffers last so long."""
+_REST_FROM_NS = 400 * NS_PER_MS
+"""Resting saves wake-ups when _BUSY_TURNS turns have come within this time."""
+_NO_REST_NS = 10_000 * NS_PER_MS
+"""After a request for missing messages, because a rest may have overfilled the buffers."""
+_BURST_DATAGRAMS_PER_S = 5_000
+_BUFFER_PER_DATAGRAM = 2_304
+"""Bytes of a socket's buffer that Linux charges for a full datagram."""
 _LARGEST_DATAGRAM = 65_535
 _LENGTHS = itch50.LENGTH_OF_FIRST_BYTE
 
@@ -373,6 +382,7 @@ class FeedReceiver(Arbitrator):
         gathers: bool = False,
         on_gap: Callable[[Gap], None] = lambda _: None,
         on_lost: Callable[[str], None] = lambda _: None,
+        is_awaited: Callable[[], bool] | None = None,
     ) -> None:
         """Missing messages are asked of `request`, or else of the re-request servers `rerequest`.
         Without either, or after `skip_after` unanswered requests for the same messages, the stream
@@ -381,6 +391,9 @@ class FeedReceiver(Arbitrator):
         Messages come as a list for each datagram. With `joins` and the compiled core, those of all
         waiting datagrams come together, in one buffer. With `gathers`, busy lines are read every
         GATHER_S: messages come that much later at most, and the process wakes up less often.
+
+        While `is_awaited()` is false, the receiver may rest for `rest_s` between two reads. Call
+        `catch_up` before using the messages, and `wake` when somebody starts to wait for them.
 
         `on_gap` precedes the messages that follow a restore or a rescue. If delivered messages were
         lost in it, the receiver stops and calls `on_lost` with the text of `failure`."""
@@ -393,6 +406,11 @@ class FeedReceiver(Arbitrator):
             clock_ns=system.current().monotonic_ns,
         )
         self.failure = ""
+        self.rest_s = 0.0
+        """Set by `start`. It stays 0 in an embedded exchange, which shares its wake-ups."""
+        self._is_awaited = is_awaited or (lambda: True)
+        self._gathers = gathers
+        self._resting: asyncio.TimerHandle | None = None
         self._on_gap = on_gap
         self._on_lost = on_lost
         self._settings = settings
@@ -404,8 +422,8 @@ class FeedReceiver(Arbitrator):
         self._sockets: dict[str, socket.socket] = {}
         self._reading = False
         self._timer: asyncio.TimerHandle | None = None
-        self._on_readable = self._read_and_count if gathers else self._read
-        self._turns = self._counted_ns = 0
+        self._on_readable = self._read_and_count if gathers or is_awaited else self._read
+        self._turns = self._counted_ns = self._no_rest_before_ns = 0
         self._gathering: asyncio.TimerHandle | None = None
 
     async def start(self) -> None:
@@ -419,6 +437,9 @@ class FeedReceiver(Arbitrator):
         except OSError:
             await self.close()
             raise
+        if system.owns_process():
+            granted = self._sockets["A"].getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF)
+            self.rest_s = min(REST_S, granted / _BUFFER_PER_DATAGRAM / _BURST_DATAGRAMS_PER_S)
         self.resume()
 
     async def close(self) -> None:
@@ -434,7 +455,9 @@ class FeedReceiver(Arbitrator):
         self._remove_readers()
         if self._gathering is not None:
             self._gathering.cancel()
-        self._reading = False
+        if self._resting is not None:
+            self._resting.cancel()
+        self._reading, self._resting = False, None
         self._set_timer()
 
     def resume(self) -> None:
@@ -488,21 +511,70 @@ class FeedReceiver(Arbitrator):
         for line in self._sockets:
             self._read(line, MAX_WAITING_DATAGRAMS)
 
+    def catch_up(self) -> None:
+        """Read what has arrived during a rest. The rest continues."""
+        if self._resting is not None:
+            self.read_waiting()
+
+    def wake(self) -> None:
+        """Catch up, and end a rest."""
+        if self._resting is not None:
+            self._resting.cancel()
+            self._resting = None
+            self._add_readers()
+            self.read_waiting()
+
+    def announce(self, next_sequence_number: int) -> None:
+        self.catch_up()
+        super().announce(next_sequence_number)
+
+    def silent_ns(self) -> int | None:
+        """The same, without the time of a rest. Silent lines end the rest."""
+        silent_ns = super().silent_ns()
+        if silent_ns is None or self._resting is None:
+            return silent_ns
+        return max(0, silent_ns - int(self.rest_s * 1e9))
+
     def _read_and_count(self, line: str) -> None:
-        """Read a line, and start to gather if the lines are busy."""
+        """Read a line, and start to rest or to gather if the lines are busy."""
         self._read(line)
         self._turns += 1
-        if self._turns % _BUSY_TURNS == 0:
+        if self._turns % _BUSY_TURNS == 0 and self._reading:
             before_ns, self._counted_ns = self._counted_ns, self._clock_ns()
-            if self._reading and self._counted_ns - before_ns < _BUSY_TURNS * NS_PER_MS:
+            took_ns = self._counted_ns - before_ns
+            if took_ns < _REST_FROM_NS and self._may_rest():
+                self._remove_readers()
+                self._rest()
+            elif took_ns < _BUSY_TURNS * NS_PER_MS and self._gathers:
                 self._remove_readers()
                 self._gather()
+
+    def _may_rest(self) -> bool:
+        if self.rest_s <= GATHER_S or self.missing or self._is_awaited():
+            return False
+        return self._clock_ns() >= self._no_rest_before_ns
+
+    def _rest(self) -> None:
+        loop, number = asyncio.get_running_loop(), self.next_sequence_number
+        self._resting = loop.call_later(self.rest_s, self._end_rest, number)
+
+    def _end_rest(self, number_before: int) -> None:
+        """Rest again, unless the lines are quiet."""
+        self._resting = None
+        self.read_waiting()
+        if not self._reading:
+            return
+        if self.next_sequence_number > number_before and self._may_rest():
+            self._rest()
+        else:
+            self._add_readers()
 
     def _gather(self) -> None:
         self._gathering = asyncio.get_running_loop().call_later(GATHER_S, self._read_gathered)
 
     def _read_gathered(self) -> None:
-        """Stop gathering when the lines are quiet, or have more than one turn can take."""
+        """Stop gathering when the lines are quiet, have more than one turn can take, or may
+        rest."""
         most = 0
         for line, counters in self.counters.lines.items():
             before = counters.datagrams
@@ -510,7 +582,7 @@ class FeedReceiver(Arbitrator):
             most = max(most, counters.datagrams - before)
         if not self._reading:
             return
-        if 0 < most < DATAGRAMS_PER_TURN:
+        if 0 < most < DATAGRAMS_PER_TURN and not self._may_rest():
             self._gather()
         else:
             self._add_readers()
@@ -549,7 +621,9 @@ class FeedReceiver(Arbitrator):
             self._timer = asyncio.get_running_loop().call_later(delay_s, self._on_timer)
 
     def _on_timer(self) -> None:
-        if (missing := self.poll()) is not None:
+        self.wake()
+        if self._reading and (missing := self.poll()) is not None:
+            self._no_rest_before_ns = self._clock_ns() + _NO_REST_NS
             if self._skip_after is not None and missing.attempt > self._skip_after:
                 self.skip_gap()
             else:

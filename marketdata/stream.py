@@ -180,6 +180,10 @@ class ItchStream(SoupPort[Reader]):
         self._tasks.cancel()
         super().close()
 
+    @property
+    def has_readers(self) -> bool:
+        return bool(self._connections)
+
     def readers(self) -> dict[str, int]:
         """The number of readers in each state."""
         logged_in = [each for each in self._connections if each.next_number and not each.is_ended]
@@ -207,6 +211,7 @@ class ItchStream(SoupPort[Reader]):
         reader.end_with(soupbintcp.encode_debug(f"{reason}. Log in again"))
 
     def _serve(self, connection: Reader, login: LoginRequest) -> None:
+        self._books.receiver.wake()
         asked_s = (login.heartbeat_timeout_ms or 0) / 1_000
         connection.silence_s = max(asked_s, 2 * HEARTBEAT_S) if asked_s else self._silence_s
         self._tasks.spawn(self._answer(connection, login.sequence_number))

@@ -95,6 +95,18 @@ AND CASE interval_s
 END
 """
 _CANDLE: Final = ", ".join(Candle._fields)
+_JOIN: Final = """
+INSERT INTO candles VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+ON CONFLICT (symbol, interval_s, start_s) DO UPDATE SET
+    open = CASE WHEN first_number <= excluded.first_number THEN open ELSE excluded.open END,
+    close = CASE WHEN last_number >= excluded.last_number THEN close ELSE excluded.close END,
+    first_number = min(first_number, excluded.first_number),
+    last_number = max(last_number, excluded.last_number),
+    high = max(high, excluded.high), low = min(low, excluded.low),
+    volume = volume + excluded.volume, trades = trades + excluded.trades,
+    value = value + excluded.value
+"""
+"""aggregation.join with the stored candle."""
 
 Key = tuple[str, int, int]
 """Symbol, interval and start of a candle."""
@@ -406,9 +418,7 @@ class CandleStore:
             for interval_s in INTERVALS.values():
                 key = (symbol, interval_s, self.starts.start_of(start_s, interval_s))
                 joined[key] = join(joined[key], candle) if key in joined else candle
-        for key, candle in joined.items():
-            stored = self._stored(*key[:2], range(key[2], key[2] + 1))
-            self._write(key, join_all([*stored, candle]))
+        self._database.executemany(_JOIN, [key + candle for key, candle in joined.items()])
 
     def _break(self, number: int, symbol: str, match_number: int) -> None:
         """Take a trade out of its candles."""

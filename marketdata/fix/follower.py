@@ -82,7 +82,8 @@ class FeedFollower:
         return "the books are being read from a node" if hub is None else hub.delay
 
     def gauges(self) -> dict[str, tuple[str, int]]:
-        run = self._run
+        if run := self._run:
+            run.receiver.catch_up()
         subscribers = run.hub.subscribers if run and run.hub else {}
         return {
             "subscriptions": (
@@ -115,8 +116,7 @@ class FeedFollower:
 
     def open(self, peer: Peer) -> Subscriber:
         assert self._run is not None, "start() comes first"
-        assert self._run.hub is not None, "there are no books"
-        return self._run.hub.open(peer)
+        return self._run.open(peer)
 
     async def close(self) -> None:
         if self._task is not None:
@@ -170,6 +170,7 @@ class _Run:
             joins=True,
             on_gap=self._skip,
             on_lost=self._break,
+            is_awaited=lambda: bool(self.hub and self.hub.subscribers),
         )
         self._cluster = cluster
         self._activity = activity
@@ -201,6 +202,15 @@ class _Run:
         ):
             self._tasks.spawn(follow(hub))
 
+    def open(self, peer: Peer) -> Subscriber:
+        """Bring the market up to date, and start serving a peer."""
+        assert self.hub is not None, "there are no books"
+        self.receiver.wake()
+        self.hub.market.count_skimmed()
+        if self.broken.done():
+            asyncio.get_running_loop().call_soon(self.hub.log_out_all, _INTERRUPTED)
+        return self.hub.open(peer)
+
     async def close(self) -> None:
         """Leave the lines. Idempotent."""
         self.is_open = False
@@ -213,7 +223,7 @@ class _Run:
         if self.broken.done():
             return
         try:
-            hub.market.apply(messages)
+            (hub.market.apply if hub.subscribers else hub.market.skim)(messages)
         except (FeedError, ItchError) as error:
             self._break(f"the feed is inconsistent: {error}")
             return

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from operator import mul
+from operator import itemgetter, mul
 from typing import Final, NamedTuple
 
 from replicated_exchange.marketdata.depth import InstrumentBook, MarketDepth
@@ -33,6 +33,8 @@ from replicated_exchange.protocols.itch50_messages import EventCode, TradingStat
 _TRADES: Final = frozenset(b"ECPQ")
 _RARE: Final = frozenset(b"SRHIQB")
 """Types of message that change more than the orders and the trades."""
+SKIMMED_MAX: Final = 20_000
+"""Messages whose trades may wait to be counted."""
 _DAY_STARTS: Final = (EventCode.START_OF_MESSAGES, EventCode.START_OF_MARKET_HOURS)
 _STATES: Final[dict[str, TradingState]] = {
     TradingStateCode.TRADING: TradingState.TRADING,
@@ -112,7 +114,7 @@ class Market:
         self._all: dict[str, Instrument] = {}
         self._names: dict[str, str] = {}
         self._by_locate: dict[bytes, Instrument] = {}
-        self._total = 0
+        self._total = self._skimmed = 0
         self._has_none = False  # a new partition, whose feed has started without instruments
         self._day_number = 0
         """The number of the last System Event."""
@@ -124,8 +126,27 @@ class Market:
 
     # --- the feed ---------------------------------------------------------------------------------
 
+    def skim(self, messages: Sequence[bytes]) -> None:
+        """As `apply`, while nobody reads the market: it may change only the books. Call
+        `count_skimmed` before reading it."""
+        if not _RARE.isdisjoint(map(itemgetter(0), messages)):
+            self.apply(messages)
+            return
+        self.depth.apply(messages)
+        self._skimmed += len(messages)
+        if self._skimmed >= SKIMMED_MAX:
+            self.count_skimmed()
+
+    def count_skimmed(self) -> None:
+        """Add the trades of skimmed messages to the statistics. O(instruments) if there are any."""
+        if self._skimmed:
+            self._skimmed = 0
+            for instrument in self._by_locate.values():
+                self._take_trades(instrument)
+
     def apply(self, messages: Sequence[bytes]) -> None:
         """Apply the next messages. Raises as MarketDepth.apply."""
+        self.count_skimmed()
         heads = {message[:3]: None for message in messages}  # type and stock locate
         if _RARE.isdisjoint([head[0] for head in heads]):
             self._apply_orders(messages, heads)
@@ -275,6 +296,7 @@ class Market:
     def take_page(self, index: int, page: DetailsPage, asked_at: int) -> bool:
         """Take a page that was requested when the next message was `asked_at`. Return False, and
         change nothing, if it cannot be placed in the feed."""
+        self.count_skimmed()
         number = page.next_sequence_number
         if not asked_at <= number <= self.depth.next_sequence_number or self._day_number >= number:
             return False

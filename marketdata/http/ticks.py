@@ -90,6 +90,11 @@ class TickStream:
         return len(self._readers)
 
     @property
+    def has_readers(self) -> bool:
+        """A web gateway keeps its WebSocket open without a subscription."""
+        return bool(self._topics)
+
+    @property
     def dropped(self) -> int:
         """Number of readers that were too slow, with those that have not left yet."""
         return self._dropped + sum(reader.is_dropped for reader in self._readers)
@@ -150,6 +155,7 @@ class TickStream:
             return
         topics: list[Topic] = []
         unknown: list[str] = []
+        self._view.receiver.wake()
         depth = self._view.depth
         for field, kind in KINDS.items():
             symbols = request.get(field, [])

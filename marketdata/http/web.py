@@ -99,8 +99,17 @@ class Pages:
             "/v1/ticks": self.ticks.serve,
         }
         app = web.Application()
-        app.add_routes(web.get(path, page) for path, page in routes.items())
+        app.add_routes(web.get(path, self._current(page)) for path, page in routes.items())
         return app
+
+    def _current(self, page: _Page) -> _Page:
+        """A page has all messages that have arrived before its request."""
+
+        async def after_catching_up(request: web.Request) -> web.StreamResponse:
+            self.live.receiver.catch_up()
+            return await page(request)
+
+        return after_catching_up
 
     async def index(self, request: web.Request) -> web.Response:
         paths = [page.canonical for page in request.app.router.resources()]

@@ -20,6 +20,7 @@ from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.ports import free_port
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.marketdata.publisher import ItchPublisher, LineSender
+from replicated_exchange.marketdata.receiver import REST_S, FeedReceiver
 from replicated_exchange.marketdata.server import MarketDataServer
 from replicated_exchange.marketdata.settings import (
     FeedSettings,
@@ -128,6 +129,23 @@ class Lab:
         for _ in range(batches):
             self.publish(commands)
             await asyncio.sleep(0)  # let receivers read
+
+    async def publish_unread(self, receiver: FeedReceiver) -> None:
+        """Let a receiver rest, as in a process of its own, and leave messages waiting for it."""
+        receiver.rest_s = REST_S
+        for _ in range(40):
+            self.publish(10)
+            await asyncio.sleep(0.001)
+        assert receiver.next_sequence_number < self.position
+
+    async def is_read_at_once(self, receiver: FeedReceiver) -> bool:
+        """Whether a receiver takes each of many batches before the next."""
+        for _ in range(40):
+            self.publish(3)
+            await asyncio.sleep(0.001)
+            if receiver.next_sequence_number < self.position:
+                return False
+        return True
 
     @property
     def position(self) -> int:

@@ -389,3 +389,16 @@ def test_the_client_gives_up_on_a_server_that_stays_away(tmp_path: Path) -> None
                 pass
 
     run(test)
+
+
+def test_a_login_ends_the_rest_of_the_process(tmp_path: Path) -> None:
+    async def test() -> None:
+        async with trading(tmp_path) as (lab, server):
+            await lab.publish_unread(server.books.receiver)
+            async with logged_in(server, 0) as client:
+                assert client.first == lab.position
+                assert await lab.is_read_at_once(server.books.receiver)
+                await client.has_all(lab)
+            await lab.publish_unread(server.books.receiver)
+
+    run(test)

@@ -25,8 +25,10 @@ from replicated_exchange.harness.fix_subscriber import FixSubscriber, subscripti
 from replicated_exchange.marketdata.depth import MarketDepth
 from replicated_exchange.marketdata.fix import follower
 from replicated_exchange.marketdata.fix.follower import FeedFollower
+from replicated_exchange.marketdata.instrument_details import details_page
 from replicated_exchange.marketdata.message_store import MessageStore
 from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.state.trading_state import DayStatistics
 from replicated_exchange.protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
 
 SESSIONS = (
@@ -277,3 +279,20 @@ async def test_a_feed_that_cannot_continue_ends_all_sessions(tmp_path, cause):
         client = await gateway.subscribe()
         await lab.publish_many(5)
         await has_the_book(lab, client)
+
+
+@pytest.mark.embedded
+async def test_a_gateway_rests_until_a_logon_and_then_has_books_and_statistics(tmp_path):
+    async with a_gateway(tmp_path) as gateway:
+        lab, application = gateway.lab, gateway.acceptor.application
+        receiver, market = application._run.receiver, application._run.hub.market
+        await lab.publish_unread(receiver)
+        assert application.gauges()["feed_sequence"][1] == lab.position - 1
+        await lab.publish_unread(receiver)
+        client = await gateway.subscribe()
+        assert receiver.next_sequence_number == lab.position
+        day = DayStatistics(details_page(lab.flow.machine.state, 0, 1).rows[0].day)
+        assert market.listed["AAPL"].day.volume == day.volume > 0
+        assert await lab.is_read_at_once(receiver)
+        await has_the_book(lab, client)
+        assert receiver.counters.requests == 0
