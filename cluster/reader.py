@@ -138,7 +138,7 @@ class EventReader:
         self, after: Position | None = None, until: Position | None = None
     ) -> AsyncGenerator[ReadBatch, None]:
         """Yield the events that follow `after` (None: from the oldest one kept), up to `until`
-        (None: for ever). The reader holds at most two pieces of about 4,000 events, so a slow
+        (None: for ever). The reader holds at most two pieces of about 2,500 events, so a slow
         consumer costs neither it nor the node any memory."""
         search = Search(self.patience_s)
         while after is None or until is None or after.number < until.number:

@@ -271,6 +271,11 @@ class ItchFeed:
             self.next_sequence_number += len(messages)
         return messages
 
+    @property
+    def names(self) -> tuple[dict[int, bytes], dict[str, int]]:
+        """The Stock field of each stock locate, and the stock locate of each symbol."""
+        return self._stocks, self._locates
+
     def _skip_to(self, number: int) -> None:
         if number > self.next_sequence_number:
             self.gaps.add(Gap(self.next_sequence_number - 1, number))

@@ -27,6 +27,9 @@ class Events:
     def kinds(self) -> bytes:
         """The kind of each event; 0 for one that does not fit into a byte."""
 
+    def has_kind(self, flags: bytes, /) -> bool:
+        """Whether the byte of one of `kinds()` is set among these 256."""
+
     def deliver(
         self,
         first_number: int,
@@ -47,16 +50,39 @@ class Events:
     def of_frame(cls, body: bytes, kind: int, /) -> tuple[int, int, int, int, Self] | None:
         """(kind, time_ns, last_event_seq, answered, events) of a frame of this kind, else None."""
 
-def select_events(
-    packed: bytes,
-    first: int,
-    start: int,
+def make_piece(
+    stored: tuple[bytes, ...],
+    next_event_seq: int,
     kinds: frozenset[int],
     hidden_kinds: frozenset[int],
-    owners: frozenset[str] | None,
+    wants_owner: Callable[[str], bool] | None,
     /,
-) -> tuple[bytes, bytes] | None:
-    """cluster.client_port.readers.Reading.select; None if the record is left to it."""
+) -> tuple[bytes, int] | None:
+    """cluster.client_port.readers.Reading.piece_of, and the next event; None if the piece is left
+    to Python."""
+
+def kinds_in(*arrays: bytes) -> bytes | None:
+    """native.events.kinds_in; None if the arrays are left to Python."""
+
+def record_history(
+    orders: FeedOrders,
+    names: tuple[dict[int, bytes], dict[str, int]],
+    states: bytes,
+    batches: list[Any],
+    place: int,
+    times_ns: tuple[int, int, int, int],
+    number: int,
+    /,
+) -> tuple[int, int, int, int, int, bytes, bytes, list[tuple[int, bytes, bytes]]]:
+    """Apply batches of frequent events from `place` on, after message `number`, and return the
+    fields of posttrade.history.recorder._Run. `states` has the trading state of each stock locate.
+    The times are the latest one so far, the one at which to stop, the one of timestamp 0, and the
+    least timestamp."""
+
+def replay_book(
+    levels: bytes, entries: bytes, first_seq: int, start_ns: int, last_ns: int, shown: int, /
+) -> tuple[bytes, bytes, bytes, bytes] | None:
+    """posttrade.surveillance.books.Book._replayed on arrays "q"; None if it is left to Python."""
 
 def read_piece(
     body: bytes, kind: int, part_class: type[_Part], /

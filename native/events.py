@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Self, TypeAlias, overload
+from functools import cache
+from typing import TYPE_CHECKING, Any, Protocol, Self, TypeAlias, TypeVar, overload
 
 import msgpack
 import msgspec
@@ -21,6 +22,14 @@ else:
 Event: TypeAlias = tuple[Any, ...]
 
 pack = msgspec.msgpack.Encoder().encode
+
+
+class _HasEvents(Protocol):
+    @property
+    def events(self) -> Sequence[tuple[int, Event]]: ...
+
+
+_Batch = TypeVar("_Batch", bound=_HasEvents)
 
 
 class _Kind(msgspec.Struct, array_like=True, gc=False):
@@ -78,10 +87,13 @@ class _Packed(Events, Sequence[Any]):
     def __repr__(self) -> str:
         return repr(list(self))
 
-    def left_by(self, translate: Callable[[Self, int], int]) -> Iterator[Any]:
-        """Yield the items that a function of the core does not handle, each in its turn.
+    def left_by(self, translate: Callable[[Self, int], int]) -> Iterable[Any]:
+        """Give the items that a function of the core does not handle, each in its turn.
         `translate(events, place)` handles events from this place on, and returns where it stops."""
         place = translate(self, 0)
+        return self._left_from(place, translate) if place < len(self) else ()
+
+    def _left_from(self, place: int, translate: Callable[[Self, int], int]) -> Iterator[Any]:
         while place < len(self):
             yield self._items(place, place + 1)[0]
             place = translate(self, place + 1)
@@ -125,11 +137,23 @@ def of_kinds(
     return [(number(place), unpack(packed(place, place + 1))[0]) for place in places]
 
 
-def kinds_in(array: bytes) -> Collection[int]:
-    """The kinds of the events in a msgpack array."""
-    if native.IS_COMPILED:
-        events = Events()
-        events.add_packed(array)
-        if 0 not in (found := events.kinds()):
-            return found
-    return [head.kind for head in _decode_kinds(array)]
+def batches_with(batches: Iterable[_Batch], kinds: frozenset[int]) -> list[_Batch]:
+    """Leave out the batches whose packed events have none of these kinds."""
+    flags = _flags_of(kinds)
+    return [
+        batch
+        for batch in batches
+        if type(events := batch.events) is not NumberedEvents or events.has_kind(flags)
+    ]
+
+
+@cache
+def _flags_of(kinds: frozenset[int]) -> bytes:
+    return bytes(kind == 0 or kind in kinds for kind in range(256))
+
+
+def kinds_in(*arrays: bytes) -> Collection[int]:
+    """The distinct kinds of the events, or of the commands, in msgpack arrays."""
+    if native.IS_COMPILED and (found := native.core.kinds_in(*arrays)) is not None:
+        return found
+    return {head.kind: None for array in arrays for head in _decode_kinds(array)}

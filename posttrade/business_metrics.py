@@ -60,6 +60,8 @@ class BusinessCounter:
         self._of_core = array("Q", [0] * (_CORE_KINDS + 3))
         """The same counts of the events that the compiled core has taken: kinds, first executions,
         shares and value."""
+        if native.IS_COMPILED:
+            self._count_in_core = partial(native.core.count_business, self._of_core)
 
     async def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]:
         if self._counted_through is None:
@@ -75,7 +77,7 @@ class BusinessCounter:
         kinds, events = self._kinds, batch.events
         left: Iterable[tuple[int, Event]] = events
         if type(events) is NumberedEvents and events and events.number(0) > counted_through:
-            left = events.left_by(partial(native.core.count_business, self._of_core))
+            left = events.left_by(self._count_in_core)
         for number, event in left:
             if number > counted_through:
                 kind = event[0]

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final, TypeAlias
 
 from replicated_exchange.cluster.reader import EventReader, ReadBatch
-from replicated_exchange.native.events import of_kinds
+from replicated_exchange.native.events import batches_with, of_kinds
 from replicated_exchange.oms.calendar import Calendar, TradeDateFacts
 from replicated_exchange.oms.events import EventKind, TradeDateStarted
 from replicated_exchange.oms.queries import catalog
@@ -36,5 +36,6 @@ def with_changes(calendar: Calendar, changes: ZoneChanges | None) -> Calendar:
 
 def changes_in(batches: Iterable[ReadBatch]) -> ZoneChanges | None:
     """The changes that these events state last, which are right for all of the events."""
-    stated = [event for batch in batches for _, event in of_kinds(batch.events, _STATING)]
+    stating = batches_with(batches, _STATING)
+    stated = [event for batch in stating for _, event in of_kinds(batch.events, _STATING)]
     return TradeDateStarted(*stated[-1]).changes if stated else None

@@ -158,7 +158,8 @@ class ConsumerRunner:
         try:
             async with contextlib.aclosing(self._source.batches(self.cursor)) as batches:
                 async for batch in batches:
-                    await waiting.put(batch)
+                    if not waiting.put(batch):
+                        await waiting.has_room.wait()
         except ClientRefused as refused:
             return refused
         raise AssertionError("a source follows the log for ever")
@@ -243,16 +244,19 @@ class _Waiting:
         self._batches: list[ReadBatch] = []
         self._events = 0
         self._is_finished = False
-        self._has_some, self._is_full, self._has_room = (asyncio.Event() for _ in range(3))
+        self._has_some, self._is_full, self.has_room = (asyncio.Event() for _ in range(3))
 
-    async def put(self, batch: ReadBatch) -> None:
+    def put(self, batch: ReadBatch) -> bool:
+        """Return whether there is room for more."""
+        if not self._batches:
+            self._has_some.set()
         self._batches.append(batch)
         self._events += len(batch.events) or 1
-        self._has_some.set()
-        if self._events >= self._most_events:
-            self._has_room.clear()
-            self._is_full.set()
-            await self._has_room.wait()
+        if self._events < self._most_events:
+            return True
+        self.has_room.clear()
+        self._is_full.set()
+        return False
 
     def finish(self) -> None:
         self._is_finished = True
@@ -268,7 +272,7 @@ class _Waiting:
             return batches or None
         self._has_some.clear()
         self._is_full.clear()
-        self._has_room.set()
+        self.has_room.set()
         return batches
 
     async def pause(self, seconds: float) -> None:

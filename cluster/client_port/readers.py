@@ -10,7 +10,8 @@ the service's categories has it.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange import native
@@ -33,16 +34,23 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.runtime import Runtime
 from replicated_exchange.cluster.service import Service
 from replicated_exchange.cluster.status import CLOSE_ENTRIES
-from replicated_exchange.cluster.storage.event_store import EventStore, EventStoreError, Record
+from replicated_exchange.cluster.storage.event_store import (
+    EventStore,
+    EventStoreError,
+    Record,
+    record_of,
+)
 from replicated_exchange.cluster.ticks import until_tick_s
 
 if TYPE_CHECKING:
     from replicated_exchange.cluster.core import NodeCore
 
-PIECE_EVENTS: Final = 4_000
-"""A piece ends with the record that reaches this number of events, sent or not."""
+PIECE_EVENTS: Final = 2_500
+"""A piece ends with the record that reaches this number of events, sent or not. It then takes the
+node about half a millisecond."""
 PIECE_RECORDS: Final = 256
 PIECE_BYTES: Final = 256 << 10
+PIECE_LIMITS: Final = PIECE_RECORDS, PIECE_EVENTS, PIECE_BYTES
 HEARTBEAT_S: Final = 0.5
 """A reader that waits for new events gets an empty piece this often."""
 GATHER_S: Final = 0.002
@@ -100,34 +108,43 @@ class Reading:
         self._kinds = kinds
         self._owners = None if request.owners is None else frozenset(request.owners)
 
-    def take(self, record: Record) -> tuple[Any, ...]:
-        """Advance past a record, and return it with the events that the reader gets (codec.Read
-        has the format)."""
+    def piece_of(self, stored: Sequence[bytes]) -> bytes:
+        """Advance past stored records, and return their array with the events that the reader gets
+        (codec.Read has the format). Of those without any, only a last one is included, to advance
+        its position."""
+        wants = self._test_of_owners()
+        if native.IS_COMPILED:
+            wishes = self._kinds, self.hidden_kinds, wants
+            if made := native.core.make_piece(tuple(stored), self.next_event_seq, *wishes):
+                piece, self.next_event_seq = made
+                return piece
+        taken = [self._take(record_of(each), wants) for each in stored]
+        # An empty array has one byte.
+        return pack([each for each in taken[:-1] if len(each[-1]) > 1] + taken[-1:])
+
+    def _test_of_owners(self) -> Callable[[str], bool] | None:
+        owners, is_in_group = self._owners, self._is_in_group
+        if owners is None:
+            return None
+        if is_in_group is None:
+            return owners.__contains__
+        return cache(lambda owner: owner in owners or bool(is_in_group(owner)))
+
+    def _take(self, record: Record, wants: Callable[[str], bool] | None) -> tuple[Any, ...]:
         log_index, term, time_ns, first, count, packed = record
         start, self.next_event_seq = self.next_event_seq, first + count
-        wishes = self._kinds, self.hidden_kinds, self._owners
-        is_compiled = native.IS_COMPILED and self._is_in_group is None
-        selected = is_compiled and native.core.select_events(packed, first, start, *wishes)
-        numbers, events = selected or self.select(packed, first, start)
-        return log_index, term, time_ns, first + count - 1, embedded(numbers), embedded(events)
-
-    def select(self, packed: bytes, first: int, start: int) -> tuple[bytes, bytes]:
-        """Return the arrays of the numbers and of the events that the reader gets, from event
-        `start` on. The events in `packed` are numbered from `first`."""
-        kinds, hidden, owners = self._kinds, self.hidden_kinds, self._owners
-        heads = event_heads(packed)
-        if owners is not None and self._is_in_group is not None:
-            present = {head.owner for head in heads}
-            owners = frozenset(one for one in present if one in owners or self._is_in_group(one))
+        kinds, hidden = self._kinds, self.hidden_kinds
         numbers = [
             number
-            for number, head in enumerate(heads, first)
-            if head.kind in kinds and (owners is None or head.owner in owners) and number >= start
+            for number, head in enumerate(event_heads(packed), first)
+            if head.kind in kinds and (wants is None or wants(head.owner)) and number >= start
             if head.owner or head.kind not in hidden
         ]
-        if len(numbers) == len(heads):
-            return pack(()), packed
-        return pack(numbers), some_events(packed, [number - first for number in numbers])
+        if len(numbers) == count:
+            numbers = []
+        else:
+            packed = some_events(packed, [number - first for number in numbers])
+        return log_index, term, time_ns, first + count - 1, numbers, embedded(packed)
 
 
 class Readers:
@@ -259,7 +276,8 @@ class Readers:
         elif refusal := self._refusal(reading):
             reading.refuse(*refusal)
         else:
-            records = self._next_records(reading)
+            stored = events.stored_from(reading.next_event_seq, *PIECE_LIMITS)
+            records = embedded(reading.piece_of(stored))
             reading.is_at_end = reading.next_event_seq == events.next_event_seq
             reading.send((FrameKind.PIECE, standing, events.next_event_seq - 1, records))
 
@@ -289,20 +307,3 @@ class Readers:
                 )
         reading.is_checked = True
         return None
-
-    def _next_records(self, reading: Reading) -> list[tuple[Any, ...]]:
-        """Return the records of one piece. Of those without events for the reader, only a last one
-        is included, to advance its position."""
-        taken: list[tuple[Any, ...]] = []
-        empty = None
-        events = size = 0
-        for count, record in enumerate(self._events.records_from(reading.next_event_seq), 1):
-            made = reading.take(record)
-            empty = made if len(made[-1]) == 1 else None  # an empty array has one byte
-            if empty is None:
-                taken.append(made)
-            events += record.events
-            size += len(record.packed)
-            if count >= PIECE_RECORDS or events >= PIECE_EVENTS or size >= PIECE_BYTES:
-                break
-        return taken if empty is None else [*taken, empty]

@@ -58,7 +58,7 @@ class ArchiveClient(EventReader):
     async def records(self, node_id: int, first: int) -> tuple[LogFacts, list[Record]]:
         """Return a piece of the events, from the record with event `first` on."""
         facts, records = await self._ask(node_id, "events", first)
-        return facts, [Record(*each) for each in records]
+        return facts, [*map(Record._make, records)]
 
     async def entries(
         self, node_id: int, first: int, last: int

@@ -21,12 +21,12 @@ from contextlib import closing, suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from replicated_exchange.cluster.client_port.readers import PIECE_BYTES, PIECE_EVENTS
+from replicated_exchange.cluster.client_port.long_answers import Steps
+from replicated_exchange.cluster.client_port.readers import PIECE_BYTES, PIECE_LIMITS, PIECE_RECORDS
 from replicated_exchange.cluster.codec import (
     OPERATE,
     decode_batch,
     encode_batch,
-    holds_commands,
     pack,
     pack_commands,
     unpack,
@@ -40,13 +40,13 @@ from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
 from replicated_exchange.cluster.snapshots.store import encode_snapshot
 from replicated_exchange.cluster.storage.day_files import DayFileError
 from replicated_exchange.cluster.storage.disk import write_in_steps
-from replicated_exchange.cluster.storage.event_store import EventStoreError, Record
+from replicated_exchange.cluster.storage.event_store import EventStoreError, Record, record_of
 from replicated_exchange.native.events import kinds_in
 
 if TYPE_CHECKING:
     from replicated_exchange.cluster.core import NodeCore
 
-_PIECE_RECORDS: Final = 256
+_ENTRIES_PER_STEP: Final = 16
 _COPY: Final = "outgoing.tmp"
 
 
@@ -79,7 +79,7 @@ def entry_without_secrets(service: type[Service], payload: bytes) -> bytes:
 
     for place, frame in enumerate(frames):
         is_opening = frame.client_id and not frame.first_number
-        if not is_opening and holds_commands(frame.commands, suspect):
+        if not is_opening and not suspect.isdisjoint(kinds_in(frame.commands)):
             commands = pack_commands([*map(hidden, unpack_commands(frame.commands))])
             frames[place] = frame._replace(commands=commands)
     is_same = tuple(frames) == batch.frames
@@ -117,9 +117,9 @@ class ArchiveSource:
             case ("actions",):
                 return self._core.replica.audit()
             case ("events", int(first)):
-                return list(self._events(first))
+                return self._events(first)
             case ("commands", int(first), int(last)) if last <= self._core.raft.applied_index:
-                return list(self._commands(first, last))
+                return self._without_secrets(list(self._commands(first, last)))
             case ("snapshot", int(index), int(offset)) if index > 0 <= offset:
                 return self._snapshot(index, offset)
             case ("stored", int(event_seq), int(epoch), int(time_ns), int(next_message)):
@@ -133,21 +133,28 @@ class ArchiveSource:
                 return self._core.snapshots.take_at_once()
         raise ValueError("no such query of the archive, or it names an entry of the future")
 
-    def _events(self, first: int) -> Iterator[Record]:
-        events = size = 0
-        for count, record in enumerate(self._storage.events.records_from(first), 1):
-            yield record_without_secrets(self._service, record)
-            events, size = events + record.events, size + len(record.packed)
-            if count >= _PIECE_RECORDS or events >= PIECE_EVENTS or size >= PIECE_BYTES:
-                return
+    def _events(self, first: int) -> list[Record]:
+        records = [*map(record_of, self._storage.events.stored_from(first, *PIECE_LIMITS))]
+        if self._service.secrets.event_kinds.isdisjoint(kinds_in(*[one.packed for one in records])):
+            return records
+        return [record_without_secrets(self._service, one) for one in records]
 
     def _commands(self, first: int, last: int) -> Iterator[StoredEntry]:
         size = 0
         for count, entry in enumerate(self._keeper.commands.read(first, last), 1):
-            yield entry._replace(payload=entry_without_secrets(self._service, entry.payload))
+            yield entry
             size += len(entry.payload)
-            if count >= _PIECE_RECORDS or size >= PIECE_BYTES:
+            if count >= PIECE_RECORDS or size >= PIECE_BYTES:
                 return
+
+    def _without_secrets(self, entries: list[StoredEntry]) -> Steps:
+        for place, entry in enumerate(entries):
+            if place % _ENTRIES_PER_STEP == 0:
+                yield
+            payload = entry_without_secrets(self._service, entry.payload)
+            if payload is not entry.payload:
+                entries[place] = entry._replace(payload=payload)
+        return entries
 
     # --- snapshots ---
 

@@ -11,10 +11,10 @@ batch. All integers are little-endian.
 from __future__ import annotations
 
 import struct
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Callable, Iterator
-from itertools import islice
+from itertools import accumulate, islice
 from operator import itemgetter
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -46,6 +46,8 @@ _LENGTH = struct.Struct("<I")
 _HEADER = struct.Struct("<IQQQQI")
 _EVENTS = struct.Struct("<QI")
 _EVENTS_AT: Final = _HEADER.size - _EVENTS.size
+_EXTENT = struct.Struct("<I24xQI")
+_FIRST, _BYTES = itemgetter(0), itemgetter(1)
 
 
 class EventStoreError(Exception):
@@ -209,6 +211,26 @@ class EventStore:
         self._check_is_here(event_seq)
         return self._read(event_seq, self.next_event_seq, self.next_event_seq)
 
+    def stored_from(self, event_seq: int, records: int, events: int, size: int) -> list[bytes]:
+        """The bytes of the records from the one that contains `event_seq`, up to the one that
+        reaches a limit. `record_of` reads them. Raises as `read_from` does."""
+        self._check_is_here(event_seq)
+        found: list[bytes] = []
+        while event_seq < self.next_event_seq and min(records, events, size) > 0:
+            some = self._recent_from(event_seq, records) or [
+                *islice(self._read_block(event_seq), records)
+            ]
+            first = some[0][0]
+            stored = [*map(_BYTES, some[: bisect_left(some, first + events, key=_FIRST)])]
+            sizes = [*accumulate(map(len, stored))]
+            count = min(bisect_left(sizes, size) + 1, len(stored))
+            found += stored[:count]
+            event_seq = sum(_EVENTS.unpack_from(found[-1], _EVENTS_AT))
+            if event_seq > first:  # a reader must not stop inside a gap
+                records, size = records - count, size - sizes[count - 1]
+                events -= event_seq - first
+        return found
+
     def flush(self) -> None:
         """Hand everything to the operating system, without a sync. Raises EventStoreError."""
         if self._buffer:
@@ -252,17 +274,23 @@ class EventStore:
 
     def _read(self, seq: int, end: int, limit: int) -> Iterator[Record]:
         while seq < end and limit > 0:
-            at = bisect_right(self._recent, seq, key=itemgetter(0)) - 1
-            held = islice(self._recent, at, at + _CHUNK_RECORDS) if at >= 0 else ()
-            recent = [record for _, record in held]
-            for record in map(_record_of, recent) if recent else self._read_block(seq):
+            for _, data in self._recent_from(seq, _CHUNK_RECORDS) or self._read_block(seq):
+                record = record_of(data)
                 seq = record.first_event_seq + record.events
                 limit -= record.events
                 yield record
                 if limit <= 0 or seq >= end:
                     return
 
-    def _read_block(self, seq: int) -> Iterator[Record]:
+    def _recent_from(self, seq: int, most: int) -> list[tuple[int, bytes]]:
+        recent = self._recent
+        if not recent or seq < recent[0][0]:
+            return []
+        # Readers are near the end, and a walk from the start would touch every record.
+        count = len(recent) - bisect_right(recent, seq, key=_FIRST) + 1
+        return [*islice(reversed(recent), max(count - most, 0), count)][::-1]
+
+    def _read_block(self, seq: int) -> Iterator[tuple[int, bytes]]:
         """Records of the block that holds event `seq`, from the one that contains it on."""
         if seq >= self._files.next_number:
             self.flush()
@@ -274,21 +302,24 @@ class EventStore:
                 f"{error}. Restart this node if the error repeats: it continues without the "
                 "damaged file and the older ones; other nodes have the events"
             ) from error
-        return records_in(block, seq)
+        return _stored_in(block, seq)
 
 
 def records_in(block: Block, seq: int) -> Iterator[Record]:
     """The records of a block, from the one with event `seq` on."""
-    payload, at = block.payload, 0
+    return (record_of(data) for _, data in _stored_in(block, seq))
+
+
+def _stored_in(block: Block, seq: int) -> Iterator[tuple[int, bytes]]:
+    (_, end, payload), at = block, 0
     if not payload:  # a gap: a record without events advances the reader
-        yield Record(0, 0, 0, block.end, 0, pack(()))
+        yield end, _HEADER.pack(_HEADER.size - _LENGTH.size + 1, 0, 0, 0, end, 0) + pack(())
         return
-    while seq < block.end:
-        (length,) = _LENGTH.unpack_from(payload, at)
+    while seq < end:
+        length, first_seq, count = _EXTENT.unpack_from(payload, at)
         behind = at + _LENGTH.size + length
-        first_seq, count = _EVENTS.unpack_from(payload, at + _EVENTS_AT)
         if first_seq + count > seq:
-            yield _record_of(payload[at:behind])
+            yield first_seq, payload[at:behind]
             seq = first_seq + count
         at = behind
 
@@ -304,9 +335,11 @@ def stored_records(directory: Path, event_seq: int, end: int) -> Iterator[Record
         event_seq = block.end
 
 
-def _record_of(data: bytes) -> Record:
+def record_of(data: bytes) -> Record:
+    """Read a record as it is stored."""
     _, log_index, term, time_ns, first_event_seq, count = _HEADER.unpack_from(data)
-    return Record(log_index, term, time_ns, first_event_seq, count, data[_HEADER.size :])
+    fields = log_index, term, time_ns, first_event_seq, count, data[_HEADER.size :]
+    return tuple.__new__(Record, fields)
 
 
 def _batch_of(record: Record) -> AppliedBatch:

@@ -76,6 +76,9 @@ _LONGEST_POLL_S = 30.0
 _THREAD_SWITCH_S = 0.001
 """A part of the post-trade process waits this long for the GIL after each call of its database,
 while another part computes. Python's 5 ms would let one busy part hold up all others."""
+_YOUNG_OBJECTS = 50_000
+"""More than the batches of all its consumers' writes. With Python's threshold, the collector would
+visit each batch several times while it waits."""
 
 logger = system.logger(__name__)
 
@@ -277,6 +280,7 @@ async def _serve_once(config: Config, process: Process, make: Factory, stop: asy
         gc.freeze()
         if process.kind is POST_TRADE:
             sys.setswitchinterval(_THREAD_SWITCH_S)
+            gc.set_threshold(_YOUNG_OBJECTS)
     comparison = asyncio.create_task(_log_differences(config, process, service))
     try:
         if process.kind is NODE:

@@ -99,8 +99,10 @@ class Draft:
         is_full = self.size_of(EVENTS) >= self._most_bytes
         return self.last is not None and (self.ends_day or is_full or now_ns >= self._end_ns)
 
-    def add_events(self, records: Iterable[Record]) -> bool:
+    def add_events(self, records: Sequence[Record]) -> bool:
         """Take the next records. Return False if one of them belongs to the next segment."""
+        if self._add_usual(records):
+            return True
         for record in records:
             last, noted = self.last, self._noted_events(record)
             if last is not None and record.log_index != last.log_index:
@@ -109,6 +111,27 @@ class Draft:
                     return False
             if record.events:  # else it is the gap of a restore
                 self._add_record(record, noted)
+        return True
+
+    def _add_usual(self, records: Sequence[Record]) -> bool:
+        """Take all records at once, unless one of them needs a note or may end the segment."""
+        if self.last is None or not records:
+            return False
+        indexes, terms, times_ns, firsts, counts, packed = zip(*records, strict=True)
+        if (
+            self.is_due(max(times_ns))
+            or self.last.log_index <= self._until_index < indexes[-1]
+            or not all(counts)
+            or {*terms} != {self.last.term}
+            or not _NOTED_KINDS.isdisjoint(kinds_in(*packed))
+        ):
+            return False
+        rows = zip(indexes, terms, times_ns, firsts, map(embedded, packed), strict=True)
+        data = b"".join(map(frame, rows))
+        if self.size_of(EVENTS) + len(data) >= self._most_bytes:
+            return False
+        self.write(EVENTS, data)
+        self.last = records[-1]
         return True
 
     def _noted_events(self, record: Record) -> Sequence[Event]:

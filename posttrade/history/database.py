@@ -29,13 +29,13 @@ from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.history.recorder import Recorded
 from replicated_exchange.posttrade.history.rows import CROSS_TYPES, WIDTHS, Bust, Day, Series, Trade
 from replicated_exchange.posttrade.missed_events import Missed, marks_in
-from replicated_exchange.protocols.binaryfile import frame
 
 FILE_NAME: Final = "days.db"
 DAILY_CHECKPOINTS: Final = 35
 """A restore can go back this many dates."""
 LAST_NS: Final = 2**63 - 1
-_MESSAGES_PER_CHUNK: Final = 20_000
+_CHUNK_BYTES: Final = 512 << 10
+"""A chunk of messages ends with the run that reaches this size."""
 
 MIGRATIONS: Final = (
     """
@@ -170,7 +170,7 @@ class Database:
 
     def add(self, new: Recorded, day: Day | None, event_seq: int) -> None:
         """Store the rows of the events up to `event_seq`."""
-        if day is not None and new.messages:
+        if day is not None and new.runs:
             self._execute("REPLACE INTO days VALUES (?, ?, ?, ?, ?, ?, ?, ?)", astuple(day))
             chunks = ((event_seq, *chunk) for chunk in _chunks(new, day))
             text = "INSERT INTO chunks (event_seq, series, symbol, last_ns, last_match, rows)"
@@ -256,9 +256,12 @@ class Database:
 
 
 def _chunks(new: Recorded, day: Day) -> Iterator[tuple[int, str, int, int, bytes]]:
-    for at in range(0, len(new.messages), _MESSAGES_PER_CHUNK):
-        framed = frame(new.messages[at : at + _MESSAGES_PER_CHUNK])
-        yield Series.MESSAGES, "", day.last_ns, 0, zlib.compress(framed, 1)
+    framed = bytearray()
+    for count, run in enumerate(new.runs, 1):
+        framed += run
+        if len(framed) >= _CHUNK_BYTES or count == len(new.runs):
+            yield Series.MESSAGES, "", day.last_ns, 0, zlib.compress(framed, 1)
+            framed.clear()
     for symbol, values in new.trades.items():
         last = Trade(*values[-WIDTHS[Series.TRADES] :])
         yield Series.TRADES, symbol, last.time_ns, last.match_number, _packed(values)

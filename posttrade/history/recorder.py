@@ -19,8 +19,9 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import astuple, dataclass, field
 from datetime import datetime, tzinfo
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
+from replicated_exchange import native
 from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.cluster.reader import ReadBatch
 from replicated_exchange.native.events import NumberedEvents, of_kinds
@@ -43,6 +44,9 @@ _STANDING: Final = (_R, _H, _Y, _V)
 """Messages that hold until the next one of their type and instrument, in the opening's order."""
 _OF_THE_NIGHT: Final = (_D, _U, _X, _B, _S, *_STANDING)
 _BUSTS: Final = frozenset({int(EventKind.TRADE_BUSTED)})
+_MESSAGES_PER_RUN: Final = 10_000
+_QUOTE_FIELDS: Final = 5
+"""Of a row, behind its time and its message."""
 _STATE_AT: Final = 19
 _FIELDS_AT: Final = 11
 _add, _executed, _executed_with_price, _cancel, _delete, _replace, _trade, _cross = map(
@@ -53,6 +57,10 @@ _add, _executed, _executed_with_price, _cancel, _delete, _replace, _trade, _cros
 class Feed(Protocol):
     """marketdata.feed.ItchFeed, which this package may not import."""
 
+    next_sequence_number: int
+
+    @property
+    def names(self) -> tuple[dict[int, bytes], dict[str, int]]: ...
     def messages(self, batch: AppliedBatch) -> Sequence[bytes]: ...
     def snapshot(self) -> dict[str, Any]: ...
     def restore(self, state: Any) -> None: ...
@@ -71,14 +79,38 @@ class Orders(Protocol):
     def apply_quoted(self, messages: Sequence[bytes], place: int, changed: set[int], /) -> int: ...
 
 
+def _by_symbol() -> dict[str, array[int]]:
+    return defaultdict(lambda: array("q"))
+
+
 @dataclass(slots=True)
 class Recorded:
-    """New rows. Trades and quotes are by symbol, with the fields of all rows in one list."""
+    """New rows. Messages are in runs, and each has its length before it. Trades and quotes are by
+    symbol, with the fields of all rows in one array."""
 
-    messages: list[bytes] = field(default_factory=list)
-    trades: dict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
-    quotes: dict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
+    runs: list[bytes] = field(default_factory=list)
+    trades: dict[str, array[int]] = field(default_factory=_by_symbol)
+    quotes: dict[str, array[int]] = field(default_factory=_by_symbol)
     busts: list[Bust] = field(default_factory=list)
+
+    def add_messages(self, messages: Sequence[bytes]) -> None:
+        for at in range(0, len(messages), _MESSAGES_PER_RUN):
+            self.runs.append(frame(messages[at : at + _MESSAGES_PER_RUN]))
+
+
+class _Run(NamedTuple):
+    """The core has taken the batches before `stop`, up to `time_ns`. `last` is the place of the
+    last one with messages, or -1. It has applied `messages`, up to `number`, but not the `rest` of
+    that batch. `rows` has each stock locate among them, with its trades and quotes."""
+
+    stop: int
+    time_ns: int
+    last: int
+    last_ns: int
+    number: int
+    messages: bytes
+    rest: bytes
+    rows: list[tuple[int, bytes, bytes]]
 
 
 class Recorder:
@@ -101,6 +133,8 @@ class Recorder:
         """The code of the feed's last System Event; "" before the first start of a day."""
         self._standing: dict[int, dict[int, bytes]] = {kind: {} for kind in _STANDING}
         self._symbols: dict[int, str] = {}
+        self._states = bytearray()
+        """The trading state of each stock locate."""
         self._waiting_breaks: list[bytes] = []
         self._quoted: dict[int, tuple[int, ...]] = {}
         self._changed: set[int] = set()
@@ -166,6 +200,46 @@ class Recorder:
         if not day.first_match:
             executions = (each for each in events if each[0] == EventKind.ORDER_EXECUTED)
             day.first_match = next((decode(each).match_number for each in executions), 0)
+
+    def take_usual(self, batches: list[ReadBatch], place: int) -> int:
+        """Let the core `take` batches from `place` on, while they have only frequent events of one
+        second of the open date. Return the place of the next batch."""
+        day, orders = self.day, self._orders
+        if not (native.IS_COMPILED and isinstance(orders, native.core.FeedOrders)):
+            return place
+        if not (day and day.first_match and self._phase):
+            return place
+        time_ns = max(self._time_ns, batches[place].time_ns)
+        date, timestamp = self._date_and_time(time_ns)
+        if self._second < 0 or not date == self.date == day.date:
+            return place
+        midnight_ns, end_ns = time_ns - timestamp, (self._second + 1) * _NS_PER_S
+        times = self._time_ns, end_ns, midnight_ns, day.timestamp
+        books = orders, self._feed.names, bytes(self._states)
+        run = _Run(*native.core.record_history(*books, batches, place, times, day.messages))
+        self._time_ns = run.time_ns
+        if run.last >= 0:
+            self._keep_run(day, run)
+            day.last_ns, day.revision = run.last_ns, batches[run.last].position.number
+            day.timestamp = max(day.timestamp, run.last_ns - midnight_ns)
+        return run.stop
+
+    def _keep_run(self, day: Day, run: _Run) -> None:
+        new, symbols, rest = self._new, self._symbols, unframe(run.rest)
+        self._arrived.clear()
+        self._feed.next_sequence_number += run.number - day.messages + len(rest)
+        day.messages = run.number
+        if run.messages:
+            new.runs.append(run.messages)
+        for locate, trades, quotes in run.rows:
+            if trades:
+                new.trades[symbols[locate]].frombytes(trades)
+            if quotes:
+                (values := new.quotes[symbols[locate]]).frombytes(quotes)
+                self._quoted[locate] = tuple(values[-_QUOTE_FIELDS:])
+        if rest:
+            self._changed.update(locate for locate, _, _ in run.rows)
+            self._write(day, rest)
 
     def drain(self) -> Recorded:
         """Return the rows since the last call. All belong to `day`, except for busts."""
@@ -247,7 +321,7 @@ class Recorder:
             *(_stamped(each, stamp) for each in self._waiting_breaks),
             *_system_events("Q" * in_market_hours, timestamp),
         ]
-        self._new.messages += opening
+        self._new.add_messages(opening)
         self._waiting_breaks, self._quoted, self._changed = [], {}, set(self._symbols)
         last_code = "Q" if in_market_hours else "S"
         self.day = Day(date, self._time_ns, self._time_ns, timestamp, last_code, len(opening))
@@ -287,11 +361,12 @@ class Recorder:
         """Update the books, and add the messages and their trades to `new`, after message `number`.
         Returns the number of the last one. `is_written` selects System Events."""
         orders, symbols, changed = self._orders, self._symbols, self._changed.add
-        time_ns, keep, trades = self._time_ns, new.messages.append, new.trades
+        time_ns, kept, trades = self._time_ns, list[bytes](), new.trades
         place, count = 0, len(messages)
         while place < count:
             if (stop := orders.apply_quoted(messages, place, self._changed)) > place:
-                self._keep_applied(messages, place, stop, new, number)
+                kept += messages[place:stop]
+                self._keep_trades(messages, place, new, number)
                 place, number = stop, number + stop - place
                 if place == count:
                     break
@@ -310,7 +385,7 @@ class Recorder:
             elif kind == _E:
                 locate, order, shares, match = _executed(message)
                 price = orders.take_off(locate, order, shares)
-                trades[symbols[locate]] += (time_ns, number + 1, price, shares, match, _E)
+                trades[symbols[locate]].extend((time_ns, number + 1, price, shares, match, _E))
                 changed(locate)
             elif kind == _U:
                 locate, order, new_order, shares, price = _replace(message)
@@ -324,11 +399,13 @@ class Recorder:
                 changed(locate)
             elif kind == _P:
                 locate, _, _, shares, _, price, match = _trade(message)
-                trades[symbols[locate]] += (time_ns, number + 1, price, shares, match, _P)
+                trades[symbols[locate]].extend((time_ns, number + 1, price, shares, match, _P))
             elif kind == _Q:
                 locate, shares, _, price, match, cross = _cross(message)
                 if shares:
-                    trades[symbols[locate]] += (time_ns, number + 1, price, shares, match, cross[0])
+                    trades[symbols[locate]].extend(
+                        (time_ns, number + 1, price, shares, match, cross[0])
+                    )
             elif kind == _S:
                 self._on_system_event(code := chr(message[-1]))
                 if not is_written(code):
@@ -336,21 +413,21 @@ class Recorder:
             elif kind in _STANDING and not self._is_news(message):
                 continue
             number += 1
-            keep(message)
+            kept.append(message)
+        new.add_messages(kept)
         return number
 
-    def _keep_applied(
-        self, messages: Sequence[bytes], start: int, stop: int, new: Recorded, number: int
+    def _keep_trades(
+        self, messages: Sequence[bytes], start: int, new: Recorded, number: int
     ) -> None:
-        """Add the messages that the core has applied, and their trades, after message `number`."""
-        new.messages += messages[start:stop]
+        """Add the trades of the messages that the core has applied, after message `number`."""
         if not self._arrived:
             return
         values = iter(array("Q", self._arrived))
         for place, _, price, shares, match, _ in zip(*[values] * 6, strict=True):
             message = messages[place]
             trade = self._time_ns, number + 1 + place - start, price, shares, match, message[0]
-            new.trades[self._symbols[message[1] << 8 | message[2]]] += trade
+            new.trades[self._symbols[message[1] << 8 | message[2]]].extend(trade)
         self._arrived.clear()
 
     def _on_system_event(self, code: str) -> None:
@@ -368,7 +445,9 @@ class Recorder:
             for side in (locate << 1, locate << 1 | 1):
                 self._orders.add_side(side, stock, self._arrived)
         last, self._standing[kind][locate] = self._standing[kind].get(locate, b""), message
+        self._states += b"H" * (locate + 1 - len(self._states))
         if kind == _H:
+            self._states[locate] = message[_STATE_AT]
             self._changed.add(locate)
         return last[_FIELDS_AT:] != message[_FIELDS_AT:]
 
@@ -377,14 +456,14 @@ class Recorder:
         first quote of a date has an order."""
         if not self._changed:
             return
-        best_of, states, quoted = self._orders.quote, self._standing[_H], self._quoted
+        best_of, states, quoted = self._orders.quote, self._states, self._quoted
         quotes, symbols, at = self._new.quotes, self._symbols, (self._time_ns, number)
         for locate in self._changed:
             best, last = best_of(locate), quoted.get(locate)
-            quote = best + (states[locate][_STATE_AT] if locate in states else _H,)  # noqa: RUF005
+            quote = best + (states[locate],)  # noqa: RUF005
             if quote != last and (last or any(best)):
                 quoted[locate] = quote
-                quotes[symbols[locate]] += at + quote
+                quotes[symbols[locate]].extend(at + quote)
         self._changed.clear()
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import date
 from pathlib import Path
 from typing import Final
@@ -91,7 +91,7 @@ class HistoryWriter(SkippingConsumer):
         self.calendar = recorder.calendar
         with explained(self._path):
             with database.connection:
-                for batch in batches:
+                for batch in self._left_by_core(recorder, list(batches)):
                     if recorder.changes_date(batch):
                         database.add(recorder.drain(), recorder.day, self._cursor.number)
                         database.add_checkpoint(self._cursor, recorder.snapshot(), is_daily=True)
@@ -107,6 +107,15 @@ class HistoryWriter(SkippingConsumer):
             if is_due:
                 self._expire(database, recorder.date)
         self._recorder = recorder
+
+    def _left_by_core(self, recorder: Recorder, batches: list[ReadBatch]) -> Iterator[ReadBatch]:
+        place = 0
+        while place < len(batches):
+            if (stop := recorder.take_usual(batches, place)) > place:
+                place, self._cursor = stop, batches[stop - 1].position
+            else:
+                yield batches[place]
+                place += 1
 
     def check(self) -> None:
         """Record the cursor of an idle writer, so that it needs no earlier event after a kill or

@@ -8,8 +8,11 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left, insort
-from typing import Any, Final, TypeVar
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any, Final
 
+from replicated_exchange import native
 from replicated_exchange.posttrade.surveillance.parameters import SECOND_NS
 
 LEVELS_SHOWN: Final = 10
@@ -19,8 +22,6 @@ REPLAYED_MAX: Final = 20_000
 LEAD_NS: Final = 5 * SECOND_NS
 """Quotes and trades are shown from this long before a pattern."""
 _WIDTH: Final = 4
-
-_Point = TypeVar("_Point")
 
 
 class Book:
@@ -62,9 +63,6 @@ class Book:
         keys = self.keys[is_buy]
         return abs(keys[-1]) if keys else 0
 
-    def levels(self, is_buy: bool, count: int) -> list[list[int]]:
-        return [[abs(key), self.shares[key]] for key in self.keys[is_buy][: -count - 1 : -1]]
-
     def depth(self, is_buy: bool, count: int) -> int:
         """The shares at so many best prices."""
         return sum(map(self.shares.__getitem__, self.keys[is_buy][-count:]))
@@ -83,40 +81,63 @@ class Book:
         the quotes and trades between them. If the journal does not reach back far enough, a book is
         the oldest known one, and has that event and time."""
         entries = self._since(first[1] - LEAD_NS)
-        past = self._without(entries)
-        if entries and abs(entries[0][0]) > first[0] and self._may_lack_entries(len(entries)):
-            first = abs(entries[0][0]), entries[0][1]
+        count = len(entries) // _WIDTH
+        if entries and abs(entries[0]) > first[0] and self._may_lack_entries(count):
+            first = abs(entries[0]), entries[1]
             last = max(first, last)
-        start_ns = min(entries[0][1], first[1]) if entries else first[1]
-        quotes = [[start_ns, past.best(True), past.best(False)]]
-        trades, before = [], None
-        for event_seq, time_ns, key, shares in entries:
-            if before is None and abs(event_seq) >= first[0]:
-                before = past._described(first[0] - 1, first[1])
-            if time_ns > last[1]:  # the book events of a command follow those of its orders
-                break
-            if event_seq < 0:
-                trades.append([time_ns, key, shares])
-            elif past._add(key, shares):
-                quote = [time_ns, past.best(True), past.best(False)]
-                if quote[1:] != quotes[-1][1:]:
-                    quotes.append(quote)
+        span = first[0], min(entries[1], first[1]) if entries else first[1], last[1]
+        replayed = self._replayed_in_core(entries, span) or self._replayed(entries, *span)
+        before, after, quotes, trades = replayed
         return {
-            "book_before": before or past._described(first[0] - 1, first[1]),
-            "book_after": past._described(*last),
+            "book_before": _described(before, first[0] - 1, first[1]),
+            "book_after": _described(after, *last),
             "quotes": _thinned(quotes),
             "trades": _thinned(trades),
         }
 
+    def _replayed(
+        self, values: array[int], first_seq: int, start_ns: int, last_ns: int
+    ) -> list[list[int]]:
+        """The best levels before an event and after a time, and the quotes and trades until then.
+        The fields of all rows are in one list each."""
+        entries = list(zip(*[iter(values)] * _WIDTH, strict=True))
+        past = self._without(entries)
+        quotes, trades, before = [start_ns, past.best(True), past.best(False)], list[int](), None
+        for event_seq, time_ns, key, shares in entries:
+            if before is None and abs(event_seq) >= first_seq:
+                before = past._best_levels(LEVELS_SHOWN)
+            if time_ns > last_ns:  # the book events of a command follow those of its orders
+                break
+            if event_seq < 0:
+                trades += time_ns, key, shares
+            elif past._add(key, shares):
+                quote = [past.best(True), past.best(False)]
+                if quote != quotes[-2:]:
+                    quotes += time_ns, *quote
+        after = past._best_levels(LEVELS_SHOWN)
+        return [after if before is None else before, after, quotes, trades]
+
+    def _replayed_in_core(self, entries: array[int], span: tuple[int, int, int]) -> list[list[int]]:
+        if native.IS_COMPILED:
+            with suppress(OverflowError):
+                levels = array("q", self._best_levels(len(self.shares))).tobytes()
+                found = native.core.replay_book(levels, entries.tobytes(), *span, LEVELS_SHOWN)
+                return [array("q", each).tolist() for each in found or ()]
+        return []
+
+    def _best_levels(self, count: int) -> list[int]:
+        """The key and the shares of so many levels of each side, by ascending keys."""
+        keys = self.keys[False][-count:] + self.keys[True][-count:]
+        return [value for key in keys for value in (key, self.shares[key])]
+
     def _may_lack_entries(self, used: int) -> bool:
         return used == REPLAYED_MAX or (self.is_cut and used == self.entries)
 
-    def _since(self, time_ns: int) -> list[tuple[int, int, int, int]]:
+    def _since(self, time_ns: int) -> array[int]:
         """The entries from a time on."""
         starts = range(0, len(self.journal), _WIDTH)[-REPLAYED_MAX:]
         older = bisect_left(starts, time_ns, key=lambda start: self.journal[start + 1])
-        values = iter(self.journal[starts.start + older * _WIDTH :])
-        return list(zip(values, values, values, values, strict=True))
+        return self.journal[starts.start + older * _WIDTH :]
 
     def _without(self, entries: list[tuple[int, int, int, int]]) -> Book:
         shares = dict(self.shares)
@@ -129,13 +150,17 @@ class Book:
             past.keys[key > 0].append(key)
         return past
 
-    def _described(self, event_seq: int, time_ns: int) -> dict[str, Any]:
-        bids, asks = self.levels(True, LEVELS_SHOWN), self.levels(False, LEVELS_SHOWN)
-        return {"event_seq": event_seq, "time_ns": time_ns, "bids": bids, "asks": asks}
+
+def _described(values: Sequence[int], event_seq: int, time_ns: int) -> dict[str, Any]:
+    levels = list(zip(values[-2::-2], values[::-2], strict=True))
+    bids = [[key, shares] for key, shares in levels if key > 0]
+    asks = [[-key, shares] for key, shares in levels if key <= 0]
+    return {"event_seq": event_seq, "time_ns": time_ns, "bids": bids, "asks": asks}
 
 
-def _thinned(points: list[_Point]) -> list[_Point]:
-    """Evenly chosen points, with the first and the last one."""
-    if len(points) <= POINTS_MAX:
-        return points
-    return [points[at * (len(points) - 1) // (POINTS_MAX - 1)] for at in range(POINTS_MAX)]
+def _thinned(values: list[int]) -> list[list[int]]:
+    """Evenly chosen points of three values, with the first and the last one."""
+    starts: Sequence[int] = range(0, len(values), 3)
+    if len(starts) > POINTS_MAX:
+        starts = [starts[at * (len(starts) - 1) // (POINTS_MAX - 1)] for at in range(POINTS_MAX)]
+    return [values[start : start + 3] for start in starts]

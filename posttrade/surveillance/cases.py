@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.cluster.reader import ReadBatch
-from replicated_exchange.native.events import of_kinds
+from replicated_exchange.native.events import batches_with, of_kinds
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import (
     CaseWorked,
@@ -121,7 +121,7 @@ def record(db: sqlite3.Connection, batches: Iterable[ReadBatch]) -> bool:
     again give the rows that the file has already."""
     found = [
         (batch.position.number, batch.time_ns, event_seq, event)
-        for batch in batches
+        for batch in batches_with(batches, KINDS)
         for event_seq, event in of_kinds(batch.events, KINDS)
     ]
     changes: list[_AccountChange] = []

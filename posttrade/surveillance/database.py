@@ -66,6 +66,8 @@ FROM (
 )"""
 """Release 0.3 stores a closing only as a note."""
 
+_as_json: Final = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
+
 REBUILD: Final = (
     "Stop the post-trade process and run `exchange recovery set-aside {folder}`. The next start "
     "raises the alerts again, but only for the events that the nodes or the archive still have"
@@ -101,7 +103,7 @@ def add_alerts(db: sqlite3.Connection, alerts: Iterable[Alert], *, is_early: boo
     for alert in alerts:
         if _has_earlier_version(db, alert):
             continue
-        details = zlib.compress(json.dumps(alert.details, separators=(",", ":")).encode())
+        details = zlib.compress(_as_json(alert.details).encode(), 1)
         row = *alert[:6], json.dumps(alert.accounts), alert.summary, alert.raised_seq
         db.execute(f"INSERT OR IGNORE INTO alerts VALUES ({'?,' * 10}?)", (*row, is_early, details))
 

@@ -33,7 +33,7 @@ from replicated_exchange.posttrade.surveillance.monitor import KINDS, Monitor
 from replicated_exchange.posttrade.surveillance.parameters import DAY_NS
 
 CHECKPOINT_S: Final = 10.0
-CHECKPOINT_SHARE: Final = 0.01
+CHECKPOINT_SHARE: Final = 0.005
 """A large memory lengthens the interval, so checkpoints take at most this share of the time."""
 CHECKPOINT_DAYS: Final = 7
 """The first checkpoint of so many days stays, for a restore."""
@@ -48,7 +48,9 @@ class AlertWriter(SkippingConsumer):
     name = "surveillance"
     kinds = KINDS | cases.KINDS
     keeps_packed = True
+    most_events = 20_000
     pause_s = 0.2
+    busy_pause_s = 0.4
 
     def __init__(self, path: Path, firms: Mapping[str, str] | None = None) -> None:
         self.gaps = Gaps()
@@ -63,6 +65,8 @@ class AlertWriter(SkippingConsumer):
         self._cursor = self._saved = Position()
         self._exchange_id = ""
         self._due_s = 0.0
+        self._is_zstandard = False
+        """`close` replaces such a checkpoint, so that an upgrade can be rolled back."""
         self._facts: dict[str, Any] = {}
 
     def open(self) -> Position | None:
@@ -90,6 +94,7 @@ class AlertWriter(SkippingConsumer):
         with contextlib.closing(db.execute(newest_first)) as rows:
             for *cursor, data in rows:
                 if memory := checkpoints.decode(data):
+                    self._is_zstandard = checkpoints.is_zstandard(data)
                     return Position(*cursor), memory
                 logger.warning("the checkpoint of event %d is unusable: it is skipped", cursor[2])
         return Position(), Memory(firms=dict(self._firms))
@@ -126,7 +131,7 @@ class AlertWriter(SkippingConsumer):
                 self._store_alerts(db, monitor, {row[0] for row in early})
             self._facts = self._facts | {"forgotten_total": memory.forgotten}
             if system.monotonic() >= self._due_s:
-                self._checkpoint(db, memory)
+                self._checkpoint(db, memory, is_urgent=True)
         self._monitor = monitor
         self.revision += has_alerts
 
@@ -181,11 +186,15 @@ class AlertWriter(SkippingConsumer):
     def facts(self) -> dict[str, Any]:
         return self._facts
 
-    def _checkpoint(self, db: sqlite3.Connection, memory: Memory) -> None:
+    def _checkpoint(
+        self, db: sqlite3.Connection, memory: Memory, *, is_urgent: bool = False
+    ) -> None:
         started_s = system.monotonic()
         shard, epoch, number = self._cursor
         with without_collector():
-            row = number, shard, epoch, memory.time_ns, checkpoints.encode(memory)
+            data = checkpoints.encode(memory, is_urgent=is_urgent)
+        row = number, shard, epoch, memory.time_ns, data
+        self._is_zstandard = checkpoints.is_zstandard(data)
         db.execute(
             "DELETE FROM checkpoints WHERE number > ? OR number NOT IN (SELECT min(number) "
             "FROM checkpoints GROUP BY time_ns / ? ORDER BY 1 DESC LIMIT ?)",
@@ -220,7 +229,7 @@ class AlertWriter(SkippingConsumer):
         self._db = self._monitor = None
         if db is not None:
             with explained(self.path), contextlib.closing(db), db:
-                if monitor is not None and self._cursor != self._saved:
+                if monitor is not None and (self._cursor != self._saved or self._is_zstandard):
                     self._checkpoint(db, monitor.memory)
 
 

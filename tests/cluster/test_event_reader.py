@@ -205,13 +205,14 @@ async def test_the_leader_serves_only_while_no_follower_can(monkeypatch):
 
 
 async def test_events_come_from_the_one_node_that_has_them(monkeypatch):
-    def damaged(_):
+    def damaged(*_):
         raise EventStoreError("the checksum is wrong")
 
     async with port_lab(firsts=(1, 3, 1)) as lab:
         for _ in range(4):
             lab.commit(ACCEPTED)
-        monkeypatch.setattr(lab.nodes[3].events, "records_from", damaged)
+        for method in ("records_from", "stored_from"):
+            monkeypatch.setattr(lab.nodes[3].events, method, damaged)
         reader = lab.reader()
         assert events_of(await read(reader, Position())) == lab.log
         assert reader.node_id == 1
@@ -275,7 +276,7 @@ async def test_a_node_of_another_exchange_is_never_used(cluster_id):
 async def test_a_consumer_that_pauses_stops_the_node_and_loses_nothing():
     async with port_lab() as lab:
         for _ in range(100):
-            lab.commit(*[ACCEPTED] * 200)
+            lab.commit(*[ACCEPTED] * 125)
         reader = lab.reader()
         async with aclosing(reader.batches(until=Position(number=len(lab.log)))) as batches:
             first = await anext(batches)
@@ -359,13 +360,13 @@ def request(name="reader", **changes):
 
 def test_a_node_makes_one_piece_in_a_turn_and_rests_as_long_as_it_works(monkeypatch):
     lab = Lab(events=20 * PIECE_RECORDS)
-    records_from, work_s = lab.store.records_from, 0.003
+    stored_from, work_s = lab.store.stored_from, 0.003
 
-    def slow(event_seq):
+    def slow(*asked):
         lab.runtime.world.busy_s += work_s
-        return records_from(event_seq)
+        return stored_from(*asked)
 
-    monkeypatch.setattr(lab.store, "records_from", slow)
+    monkeypatch.setattr(lab.store, "stored_from", slow)
     readers = [Client(lab.port) for _ in range(10)]
     for number, client in enumerate(readers):
         client.say(request(f"reader-{number}"), *[(FrameKind.NEXT,)] * 50)

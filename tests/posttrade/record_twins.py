@@ -5,7 +5,9 @@
 
 from __future__ import annotations
 
+import json
 import sqlite3
+import struct
 import sys
 import tempfile
 from collections import Counter, defaultdict
@@ -15,6 +17,7 @@ from pathlib import Path
 from random import Random
 from unittest.mock import patch
 
+import msgpack
 from store_lab import DAY_NS, START_NS, ZONE, applied, batches_of, write
 from support.store_check import assert_equal_stores
 from support.twins import in_a_log
@@ -31,9 +34,10 @@ from replicated_exchange.cluster.codec import (
     unpack,
 )
 from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.cluster.storage.event_store import _HEADER
 from replicated_exchange.marketdata import feed_orders
 from replicated_exchange.marketdata.feed import ItchFeed
-from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.native.events import NumberedEvents, kinds_in
 from replicated_exchange.oms.accounts.fee_rates import LIQUIDITIES
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.commands import CommandKind
@@ -43,6 +47,7 @@ from replicated_exchange.oms.sources import Source
 from replicated_exchange.posttrade.history.recorder import Recorder
 from replicated_exchange.posttrade.store import mapping, schema, sqlite
 from replicated_exchange.posttrade.store.database import Location
+from replicated_exchange.posttrade.surveillance.books import Book
 
 from random_accounts import account_commands  # isort: skip
 from random_commands import timed_commands  # isort: skip
@@ -129,21 +134,37 @@ def damaged(chance: Random, data: bytes) -> bytes:
 
 def compare_filters(seed: int, batches: list[ReadBatch]) -> Counter:
     chance, counts = Random(seed), Counter()
-    for batch in batches:
-        events = [event for _, event in batch.events]
+    for start in range(len(batches)):
+        entries = [[event for _, event in each.events] for each in batches[start : start + 3]]
         kinds, hidden, owners = (
-            frozenset(event[field] for event in events if chance.random() < share)
+            frozenset(event[field] for event in entries[0] if chance.random() < share)
             for field, share in ((0, 0.8), (0, 0.2), (1, 0.5))
         )
-        wishes = kinds, hidden, chance.choice((None, owners))
-        reading = Reading(Read("", "", wishes[2], None, None, None), kinds, hidden, print, print)
-        first = chance.choice((1, 120, 2**32 - 3))
-        asked = damaged(chance, pack(events)), first, first + chance.choice((0, 0, 3))
-        selected = native.core.select_events(*asked, *wishes)
-        counts["records", selected is not None] += 1
-        if selected is not None:
-            assert selected == reading.select(*asked), asked
+        first, stored = chance.choice((1, 120, 2**32 - 3)), []
+        after = Position(number=first - 1 + chance.choice((0, 0, 3)))
+        request = Read("", "", chance.choice((None, owners)), None, None, after)
+        group = chance.choice((None, lambda owner: owner < "C"))
+        reading = Reading(request, kinds, hidden, print, print, group)
+        for events in entries:
+            stored.append(_HEADER.pack(0, start, 7, START_NS, first, len(events)) + pack(events))
+            first += len(events)
+        stored[at] = damaged(chance, stored[(at := chance.randrange(len(stored)))])
+        wishes = kinds, hidden, reading._test_of_owners()
+        made = native.core.make_piece(tuple(stored), reading.next_event_seq, *wishes)
+        counts["records", made is not None] += 1
+        arrays = [each[_HEADER.size :] for each in stored]
+        found = native.core.kinds_in(*arrays)
+        with patch.object(native, "IS_COMPILED", new=False):
+            assert found is None or list(found) == list(kinds_in(*arrays))
+            if made is not None:
+                piece = reading.piece_of(stored)
+                assert (made[1], values_of(made[0])) == (reading.next_event_seq, values_of(piece))
     return counts
+
+
+def values_of(data: bytes) -> str:
+    """Damage may have given an array a longer head, which only Python would copy."""
+    return repr(msgpack.unpackb(data, raw=True, strict_map_key=False, object_pairs_hook=list))
 
 
 def compare_decoders(seed: int, batches: list[ReadBatch]) -> Counter:
@@ -227,16 +248,79 @@ def compare_wrong_rows(seed: int, steps: int) -> Counter:
     return counts
 
 
-def compare_histories(batches: list[ReadBatch]) -> Counter:
-    reference = Recorder(ZONE, ItchFeed(), feed_orders.FeedOrders())
-    twin, counts = Recorder(ZONE, ItchFeed(), feed_orders.new_orders()), Counter()
-    for batch, in_core in zip(batches, packed(batches), strict=True):
-        reference.take(batch)
-        twin.take(in_core)
-        new = twin.drain()
-        assert (new, twin.day) == (reference.drain(), reference.day)
-        counts.update(trades=len(new.trades), quotes=len(new.quotes), busts=len(new.busts))
-    assert twin.snapshot().split(b"\n", 1)[1] == reference.snapshot().split(b"\n", 1)[1]
+def recorded(recorder: Recorder, batches: list[ReadBatch], counts: Counter) -> tuple | type:
+    """The rows and the state after some batches, or the class of the exception."""
+    place = 0
+    try:
+        while place < len(batches):
+            stop = recorder.take_usual(batches, place)
+            counts["in the core"] += stop - place
+            if stop == place:
+                recorder.take(batches[place])
+            place = max(stop, place + 1)
+    except (TypeError, ValueError, LookupError, OverflowError, struct.error) as error:
+        return type(error)
+    new, (head, books) = recorder.drain(), recorder.snapshot().split(b"\n", 1)
+    counts.update(trades=len(new.trades), quotes=len(new.quotes), busts=len(new.busts))
+    facts = json.loads(head)
+    facts["quoted"].sort()
+    return b"".join(new.runs), new.trades, new.quotes, new.busts, facts, books
+
+
+def with_wrong_book_event(chance: Random, batch: ReadBatch) -> ReadBatch:
+    """One is repeated, as for an order of the day before, or has a wrong field."""
+    events = list(batch.events)
+    kinds = range(EventKind.BOOK_ADDED, EventKind.BOOK_REPLACED + 1)
+    if places := [place for place, (_, event) in enumerate(events) if event[0] in kinds]:
+        number, event = events[place := chance.choice(places)]
+        at, value = chance.randrange(2, len(event)), chance.choice((0, 1, 999, 2**40, -1, "", None))
+        wrong = number, (*event[:at], value, *event[at + 1 :])
+        events[place : place + 1] = chance.choice(([events[place]] * 2, [wrong]))
+    return batch._replace(events=events)
+
+
+def compare_histories(seed: int, batches: list[ReadBatch]) -> Counter:
+    def recorders(state: bytes) -> list[Recorder]:
+        both = feed_orders.FeedOrders(), feed_orders.new_orders()
+        return [Recorder(ZONE, ItchFeed(), orders, state) for orders in both]
+
+    def compare(reference: Recorder, twin: Recorder, some: list[ReadBatch]) -> bool:
+        expected = recorded(reference, some, Counter())
+        assert recorded(twin, packed(some), counts) == expected
+        return isinstance(expected, tuple)
+
+    chance, counts, pair = Random(seed), Counter(), recorders(b"")
+    for start in range(0, len(batches), 4):
+        time_ns = batches[start].time_ns
+        some = [
+            each._replace(time_ns=time_ns + chance.randrange(10**9))
+            for each in batches[start : start + 4]
+        ]
+        wrong = [with_wrong_book_event(chance, some[0]), *some[1:]]
+        counts["refused"] += not compare(*recorders(pair[0].snapshot()), wrong)
+        assert compare(*pair, some)
+    return counts
+
+
+def compare_pictures(seed: int, steps: int) -> Counter:
+    """The journal of a book, also with changes that no event makes."""
+    chance, counts = Random(seed), Counter()
+    for _ in range(steps // 20):
+        book, odd = Book(), chance.choice(((), (), (0,), (2**63 - 1, -(2**63))))
+        for number in range(1, chance.randrange(90)):
+            key, time_ns = chance.randrange(-14, 15), number // 3 * 10**9
+            shares = chance.choice((1, 5, -2, -book.shares.get(key, -1), *odd))
+            note = chance.choice((book.change, book.change, book.note_trade))
+            with suppress(OverflowError):
+                note(number, time_ns, key, shares)
+        book.keep_entries(chance.choice((20, 100)))
+        span = [(at, at // 3 * 10**9) for at in sorted(chance.choices(range(90), k=2))]
+        counts["pictures", bool(book._replayed_in_core(book.journal, (1, 0, 0)))] += 1
+        with patch.object(native, "IS_COMPILED", new=False):
+            expected = book.picture(*span)
+        assert book.picture(*span) == expected
+        noise = (chance.randbytes(chance.randrange(200)) for _ in range(2))
+        native.core.replay_book(*noise, 0, 0, 2**62, 10)
     return counts
 
 
@@ -246,7 +330,8 @@ def main(first_seed: int, last_seed: int, steps: int) -> None:
         batches = history(seed, 3 * steps)
         with tempfile.TemporaryDirectory() as folder:
             compare_stores(seed, batches, *(Location(Path(folder, name)) for name in "ab"))
-        compare_histories(batches)
+        compare_histories(seed, batches)
+        counts += compare_pictures(seed, steps)
         for turn in (2 * seed, 2 * seed + 1):
             counts += compare_filters(turn, batches) + compare_decoders(turn, batches)
             counts += compare_wrong_events(turn, batches) + compare_wrong_rows(turn, steps)

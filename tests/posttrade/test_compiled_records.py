@@ -12,7 +12,7 @@ from store_lab import ZONE, select, state_of, write
 
 from replicated_exchange import native
 from replicated_exchange.cluster.codec import pack
-from replicated_exchange.native.events import kinds_in, of_kinds
+from replicated_exchange.native.events import batches_with, kinds_in, of_kinds
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.posttrade.business_metrics import BusinessCounter
 from replicated_exchange.posttrade.consumer import Unavailable
@@ -50,8 +50,15 @@ def test_the_core_makes_rows_of_each_of_its_tables(batches):
 
 
 def test_the_history_has_the_same_messages_trades_and_quotes(batches):
-    counts = twins.compare_histories(batches)
+    counts = twins.compare_histories(1, batches)
     assert counts["trades"] > 10 < counts["quotes"]
+    assert counts["in the core"] > 50
+    assert counts["refused"] > 3
+
+
+def test_alerts_have_the_same_pictures_of_the_book():
+    counts = twins.compare_pictures(1, 4_000)
+    assert counts["pictures", True] > 20 < counts["pictures", False]
 
 
 @pytest.mark.parametrize(
@@ -91,6 +98,7 @@ def test_kinds_beyond_a_byte_are_found(batches):
     events = [(1, (3, "")), (2, (259, "")), (3, (1, ""))]
     (batch,) = twins.packed([batches[0]._replace(events=events)])
     assert of_kinds(batch.events, frozenset({259, 1})) == events[1:]
+    assert batches_with([batch], frozenset({259})) == [batch]
     assert list(kinds_in(pack([event for _, event in events]))) == [3, 259, 1]
 
 

@@ -15,7 +15,8 @@ PyObject *submitted_sessions(PyObject *module, PyObject *args);
 PyObject *frame_blocks(PyObject *module, PyObject *args);
 PyObject *split_blocks(PyObject *module, PyObject *args);
 PyObject *split_packets(PyObject *module, PyObject *args);
-PyObject *select_events(PyObject *module, PyObject *args);
+PyObject *kinds_in(PyObject *module, PyObject *args);
+PyObject *make_piece(PyObject *module, PyObject *args);
 PyObject *read_piece(PyObject *module, PyObject *args);
 PyObject *use_sha256(PyObject *module, PyObject *args);
 PyObject *leaf_hashes(PyObject *module, PyObject *args);
@@ -33,6 +34,17 @@ size_t add_itch_messages(const Feed *feed, const Events *events, size_t place, B
 PyObject *datagrams_of(Text session, uint64_t first, const Blocks *blocks, Py_ssize_t max_payload);
 
 extern PyTypeObject FeedOrdersType;
+
+/* The best bid and the best offer of an instrument, each as its price and its shares. */
+typedef struct {
+    uint64_t values[4];
+} Quote;
+
+/* For an object of that type. The price of an unknown order is 0. `feed_apply` takes a frequent
+ * message that agrees with the books, and otherwise returns false. */
+Quote feed_quote(PyObject *orders, size_t locate);
+uint32_t feed_price(PyObject *orders, uint64_t reference);
+bool feed_apply(PyObject *orders, Text message);
 
 enum { SYMBOL_SIZE = 8 };
 

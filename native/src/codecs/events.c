@@ -67,15 +67,29 @@ static PyObject *events_number(Events *self, PyObject *argument)
     return new_unsigned(self->numbers[place]);
 }
 
+static uint8_t kind_at(const Events *events, size_t place)
+{
+    Reader reader = read_event(events, place);
+    uint64_t kind = read_array(&reader) ? read_unsigned(&reader) : 0;
+    return kind <= UINT8_MAX ? (uint8_t)kind : 0;
+}
+
 static PyObject *events_kinds(Events *self, PyObject *Py_UNUSED(ignored))
 {
     PyObject *kinds = allocated(PyBytes_FromStringAndSize(NULL, (Py_ssize_t)self->count));
-    for (size_t i = 0; i < self->count; i++) {
-        Reader reader = read_event(self, i);
-        uint64_t kind = read_array(&reader) ? read_unsigned(&reader) : 0;
-        PyBytes_AS_STRING(kinds)[i] = (char)(kind <= UINT8_MAX ? kind : 0);
-    }
+    for (size_t i = 0; i < self->count; i++)
+        PyBytes_AS_STRING(kinds)[i] = (char)kind_at(self, i);
     return kinds;
+}
+
+static PyObject *events_has_kind(Events *self, PyObject *flags)
+{
+    if (!PyBytes_Check(flags) || PyBytes_GET_SIZE(flags) <= UINT8_MAX)
+        return PyErr_Format(PyExc_TypeError, "a byte for each of 256 kinds is needed");
+    for (size_t i = 0; i < self->count; i++)
+        if (PyBytes_AS_STRING(flags)[kind_at(self, i)])
+            Py_RETURN_TRUE;
+    Py_RETURN_FALSE;
 }
 
 /* The second field of an event. */
@@ -261,6 +275,7 @@ PyTypeObject EventsType = {
         {"packed", METHOD(events_packed), METH_VARARGS, NULL},
         {"number", METHOD(events_number), METH_O, NULL},
         {"kinds", METHOD(events_kinds), METH_NOARGS, NULL},
+        {"has_kind", METHOD(events_has_kind), METH_O, NULL},
         {"deliver", METHOD(events_deliver), METH_VARARGS, NULL},
         {"frame", METHOD(events_frame), METH_VARARGS, NULL},
         {"of_frame", METHOD(events_of_frame), METH_VARARGS | METH_CLASS, NULL},

@@ -45,7 +45,7 @@ static Text read_sound_value(Reader *reader)
 typedef enum { NOT_ASKED, UNWANTED, WANTED_WITH_OWNER, WANTED } Wish;
 
 typedef struct {
-    PyObject *kinds, *hidden_kinds, *owners;
+    PyObject *kinds, *hidden_kinds, *wants_owner;
     uint8_t wishes[KINDS];
 } Filter;
 
@@ -79,48 +79,118 @@ static bool passes(Filter *filter, Reader *reader)
     Wish wish = wish_for(filter, kind);
     if (wish == UNWANTED || (wish == WANTED_WITH_OWNER && owner.size == 0))
         return false;
-    return filter->owners == Py_None || contains(filter->owners, allocated(new_str(owner)));
+    if (filter->wants_owner == Py_None)
+        return true;
+    PyObject *answer = PyObject_CallFunction(filter->wants_owner, "N", allocated(new_str(owner)));
+    bool is_wanted = answer ? answer == Py_True : fail(reader);
+    Py_XDECREF(answer);
+    return is_wanted;
 }
 
-/* An array of the values in `items`, which cannot be used afterwards. */
-static PyObject *finish_array(Output *items, size_t count)
+/* The head of a record in the event store: cluster/storage/event_store.py has its format. */
+enum { INDEX_AT = 4, FIRST_AT = 28, COUNT_AT = 36, STORED_HEAD = 40 };
+
+static uint64_t little_endian(const uint8_t *at, int size)
 {
-    PyObject *content = finish_output(items);
-    Output array = {.expected = items->size};
-    end_output(&array, write_array(begin_output(&array, LONGEST_HEAD), count));
-    add_output(&array, text_of_bytes(content));
-    Py_DECREF(content);
-    return finish_output(&array);
+    return __builtin_bswap64(load_big(at, size)) >> (64 - 8 * size);
 }
 
-/* cluster.client_port.readers.Reading.select */
-PyObject *select_events(PyObject *Py_UNUSED(module), PyObject *args)
+static void add_array(Output *output, const Output *items, size_t count)
 {
-    PyObject *packed;
-    unsigned long long first, start;
-    Filter filter = {0};
-    if (!PyArg_ParseTuple(args, "SKKO!O!O", &packed, &first, &start, &PyFrozenSet_Type,
-                          &filter.kinds, &PyFrozenSet_Type, &filter.hidden_kinds, &filter.owners))
-        return NULL;
-    if (filter.owners != Py_None && !PyFrozenSet_Check(filter.owners))
-        return PyErr_Format(PyExc_TypeError, "the owners must be a frozenset, or None");
-    Reader reader = reader_of(text_of_bytes(packed));
-    Output numbers = {0}, events = {.expected = (size_t)PyBytes_GET_SIZE(packed)};
+    end_output(output, write_array(begin_output(output, LONGEST_HEAD), count));
+    if (count)
+        add_output(output, (Text){text_of_bytes(items->bytes).at, items->size});
+}
+
+typedef struct {
+    Filter filter;
+    unsigned long long next_event_seq;
+    Output records, numbers, events; /* the last two are of the present record */
+    size_t count;
+} Piece;
+
+/* Reading._take. False: the record is left to Python. */
+static bool take_record(Piece *piece, Text stored, bool is_last)
+{
+    if (stored.size < STORED_HEAD)
+        return false;
+    Text packed = {stored.at + STORED_HEAD, stored.size - STORED_HEAD};
+    Reader reader = reader_of(packed);
+    uint64_t first = little_endian(stored.at + FIRST_AT, 8);
     size_t count = read_array(&reader), taken = 0;
+    if (count != little_endian(stored.at + COUNT_AT, 4) || first == 0 || first > INT64_MAX)
+        return false;
+    Output *records = &piece->records, *numbers = &piece->numbers;
+    numbers->size = piece->events.size = 0;
     for (size_t i = 0; i < count && !reader.failed; i++) {
         const uint8_t *event = reader.at;
-        if (passes(&filter, &reader) && first + i >= start) {
-            end_output(&numbers, write_unsigned(begin_output(&numbers, LONGEST_HEAD), first + i));
-            add_output(&events, (Text){event, (size_t)(reader.at - event)});
+        if (passes(&piece->filter, &reader) && first + i >= piece->next_event_seq) {
+            end_output(numbers, write_unsigned(begin_output(numbers, LONGEST_HEAD), first + i));
+            add_output(&piece->events, (Text){event, (size_t)(reader.at - event)});
             taken++;
         }
     }
-    bool is_read = !reader.failed && reader.at == reader.end;
-    if (is_read && taken < count)
-        return Py_BuildValue("NN", finish_array(&numbers, taken), finish_array(&events, taken));
-    Py_XDECREF(numbers.bytes);
-    Py_XDECREF(events.bytes);
-    return is_read ? Py_BuildValue("yO", "\x90", packed) : Py_NewRef(Py_None);
+    piece->next_event_seq = first + count;
+    if (taken || is_last) {
+        uint8_t *at = begin_output(records, RECORD_FIELDS * LONGEST_HEAD);
+        at = write_array(at, RECORD_FIELDS);
+        for (int field_at = INDEX_AT; field_at < FIRST_AT; field_at += 8)
+            at = write_unsigned(at, little_endian(stored.at + field_at, 8));
+        end_output(records, write_unsigned(at, first + count - 1));
+        add_array(records, numbers, taken < count ? taken : 0);
+        add_array(records, &piece->events, taken);
+        piece->count++;
+    }
+    return !reader.failed && reader.at == reader.end;
+}
+
+/* cluster.client_port.readers.Reading.piece_of */
+PyObject *make_piece(PyObject *Py_UNUSED(module), PyObject *args)
+{
+    PyObject *stored;
+    Piece piece = {0};
+    if (!PyArg_ParseTuple(args, "O!KO!O!O", &PyTuple_Type, &stored, &piece.next_event_seq,
+                          &PyFrozenSet_Type, &piece.filter.kinds, &PyFrozenSet_Type,
+                          &piece.filter.hidden_kinds, &piece.filter.wants_owner))
+        return NULL;
+    bool is_read = true;
+    for (Py_ssize_t i = 0, last = PyTuple_GET_SIZE(stored) - 1; is_read && i <= last; i++) {
+        PyObject *record = PyTuple_GET_ITEM(stored, i);
+        is_read = PyBytes_Check(record) && take_record(&piece, text_of_bytes(record), i == last);
+    }
+    Py_XDECREF(piece.numbers.bytes);
+    Py_XDECREF(piece.events.bytes);
+    Output array = {.expected = piece.records.size};
+    if (is_read)
+        add_array(&array, &piece.records, piece.count);
+    Py_XDECREF(piece.records.bytes);
+    if (is_read)
+        return Py_BuildValue("NK", finish_output(&array), piece.next_event_seq);
+    return PyErr_Occurred() ? NULL : Py_NewRef(Py_None);
+}
+
+/* native.events.kinds_in */
+PyObject *kinds_in(PyObject *Py_UNUSED(module), PyObject *args)
+{
+    bool is_found[KINDS] = {0};
+    uint8_t kinds[KINDS], *end = kinds;
+    for (Py_ssize_t i = 0; i < PyTuple_GET_SIZE(args); i++) {
+        PyObject *array = PyTuple_GET_ITEM(args, i);
+        Reader reader = reader_of(PyBytes_Check(array) ? text_of_bytes(array) : NO_TEXT);
+        for (size_t left = read_array(&reader); left > 0; left--) {
+            size_t fields = read_array(&reader);
+            uint64_t kind = read_unsigned(&reader);
+            if (fields == 0 || kind >= KINDS)
+                Py_RETURN_NONE;
+            skip_values(&reader, fields - 1);
+            if (!is_found[kind])
+                *end++ = (uint8_t)kind;
+            is_found[kind] = true;
+        }
+        if (reader.failed || reader.at != reader.end)
+            Py_RETURN_NONE;
+    }
+    return new_bytes(kinds, end);
 }
 
 /* --- the reader ------------------------------------------------------------------------------- */

@@ -217,11 +217,6 @@ static PyObject *orders_apply_frequent(FeedOrders *self, PyObject *args)
     return PyLong_FromSsize_t(place);
 }
 
-/* The best bid and the best offer of an instrument, each as its price and its shares. */
-typedef struct {
-    uint64_t values[4];
-} Quote;
-
 static Quote quote_of(const FeedOrders *self, size_t locate)
 {
     Quote quote = {0};
@@ -233,6 +228,23 @@ static Quote quote_of(const FeedOrders *self, size_t locate)
         }
     }
     return quote;
+}
+
+Quote feed_quote(PyObject *orders, size_t locate)
+{
+    return quote_of((FeedOrders *)orders, locate);
+}
+
+uint32_t feed_price(PyObject *orders, uint64_t reference)
+{
+    const FeedOrders *self = (FeedOrders *)orders;
+    const Entry *order = entry_for(self, reference);
+    return order->shares ? self->levels.all[order->level].price : 0;
+}
+
+bool feed_apply(PyObject *orders, Text message)
+{
+    return apply_message((FeedOrders *)orders, message, 0);
 }
 
 static PyObject *orders_quote(FeedOrders *self, PyObject *argument)

@@ -8,6 +8,7 @@
 
 extern PyTypeObject OrderRowsType;
 
+PyObject *record_history(PyObject *module, PyObject *args);
 PyObject *count_business(PyObject *module, PyObject *args);
 PyObject *are_rows(PyObject *module, PyObject *args);
 PyObject *connect_sqlite(PyObject *module, PyObject *args);

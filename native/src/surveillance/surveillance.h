@@ -10,6 +10,7 @@
  *   orders.c        entries, cancels and replaces
  *   trades.c        executions, and who trades with whom
  *   screens.c       whether a rule needs to be asked
+ *   replay.c        the recent past of a book, for an alert
  */
 #pragma once
 
@@ -85,6 +86,7 @@ extern Learned learned;
 
 PyObject *learn_surveillance(PyObject *module, PyObject *args, PyObject *keywords);
 PyObject *watch_events(PyObject *module, PyObject *args);
+PyObject *replay_book(PyObject *module, PyObject *args);
 
 enum { RETIRED_MAX = 8 };
 
