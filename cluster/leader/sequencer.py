@@ -20,6 +20,7 @@ from replicated_exchange.cluster.codec import (
     ClientFrame,
     Packed,
     array_head,
+    count_service_commands,
     encode_batch,
     split_array,
 )
@@ -29,6 +30,11 @@ ENTRY_NS: Final = 5_000_000
 this, and a command waits for at most three entries."""
 UNKNOWN_COMMAND_NS: Final = 50_000
 """The estimate without a measurement: that of a slow command."""
+JOINED_COMMANDS_MAX: Final = 100
+"""Small frames of a gateway are joined up to this size. A frame costs each node as much as several
+commands."""
+_JOINED_NUMBERS: Final = range((1 << 62) - 1)
+"""Those with which the compiled core calculates."""
 _CHEAPEST_COMMAND_NS: Final = 200
 _FIXED_NS: Final = 300_000
 """The part of storing and publishing an entry that does not depend on its commands."""
@@ -53,6 +59,40 @@ def _head_of(frame: ClientFrame) -> tuple[int, bytes]:
         start = 3 if blob[0] == 0xDC else 5
         return int.from_bytes(blob[1:start]), blob[start : start + 2]
     return 1, b""
+
+
+def _is_of_gateway(frame: ClientFrame) -> bool:
+    return bool(frame.client_id) and not frame.client_id.startswith(TOOL_PREFIX)
+
+
+def _continues(first: ClientFrame, count: int, frame: ClientFrame) -> bool:
+    """Whether a frame can join the run of `count` commands that starts with `first`."""
+    return (
+        count > 0
+        and frame[:3] == (first.client_id, first.incarnation, first.first_number + count)
+        and frame.first_number in _JOINED_NUMBERS
+        and 0 < count_service_commands(frame.commands) <= JOINED_COMMANDS_MAX - count
+    )
+
+
+def _one_frame(run: list[ClientFrame], count: int) -> ClientFrame:
+    items = [blob[3 if blob[0] == 0xDC else 1 :] for *_, blob in run]
+    return ClientFrame(*run[0][:3], array_head(count) + b"".join(items))
+
+
+def _joined(frames: list[ClientFrame]) -> list[ClientFrame]:
+    """The same commands in the same order, in fewer frames. A command of the cluster, of a tool or
+    of the leader keeps its own frame."""
+    fewer, end = [], 0
+    while end < len(frames):
+        first, start, end = frames[end], end, end + 1
+        may_grow = first.first_number and _is_of_gateway(first)
+        count = count_service_commands(first.commands) if may_grow else 0
+        while end < len(frames) and _continues(first, count, frames[end]):
+            count += count_service_commands(frames[end].commands)
+            end += 1
+        fewer.append(_one_frame(frames[start:end], count) if end - start > 1 else first)
+    return fewer
 
 
 @dataclass(slots=True)
@@ -174,9 +214,9 @@ class Sequencer:
         self._waiting = {name: each for name, each in self._waiting.items() if each.frames}
         frames = [frame for _, frame in sorted(self._taken, key=itemgetter(0))]
         self.pending_bytes -= self._taken_bytes
-        self.is_quick = self._taken_bytes <= _QUICK_BYTES and all(
-            frame.client_id and not frame.client_id.startswith(TOOL_PREFIX) for frame in frames
-        )
+        self.is_quick = self._taken_bytes <= _QUICK_BYTES and all(map(_is_of_gateway, frames))
+        if not self._waiting:  # a backlog needs the cost of each shape
+            frames = _joined(frames)
         self.batches += 1
         return encode_batch(now_ns, [head, *frames] if head else frames, self.rules_version)
 

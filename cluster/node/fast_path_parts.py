@@ -59,6 +59,7 @@ _CONSTANTS: Final = {
     "few_bytes": journal.FEW_BYTES,
     "fixed_ns": sequencer._FIXED_NS,
     "frame_overhead_bytes": sequencer._FRAME_OVERHEAD_BYTES,
+    "joined_commands_max": sequencer.JOINED_COMMANDS_MAX,
     "pause_memory_s": election._PAUSE_MEMORY_S,
     "quick_bytes": sequencer._QUICK_BYTES,
     "remembered_ns": sequencer._REMEMBERED_NS,

@@ -3,6 +3,7 @@
 import os
 from collections import Counter
 from contextlib import AsyncExitStack
+from unittest.mock import patch
 
 import pytest
 from local_cluster import until
@@ -11,6 +12,7 @@ from node_twins import compare
 
 from replicated_exchange import native
 from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.leader import sequencer
 from replicated_exchange.cluster.node.node import Node, NodeFailed
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.service.replicated import ExchangeService
@@ -28,9 +30,12 @@ pytestmark = [
     "seeds", [range(1, 9), pytest.param(range(9, 209), marks=pytest.mark.long)], ids=str
 )
 def test_a_seed_has_the_same_trace_with_and_without_the_fast_path(seeds):
-    compiled = [*map(run_seed, seeds)]
-    with fast_path_class(None):
-        assert [*map(run_seed, seeds)] == compiled
+    with patch.object(sequencer, "_one_frame", wraps=sequencer._one_frame) as joins:
+        compiled = [*map(run_seed, seeds)]
+        beside_core = joins.call_count
+        with fast_path_class(None):
+            assert [*map(run_seed, seeds)] == compiled
+    assert joins.call_count > 2 * beside_core, "the core has joined no frames"
     committed = sum(each.statistics["batches committed"] for each in compiled)
     assert sum(each.steady_entries for each in compiled) > committed
 

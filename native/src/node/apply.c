@@ -17,7 +17,7 @@ size_t count_of_commands(Text commands, Text *shape)
 }
 
 /* codec.count_service_commands: 0 unless the first bytes show commands of the service. */
-static int64_t count_of_service_commands(PyObject *frame)
+int64_t count_of_service_commands(PyObject *frame)
 {
     Text commands = text_of_bytes(OF(frame, ClientFrame, commands)), first;
     size_t count = count_of_commands(commands, &first);
@@ -147,7 +147,7 @@ static PyObject *stored_record(FastPath *way, PyObject *batch)
     at = store_little(at, (uint64_t)whole(OF(batch, AppliedBatch, term)), 8);
     at = store_little(at, (uint64_t)whole(OF(batch, AppliedBatch, time_ns)), 8);
     at = store_little(at, (uint64_t)whole(OF(batch, AppliedBatch, first_event_seq)), 8);
-    at = store_bytes(store_little(at, count, 4), array, array_size);
+    at = write_array(store_little(at, count, 4), count);
     store_bytes(at, events.at, events.size);
     return record;
 }

@@ -121,7 +121,7 @@
     X(announcing_bytes_max) X(batch_version) X(cheapest_command_ns) X(entry_ns)                    \
     X(events_per_frame) X(events_per_record) X(few_bytes) X(fixed_ns) X(frame_overhead_bytes)      \
     X(in_memory) X(is_live) X(node_id) X(quick_bytes) X(remembered_ns) X(slower)                   \
-    X(unknown_command_ns)
+    X(unknown_command_ns) X(joined_commands_max)
 #define REALS(X)                                                                                   \
     X(announce_after_s) X(pause_memory_s) X(slow_s) X(stagger_s) X(stall_s) X(timeout_pauses)      \
     X(weight_of_the_past)
@@ -382,6 +382,7 @@ typedef struct {
 } Entry;
 
 size_t count_of_commands(Text commands, Text *shape);
+int64_t count_of_service_commands(PyObject *frame);
 bool read_entry(FastPath *way, int64_t index, Entry *entry);
 void apply_entry(FastPath *way, const Entry *entry);
 

@@ -2,6 +2,8 @@
  * cluster/leader/sequencer.py are the reference. */
 #include "fast_path.h"
 
+#include "base/output.h"
+
 /* --- the time of the log --- */
 
 /* NodeClock.now_ns */
@@ -170,6 +172,52 @@ static PyObject *all_that_wait(FastPath *way, int64_t now_ns)
     return all;
 }
 
+/* _continues */
+static bool continues(const FastPath *way, PyObject *first, int64_t count, PyObject *frame)
+{
+    int64_t more = count_of_service_commands(frame);
+    int64_t number = whole(OF(first, ClientFrame, first_number));
+    int64_t next = whole(OF(frame, ClientFrame, first_number));
+    return count > 0 && more > 0 && count + more <= way->joined_commands_max && number > 0 &&
+           next == number + count && is_exact(next) &&
+           PyObject_RichCompareBool(OF(first, ClientFrame, client_id),
+                                    OF(frame, ClientFrame, client_id), Py_EQ) == 1 &&
+           PyObject_RichCompareBool(OF(first, ClientFrame, incarnation),
+                                    OF(frame, ClientFrame, incarnation), Py_EQ) == 1;
+}
+
+/* _one_frame */
+static PyObject *one_frame(FastPath *way, PyObject **run, PyObject **end, int64_t count)
+{
+    Output commands = {0};
+    end_output(&commands, write_array(begin_output(&commands, LONGEST_HEAD), (size_t)count));
+    for (PyObject **frame = run; frame < end; frame++) {
+        Reader reader = reader_of(text_of_bytes(OF(*frame, ClientFrame, commands)));
+        read_array(&reader);
+        add_output(&commands, (Text){reader.at, (size_t)(reader.end - reader.at)});
+    }
+    return NAMED_TUPLE(ClientFrame, OF(*run, ClientFrame, client_id),
+                       OF(*run, ClientFrame, incarnation), OF(*run, ClientFrame, first_number),
+                       hold(way, finish_output(&commands)));
+}
+
+/* _joined, for frames of gateways. */
+static PyObject *joined(FastPath *way, PyObject *frames)
+{
+    if (PyList_GET_SIZE(frames) < 2)
+        return frames;
+    PyObject *fewer = hold(way, allocated(PyList_New(0)));
+    PyObject **next = PySequence_Fast_ITEMS(frames), **end = next + PyList_GET_SIZE(frames);
+    while (next < end) {
+        PyObject **run = next++;
+        int64_t count = count_of_service_commands(*run);
+        while (next < end && continues(way, *run, count, *next))
+            count += count_of_service_commands(*next++);
+        append_to(fewer, next - run > 1 ? one_frame(way, run, next, count) : *run);
+    }
+    return fewer;
+}
+
 /* Sequencer.take_batch */
 static PyObject *take_batch(FastPath *way, PyObject *now_ns)
 {
@@ -190,7 +238,7 @@ static PyObject *take_batch(FastPath *way, PyObject *now_ns)
     add_whole(&MY(Sequencer, batches), 1);
     WATCH(stamped, now_ns);
     PyObject *batch =
-        TUPLE(WHOLE(way->batch_version), MY(Sequencer, rules_version), now_ns, frames);
+        TUPLE(WHOLE(way->batch_version), MY(Sequencer, rules_version), now_ns, joined(way, frames));
     return CALL(way->pack, batch);
 }
 

@@ -6,13 +6,20 @@ from random import Random
 import pytest
 
 from replicated_exchange.cluster.codec import (
+    MARK_STATE,
+    TOOL_PREFIX,
     ClientFrame,
     decode_batch,
     opening_frame,
     pack_commands,
     unpack_commands,
 )
-from replicated_exchange.cluster.leader.sequencer import ENTRY_NS, UNKNOWN_COMMAND_NS, Sequencer
+from replicated_exchange.cluster.leader.sequencer import (
+    ENTRY_NS,
+    JOINED_COMMANDS_MAX,
+    UNKNOWN_COMMAND_NS,
+    Sequencer,
+)
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.oms.version import RULES_VERSION
 
@@ -140,6 +147,40 @@ def test_frames_that_fit_keep_the_order_of_their_arrival():
     assert sequencer.has_frames_of("a")
     assert list(decode_batch(sequencer.take_batch(1), ExchangeService).frames) == frames
     assert not sequencer.has_frames_of("a")
+
+
+def test_small_frames_of_a_gateway_are_joined_up_to_a_limit():
+    leader = Leader()
+    leader.send("fix-1", PLAIN, 1, frames=3)
+    leader.send("fix-1", PLAIN, 20, frames=2)
+    leader.drain()
+    leader.send("fix-1", PLAIN, 2, frames=JOINED_COMMANDS_MAX + 1)
+    frames = decode_batch(leader.sequencer.take_batch(leader.now_ns), ExchangeService).frames
+    counts = [len(unpack_commands(each.commands)) for each in frames]
+    assert counts == [JOINED_COMMANDS_MAX, JOINED_COMMANDS_MAX, 2]
+
+
+def one(client: str, number: int, incarnation: int = 1, kind: int = PLAIN) -> ClientFrame:
+    return ClientFrame(client, incarnation, number, pack_commands([(kind, number)]))
+
+
+@pytest.mark.parametrize(
+    "frames",
+    [
+        pytest.param([one("a", 1), one("a", 3)], id="gap"),
+        pytest.param([one("a", 1), one("a", 1)], id="duplicate"),
+        pytest.param([one("a", 1), one("a", 2, incarnation=2)], id="restart"),
+        pytest.param([one("a", 1), one("b", 2), one("a", 2)], id="another client"),
+        pytest.param([one("a", 1), one("a", 2, kind=MARK_STATE), one("a", 3)], id="cluster"),
+        pytest.param([one(TOOL_PREFIX, 1), one(TOOL_PREFIX, 2)], id="tool"),
+        pytest.param([opening_frame("a", 1, 1), one("a", 1)], id="opening"),
+    ],
+)
+def test_frames_stay_apart_unless_one_continues_the_other(frames):
+    sequencer = Sequencer(1 << 20, 64 << 20, RULES_VERSION)
+    for frame in frames:
+        sequencer.add(frame)
+    assert list(decode_batch(sequencer.take_batch(1), ExchangeService).frames) == frames
 
 
 @pytest.mark.parametrize("seed", range(5))
