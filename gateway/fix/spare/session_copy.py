@@ -31,7 +31,8 @@ from replicated_exchange.oms.events import EventKind, SessionRestored
 from replicated_exchange.protocols.fix import FixEncoder, format_utc_timestamp, possible_resend
 from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
-_FLUSH_BYTES = 1 << 20
+_FLUSH_BYTES = 64 << 10
+"""Few enough that the reports of all sessions are still in the processor's cache."""
 
 logger = system.logger(__name__)
 

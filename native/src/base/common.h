@@ -56,8 +56,14 @@ static inline uint8_t *store_big(uint8_t *at, uint64_t value, int size)
 static inline uint8_t *store_bytes(uint8_t *at, const void *bytes, size_t size)
 {
     const uint8_t *from = bytes;
-    if (size > 8) {
+    if (size > 32) {
         memcpy(at, from, size);
+    } else if (size > 16) {
+        memcpy(at, from, 16);
+        memcpy(at + size - 16, from + size - 16, 16);
+    } else if (size > 8) {
+        memcpy(at, from, 8);
+        memcpy(at + size - 8, from + size - 8, 8);
     } else if (size >= 4) {
         memcpy(at, from, 4);
         memcpy(at + size - 4, from + size - 4, 4);
@@ -99,10 +105,12 @@ static inline bool texts_equal(Text one, Text other)
 
 static inline bool is_ascii(Text text)
 {
-    uint8_t bits = 0;
-    for (size_t i = 0; i < text.size; i++)
-        bits |= text.at[i];
-    return bits < 0x80;
+    uint64_t bits = 0, word;
+    for (; text.size > 8; text.at += 8, text.size -= 8) {
+        memcpy(&word, text.at, 8);
+        bits |= word;
+    }
+    return ((bits | short_text(text)) & 0x8080808080808080) == 0;
 }
 
 static inline bool is_printable(Text text)

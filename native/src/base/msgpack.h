@@ -37,7 +37,7 @@ static inline uint64_t read_big(Reader *reader, int size)
     return load_big(reader->at - size, size);
 }
 
-static inline uint64_t read_unsigned(Reader *reader)
+static inline __attribute__((always_inline)) uint64_t read_unsigned(Reader *reader)
 {
     uint64_t type = read_big(reader, 1);
     if (type < 0x80)
@@ -129,31 +129,58 @@ static inline Text read_bin(Reader *reader)
     return read_content(reader, size);
 }
 
+/* The size of a number, a flag or a short text by its first byte; 0 for any other value. */
+static inline size_t size_of_simple(uint8_t type)
+{
+    // clang-format off
+    static const uint8_t sizes[256] = {
+        [0x00 ... 0x7f] = 1,
+        [0xa0] = 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16,
+        17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32,
+        [NIL] = 1, [0xc2] = 1, 1, [0xca] = 5, 9, [0xcc] = 2, 3, 5, 9, [0xd0] = 2, 3, 5, 9,
+        [0xe0 ... 0xff] = 1,
+    };
+    // clang-format on
+    return sizes[type];
+}
+
+/* Pass over such values, `count` at most, and return how many of `count` are left. */
+static inline uint64_t skip_simple_values(Reader *reader, uint64_t count)
+{
+    const uint8_t *at = reader->at, *end = reader->end;
+    for (; count > 0 && at < end; count--) {
+        if (*at < 0x80) { /* the next value need not wait for the table */
+            at++;
+            continue;
+        }
+        size_t size = size_of_simple(*at);
+        if (unlikely(size == 0 || size > (size_t)(end - at)))
+            break;
+        at += size;
+    }
+    reader->at = at;
+    return count;
+}
+
 /* Pass over `count` values of any type but an extension. No recursion, however deep they are. */
 static inline void skip_values(Reader *reader, uint64_t count)
 {
-    while (count > 0 && !reader->failed) {
+    while (!reader->failed && (count = skip_simple_values(reader, count)) > 0) {
         uint64_t type = read_big(reader, 1);
         count--;
-        if (type < 0x80 || type >= 0xe0)
-            continue;
-        if (type < 0x90)
-            count += 2 * (type & 0x0f);
-        else if (type < 0xa0)
+        if ((type & 0xf0) == 0x90)
             count += type & 0x0f;
-        else if (type < 0xc0)
-            read_content(reader, type & 0x1f);
-        else if (type >= 0xcc && type <= 0xd3)
-            read_content(reader, (size_t)1 << (type & 3));
+        else if (type == 0xdc)
+            count += read_big(reader, 2);
+        else if ((type & 0xf0) == 0x80)
+            count += 2 * (type & 0x0f);
         else if (type >= 0xc4 && type <= 0xc6)
             read_content(reader, read_big(reader, 1 << (type - 0xc4)));
         else if (type >= 0xd9 && type <= 0xdb)
             read_content(reader, read_big(reader, 1 << (type - 0xd9)));
-        else if (type == 0xca || type == 0xcb)
-            read_content(reader, type == 0xca ? 4 : 8);
-        else if (type >= 0xdc)
+        else if (type >= 0xdd && type <= 0xdf)
             count += read_big(reader, type & 1 ? 4 : 2) << (type >= 0xde);
-        else if (type == 0xc1 || type > 0xc3)
+        else
             fail(reader);
     }
 }

@@ -55,7 +55,7 @@ static PyObject *events_packed(Events *self, PyObject *args)
     PyObject *packed =
         allocated(PyBytes_FromStringAndSize(NULL, (Py_ssize_t)(head_size + all.size)));
     uint8_t *at = (uint8_t *)PyBytes_AS_STRING(packed);
-    store_bytes(store_bytes(at, head, head_size), all.at, all.size);
+    store_bytes(write_array(at, stop - start), all.at, all.size);
     return packed;
 }
 
@@ -97,7 +97,11 @@ static bool read_owner(const Events *events, size_t place, Text *owner)
 {
     Reader reader = read_event(events, place);
     size_t fields = read_array(&reader);
-    skip_values(&reader, 1);
+    if (skip_simple_values(&reader, 1)) {
+        Reader behind = reader; /* a copy, so that the usual case stays in registers */
+        skip_values(&behind, 1);
+        reader = behind;
+    }
     *owner = read_str(&reader);
     if (fields >= 2 && !reader.failed)
         return true;
@@ -153,6 +157,14 @@ static PyObject *parts_for(Text owner, PyObject *by_owner, PyObject *of_all, PyO
     return found;
 }
 
+/* Give an empty part the room for its share of all events, instead of growing it many times. */
+static void expect_share(Events *part, const Events *all, size_t shares)
+{
+    RESERVE(part->bytes, part->room, all->size / shares);
+    RESERVE(part->ends, part->ends_room, all->count / shares);
+    RESERVE(part->numbers, part->numbers_room, all->count / shares);
+}
+
 static PyObject *events_deliver(Events *self, PyObject *args)
 {
     unsigned long long first_number;
@@ -165,11 +177,21 @@ static PyObject *events_deliver(Events *self, PyObject *args)
         return PyErr_Format(PyExc_TypeError, "a list and a class of events are needed");
     Names owners = {0};
     PyObject *known = allocated(PyList_New(0)), *parts = allocated(PyDict_New());
+    /* The events of one session follow each other, with those of the market in between. */
+    struct {
+        Text owner;
+        Py_ssize_t place;
+    } latest[2] = {{NO_TEXT, -1}, {NO_TEXT, -1}};
     for (size_t i = 0; i < self->count; i++) {
         Text owner;
         if (!read_owner(self, i, &owner))
             break;
-        Py_ssize_t place = place_of_owner(&owners, owner);
+        bool is_named = owner.size > 0;
+        if (latest[is_named].place < 0 || !texts_equal(latest[is_named].owner, owner)) {
+            latest[is_named].owner = owner;
+            latest[is_named].place = place_of_owner(&owners, owner);
+        }
+        Py_ssize_t place = latest[is_named].place;
         if (place == PyList_GET_SIZE(known)) {
             PyObject *found = parts_for(owner, by_owner, of_all, parts, type);
             if (found == NULL)
@@ -178,9 +200,12 @@ static PyObject *events_deliver(Events *self, PyObject *args)
         }
         PyObject *receivers = PyList_GET_ITEM(known, place);
         uint64_t number = self->numbers ? self->numbers[i] : first_number + i;
-        for (Py_ssize_t each = 0; each < PyList_GET_SIZE(receivers); each++)
-            add_numbered_event((Events *)PyList_GET_ITEM(receivers, each), number,
-                               events_between(self, i, i + 1));
+        for (Py_ssize_t each = 0; each < PyList_GET_SIZE(receivers); each++) {
+            Events *part = (Events *)PyList_GET_ITEM(receivers, each);
+            if (part->count == 0)
+                expect_share(part, self, 1 + (size_t)PyDict_GET_SIZE(parts));
+            add_numbered_event(part, number, events_between(self, i, i + 1));
+        }
     }
     names_free(&owners);
     Py_DECREF(known);
@@ -237,6 +262,9 @@ Events *read_event_frame(PyTypeObject *type, Text body, EventFrame *frame)
     size_t items = read_array(&reader);
     Events *events = new_events(type);
     RESERVE(events->bytes, events->room, (size_t)(reader.end - reader.at));
+    size_t expected = Py_MIN(items / 2, (size_t)(reader.end - reader.at) / sizeof(uint64_t));
+    RESERVE(events->ends, events->ends_room, expected);
+    RESERVE(events->numbers, events->numbers_room, expected);
     for (size_t i = 0; i < items / 2 && !reader.failed; i++) {
         uint64_t number = read_unsigned(&reader);
         Text event = read_value(&reader);

@@ -8,6 +8,14 @@ enum { LONGEST_VERSION = 10, LONGEST_BODY_LENGTH = 7 };
 static uint8_t check_sum(Text text)
 {
     uint8_t __attribute__((vector_size(16))) lanes = {0}, next;
+    size_t odd = text.size % sizeof lanes;
+    if (text.size >= sizeof lanes) { /* the first bytes, so that whole rounds are left */
+        static const uint8_t mask[32] = {[0 ... 15] = 0xff};
+        memcpy(&lanes, mask + sizeof lanes - odd, sizeof lanes);
+        memcpy(&next, text.at, sizeof next);
+        lanes &= next;
+        text = text_behind(text, odd);
+    }
     for (; text.size >= sizeof lanes; text.at += sizeof lanes, text.size -= sizeof lanes) {
         memcpy(&next, text.at, sizeof next);
         lanes += next;

@@ -69,6 +69,39 @@ static void read_rebate(Reader *reader, Message *message, size_t slot)
     add_byte_to_key(message, A_REBATE);
 }
 
+/* read_value for a run of numbers and short texts, which is most of an event. Returns the next
+ * slot. It works on copies, because the compiler must assume that a byte of the key changes them.
+ */
+static size_t read_plain_values(Reader *shared, Message *message, size_t slot)
+{
+    if (message->key_size + SLOTS_OF_MESSAGE > LONGEST_KEY)
+        return slot;
+    Reader reader = *shared;
+    uint8_t *key = message->key + message->key_size;
+    uint64_t variables = 0;
+    for (; slot < EVENT_SEQ && reader.at < reader.end; slot++) {
+        uint8_t type = *reader.at;
+        if (type < 0x80 || (type >= 0xcc && type <= 0xcf)) {
+            uint64_t number = read_unsigned(&reader);
+            message->values[slot] = (Value){NO_TEXT, number};
+            variables |= (uint64_t)(number > 0) << slot;
+            *key++ = number > 0 ? A_NUMBER : 0;
+            continue;
+        }
+        Text text = {reader.at + 1, type & 0x1f};
+        if ((type & 0xe0) != 0xa0 || text.size > (size_t)(reader.end - text.at) || !is_ascii(text))
+            break;
+        reader.at = text.at + text.size;
+        message->values[slot] = (Value){text, 0};
+        variables |= (uint64_t)(text.size > 0) << slot;
+        *key++ = text.size > 0 ? A_STR : type;
+    }
+    message->variables |= variables;
+    message->key_size = (size_t)(key - message->key);
+    *shared = reader;
+    return slot;
+}
+
 /* The values get their slots in the order of their bytes, however the arrays are nested. The kind
  * of the event belongs to the key. */
 static bool take_apart(Message *message)
@@ -77,7 +110,10 @@ static bool take_apart(Message *message)
     read_array(&reader);
     bool is_execution = read_unsigned(&reader) == ORDER_EXECUTED;
     add_to_key(message, text_between(message->bytes.at, reader.at));
-    for (size_t slot = 1; reader.at < reader.end;) {
+    for (size_t slot = 1;;) {
+        slot = read_plain_values(&reader, message, slot);
+        if (reader.at == reader.end)
+            return !reader.failed;
         if ((*reader.at & 0xf0) == 0x90)
             add_byte_to_key(message, *reader.at++);
         else if (is_execution && starts_negative(*reader.at) && slot < EVENT_SEQ)
@@ -87,7 +123,6 @@ static bool take_apart(Message *message)
         else
             return false;
     }
-    return !reader.failed;
 }
 
 /* --- messages --------------------------------------------------------------------------------- */
@@ -96,15 +131,23 @@ static bool take_apart(Message *message)
 static uint8_t *write_body(uint8_t *at, const uint8_t *end, const Template *template,
                            const Message *message)
 {
-    for (const Step *step = template->steps; step < template->steps + template->step_count;
-         step++) {
+    const Step *step = template->steps, *behind = step + template->step_count;
+    for (; step < behind; step++) {
         const Value *value = &message->values[step->slot];
-        size_t most = step->form == AS_TEXT ? value->text.size : LONGEST_VALUE;
-        if (step->constant.size + most > (size_t)(end - at))
+        Text constant = step->constant;
+        if (constant.size + SHORT_CONSTANT + LONGEST_VALUE > (size_t)(end - at))
             return NULL;
-        at = store_bytes(at, step->constant.at, step->constant.size);
+        if (constant.size <= SHORT_CONSTANT)
+            memcpy(at, constant.at, SHORT_CONSTANT); /* a fixed size needs no call */
+        else
+            memcpy(at, constant.at, constant.size);
+        at += constant.size;
         switch (step->form) {
-        case AS_TEXT: at = store_bytes(at, value->text.at, value->text.size); break;
+        case AS_TEXT:
+            if (value->text.size > (size_t)(end - at))
+                return NULL;
+            at = write_text(at, value->text);
+            break;
         case AS_NUMBER: at = write_number(at, value->number); break;
         case AS_PRICE: at = write_price(at, value->number); break;
         case AS_TIMESTAMP: at = write_timestamp(at, value->number); break;
@@ -126,7 +169,7 @@ static uint8_t *write_frame(uint8_t *start, const Outlet *outlet, Text body)
                          outlet->sending_time.size + body.size;
     uint8_t *at = write_number(write_text(start, outlet->begin), body_length);
     at = store_big(store_bytes(at, "\00135=", 4), body.at[0], 1);
-    at = write_text(write_text(at, outlet->comp_ids), seq);
+    at = write_number(write_text(at, outlet->comp_ids), outlet->next_out);
     at = store_big(write_text(store_bytes(at, "\00152=", 4), outlet->sending_time), SOH, 1);
     return write_trailer(store_bytes(at, body.at + 1, body.size - 1), start);
 }

@@ -64,6 +64,7 @@ static uint32_t crc32c_by_tables(uint32_t crc, Text text)
 __attribute__((target("sse4.2"))) static uint32_t crc32c_by_processor(uint32_t before, Text text)
 {
     uint64_t crc = ~before;
+#pragma GCC unroll 4
     for (; text.size >= 8; text.at += 8, text.size -= 8)
         crc = __builtin_ia32_crc32di(crc, load_little(text.at, 8));
     for (size_t i = 0; i < text.size; i++)

@@ -91,19 +91,58 @@ static inline uint8_t *write_digits(uint8_t *at, uint64_t number, int count)
     return at + count;
 }
 
+enum { EIGHT_DIGITS = 100000000 };
+
+/* The eight digits of a number as the values of bytes, the first digit in the lowest byte. Each
+ * step divides all parts at once: by 100 (10486 / 2**20), and then by 10 (103 / 2**10). */
+static inline uint64_t spread_digits(uint32_t number)
+{
+    uint64_t fours = number / 10000 | (uint64_t)(number % 10000) << 32;
+    uint64_t high = fours * 10486 >> 20 & 0x0000007f0000007f;
+    uint64_t pairs = high | (fours - 100 * high) << 16;
+    uint64_t tens = pairs * 103 >> 10 & 0x000f000f000f000f;
+    return tens | (pairs - 10 * tens) << 8;
+}
+
+/* Writes eight bytes. */
+static inline void store_digits(uint8_t *at, uint64_t digits)
+{
+    digits |= 0x3030303030303030;
+#if __BYTE_ORDER__ == __ORDER_BIG_ENDIAN__
+    digits = __builtin_bswap64(digits);
+#endif
+    memcpy(at, &digits, sizeof digits);
+}
+
+/* A loop over the digits would end at a place that the processor cannot predict. */
+static inline uint8_t *write_short_number(uint8_t *at, uint32_t number)
+{
+    uint64_t digits = spread_digits(number);
+    int zeros = __builtin_ctzll(digits | 1ull << 56) / 8;
+    store_digits(at, digits >> 8 * zeros);
+    return at + 8 - zeros;
+}
+
+static __attribute__((noinline)) uint8_t *write_long_number(uint8_t *at, uint64_t number)
+{
+    at = write_number(at, number / EIGHT_DIGITS);
+    store_digits(at, spread_digits(number % EIGHT_DIGITS));
+    return at + 8;
+}
+
 uint8_t *write_number(uint8_t *at, uint64_t number)
 {
-    int count = 1;
-    for (uint64_t power = 10; count < 20 && number >= power; power *= 10)
-        count++;
-    return write_digits(at, number, count);
+    return number < EIGHT_DIGITS ? write_short_number(at, (uint32_t)number)
+                                 : write_long_number(at, number);
 }
 
 uint8_t *write_price(uint8_t *at, uint64_t price)
 {
+    uint32_t decimals = price % PRICE_SCALE, last_two = decimals % 100;
     at = store_big(write_number(at, price / PRICE_SCALE), '.', 1);
-    at = write_digits(at, price % PRICE_SCALE, PRICE_DECIMALS);
-    return price % 100 == 0 ? at - 2 : price % 10 == 0 ? at - 1 : at;
+    memcpy(at, PAIRS_OF_DIGITS + 2 * (decimals / 100), 2);
+    memcpy(at + 2, PAIRS_OF_DIGITS + 2 * last_two, 2);
+    return at + (last_two == 0 ? 2 : last_two % 10 == 0 ? 3 : 4);
 }
 
 uint8_t *write_average_price(uint8_t *at, uint64_t value, uint64_t quantity)

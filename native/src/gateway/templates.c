@@ -52,7 +52,8 @@ static Template *template_of_steps(PyObject *steps, const Message *message)
         }
         size += template->steps[i].constant.size;
     }
-    template = allocated(realloc(template, size));
+    template = allocated(realloc(template, size + SHORT_CONSTANT));
+    memset((uint8_t *)template + size, 0, SHORT_CONSTANT);
     template->step_count = count;
     uint8_t *at = (uint8_t *)(template->steps + count);
     for (Step *step = template->steps; step < template->steps + count; step++) {

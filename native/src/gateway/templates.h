@@ -40,6 +40,9 @@ enum {
     AS_TIMESTAMP = 'm',
 };
 
+/* So many bytes can be read from the start of any constant. */
+enum { SHORT_CONSTANT = 32 };
+
 /* Constant bytes, and then a variable in some form. */
 typedef struct {
     Text constant;
