@@ -12,7 +12,7 @@ the reason. Nothing is unpickled.
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from enum import IntEnum, StrEnum
 from typing import Any, Final, NamedTuple
 
@@ -104,9 +104,8 @@ class FrameKind(IntEnum):
     INVALID = 20
 
 
-def pack(value: Any) -> bytes:
-    """msgpack bytes of plain values; tuples and named tuples become arrays."""
-    return _encode(value)
+pack: Final[Callable[[Any], bytes]] = _encode
+"""msgpack bytes of plain values; tuples and named tuples become arrays."""
 
 
 def array_head(count: int) -> bytes:

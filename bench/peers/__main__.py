@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import click
+import uvloop
 
 from bench.peers.acceptors import FixLoad, measure_exchange, measure_quickfixj
 from bench.peers.aeron_peer import Aeron
@@ -131,7 +132,7 @@ def main(seconds: float, clients: int, window: int, only: tuple[str, ...], as_js
     """
     load = Load(seconds, clients * window)
     measures: dict[str, Callable[[], list[dict[str, Any]]]] = {
-        "replicated": lambda: asyncio.run(measure_replicators(load)),
+        "replicated": lambda: uvloop.run(measure_replicators(load)),
         "acceptors": lambda: asyncio.run(measure_acceptors(FixLoad(seconds, clients, window))),
         "codecs": measure_codecs,
         "books": lambda: measure_books(make_operations()),

@@ -13,12 +13,13 @@ from replicated_exchange.cluster.client import ClusterClient, EventBatch
 from replicated_exchange.cluster.codec import pack_commands
 from replicated_exchange.exchange.config.settings import node_addresses
 from replicated_exchange.harness.local import LocalExchange, local_exchange
-from replicated_exchange.oms.commands import Command, CommandKind, EnterOrder
+from replicated_exchange.oms.commands import Command, CommandKind
 
 _CLIENT: Final = "peers"
 _FIRST_NUMBER: Final = 100_000
 """MsgSeqNums from here on have the same length."""
 _MAX_PENDING: Final = 100_000
+_ENTER_ORDER: Final = int(CommandKind.ENTER_ORDER)
 
 
 class Ours:
@@ -36,7 +37,6 @@ class Ours:
         self._exchange: LocalExchange
         self._client: ClusterClient
         self._loop: ClosedLoop
-        self._numbers: dict[int, int] = {}
         self._answered = 0
         self._session = ""
         self._symbol = ""
@@ -61,19 +61,20 @@ class Ours:
         await self._client.start()
 
     def command(self, number: int) -> Command:
-        """Buy, sell, buy, sell, at one price."""
-        return EnterOrder(
-            CommandKind.ENTER_ORDER, self._session, _FIRST_NUMBER + number, "",
-            f"{number:016d}", self._symbol, 1 + number % 2, 2, 0, 100, 1_000_000,
+        """Buy, sell, buy, sell, at one price. These are the fields of an EnterOrder."""
+        return (
+            _ENTER_ORDER, self._session, _FIRST_NUMBER + number, "", str(number).zfill(16),
+            self._symbol, 1 + number % 2, 2, 0, 100, 1_000_000,
         )  # fmt: skip
 
     def _send(self, number: int) -> None:
-        self._numbers[self._client.submit(self.command(number))] = number
+        self._client.submit(self.command(number))
 
     def _on_batch(self, batch: EventBatch) -> None:
-        for command_number in range(self._answered + 1, batch.answered + 1):
-            self._loop.answered(self._numbers.pop(command_number))
-        self._answered = max(self._answered, batch.answered)
+        """The loop counts its commands from 0, and the client from 1."""
+        for number in range(self._answered, batch.answered):
+            self._loop.answered(number)
+        self._answered = batch.answered
 
     async def run(self, in_flight: int, seconds: float) -> array[int]:
         """As Replicator.run."""

@@ -8,6 +8,7 @@ import tempfile
 import time
 from array import array
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -29,6 +30,8 @@ LOGIN_TIMEOUT_S: Final = scaled(10.0)
 SERVER_NAME: Final = node_name(1)
 """Every exchange with TLS has this certificate, and it is valid for a server."""
 _READ_BYTES: Final = 1 << 18
+_RECORD_BYTES: Final = 1 << 14
+"""The most in a TLS record. So a read leaves nothing decrypted, which select() would not see."""
 _UNSENT_BYTES_MAX: Final = 1 << 20
 """Bounds the client's memory when the exchange does not read."""
 _BUFFER_BYTES: Final = 128 << 10
@@ -109,10 +112,7 @@ class Connection:
         """Read available data; returns how many requests it answers. Raises LoadError if the
         exchange has closed the connection."""
         try:
-            data = self._socket.recv(_READ_BYTES)
-            # With TLS that is one record; select() does not see further buffered ones.
-            while isinstance(self._socket, ssl.SSLSocket) and self._socket.pending():
-                data += self._socket.recv(_READ_BYTES)
+            data = self._read()
         except (BlockingIOError, ssl.SSLWantReadError):
             return 0
         except OSError as error:
@@ -123,6 +123,17 @@ class Connection:
         count = self.scanner.feed(data)
         self.answered += count
         return count
+
+    def _read(self) -> bytes:
+        """With TLS, one call returns one record, so further calls follow a full one."""
+        if not isinstance(self._socket, ssl.SSLSocket):
+            return self._socket.recv(_READ_BYTES)
+        records = [self._socket.recv(_RECORD_BYTES)]
+        most = 1 if self._socket.getblocking() else _READ_BYTES // _RECORD_BYTES
+        with suppress(ssl.SSLWantReadError):
+            while len(records[-1]) == _RECORD_BYTES and len(records) < most:
+                records.append(self._socket.recv(_RECORD_BYTES))
+        return b"".join(records)
 
     @property
     def may_send(self) -> bool:
