@@ -411,6 +411,17 @@ class InstrumentBooks(Generic[O]):
                 return found
         return None
 
+    def has_waiting_orders(self) -> bool:
+        """Whether a hidden order, with or without a minimum, rests at the price of an opposite
+        order that has none. Otherwise `find_waiting` finds nothing in any range."""
+        for pool in filter(None, (self.hidden, self.minimum_quantity)):
+            for side, other in ((BUY, SELL), (SELL, BUY)):
+                if (price := pool.best_price(side)) is not None:
+                    best = self._best_of_any(other)
+                    if best is not None and is_within(best, side, price):
+                        return True
+        return False
+
     def _find_crossing(
         self, side: int, best: int, circumstances: Hashable, free_range: FreeRange | None
     ) -> O | None:

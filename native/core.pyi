@@ -275,6 +275,9 @@ class Store:
     def shares_within(
         self, pool: int, is_buy: bool, limit: int, enough: int, /
     ) -> tuple[int, int]: ...
+    def book_prices(self, first_book: int, marks: bytes, value: int, depth: int, /) -> bytes:
+        """For each mark (array "Q"), the bid and the offer (array "I") up to which the first
+        `depth` displayed levels of its book have shares of this value."""
     def level_behind(
         self, pool: int, is_buy: bool, price: int | None, /
     ) -> tuple[int, int, int] | None:

@@ -229,6 +229,9 @@ class Rules:
         # Long work
         self.completes_instruments = since_6
         """A tick or a phase that reaches an instrument gives it enough room for routine work."""
+        self.ticks_skip_the_unchanged = since_7
+        """A tick spends only a glance on an instrument in which nothing is due, and a revaluation
+        on an account without a new mark."""
         self.drains_lines = since_6
         """Waiting commands follow the command that lets them go ahead, and count by their cost.
         A paused session leaves the lines of instruments."""

@@ -82,7 +82,7 @@ _MANY_ACCOUNTS: Final = 500
 _CLOCK_TICK: Final = ClockTick(CommandKind.CLOCK_TICK)
 _CHANGE_DATE: Final = int(JobKind.CHANGE_DATE), ""
 _ROUTINE: Final = frozenset({(int(JobKind.TICK), ""), (int(JobKind.REVALUE), "")})
-_SMALL_PIECE_UNITS: Final = 400
+_SMALL_PIECE_UNITS: Final = 300
 
 _DEBTORS_NAMED: Final = 10
 _FAR_MARKS_NAMED: Final = 5

@@ -25,6 +25,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from itertools import islice
 from operator import attrgetter
+from struct import Struct
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.oms.accounts.cost import cost_after, note_change, share
@@ -56,6 +57,8 @@ _CASH: Final = int(AccountType.CASH)
 _HOUSE: Final = int(AccountType.HOUSE)
 _MARGIN: Final = int(AccountType.MARGIN)
 
+_PRICE_CHANGES: Final = Struct("qq").iter_unpack
+
 number_of: Final = attrgetter("number")
 
 
@@ -67,6 +70,7 @@ class Sweep:
     started_ns: int
     closes: bool  # it is the day's last
     next_account: int = 0
+    symbols: set[str] | None = None  # a cache of Ledger.swept_symbols
 
 
 class Before(NamedTuple):
@@ -130,12 +134,12 @@ class Security:
     @property
     def long_value(self) -> int:
         """The most at which a held share gives credit."""
-        return min(self.close, self.long_limit)
+        return self.close if self.close < self.long_limit else self.long_limit
 
     @property
     def short_value(self) -> int:
         """The least at which an owed share takes credit."""
-        return max(self.close, self.short_limit)
+        return self.close if self.close > self.short_limit else self.short_limit
 
     def credit_values_for(self, account: AccountState) -> tuple[int, int]:
         """The long and the short value with which an account counts."""
@@ -422,13 +426,13 @@ class Position:
     def worst_prices(self) -> dict[int, int]:
         """Open shares by their worst price: the held price of a purchase, minus the limit of a
         sale."""
+        prices = self.counted_prices
         if self.recent_prices:
-            numbers = memoryview(bytes(self.recent_prices)).cast("q")
-            for price, shares in zip(numbers[::2], numbers[1::2], strict=True):
-                if total := self.counted_prices.pop(price, 0) + shares:
-                    self.counted_prices[price] = total
+            for price, shares in _PRICE_CHANGES(self.recent_prices):
+                if total := prices.pop(price, 0) + shares:
+                    prices[price] = total
             self.recent_prices.clear()
-        return self.counted_prices
+        return prices
 
     def hold(self, is_buy: bool, quantity: int, value: int) -> None:
         """Change the shares and value that open orders hold by these amounts."""
@@ -632,9 +636,14 @@ class Position:
             self.update_margin()
 
     def count_losses(self) -> None:
-        self.buy_loss = self.sell_loss = 0
+        """Sum up `loss_per_share`. Few prices have one, so it is written out."""
+        low, high, buy_loss, sell_loss = self.low, self.high, 0, 0
         for price, shares in self.worst_prices.items():
-            self._count_loss(price, shares)
+            if price > low:
+                buy_loss += shares * (price - low)
+            elif price <= 0 and (limit := -price or self.mark) < high:
+                sell_loss += shares * (high - limit)
+        self.buy_loss, self.sell_loss = buy_loss, sell_loss
 
     def set_terms(self, rates: Rates, sector: str) -> None:
         """Count with these rates and in this sector. `update_margin` must follow."""
@@ -686,9 +695,6 @@ class Position:
         total = self.counted_prices.pop(worst_price, 0) + shares
         if total:
             self.counted_prices[worst_price] = total
-        self._count_loss(worst_price, shares)
-
-    def _count_loss(self, worst_price: int, shares: int) -> None:
         if worst_price > 0:
             self.buy_loss += shares * self.loss_per_share(worst_price)
         else:
@@ -724,7 +730,9 @@ class Position:
     def weights(self) -> tuple[int, int, int, int]:
         """What `exposure`, `need`, `maintenance` and `haircut` must be."""
         if self.open_buy or self.open_sell:
-            exposure, need = map(max, self.outcome(True), self.outcome(False))
+            (long, of_long), (short, of_short) = self.outcome(True), self.outcome(False)
+            exposure = long if long > short else short  # calling max is slower
+            need = of_long if of_long > of_short else of_short
         else:
             exposure, need = self.outcome(self.quantity > 0)
         maintenance = self.rates.maintenance(self.quantity, self.mark)
@@ -750,8 +758,9 @@ class Position:
     @property
     def is_empty(self) -> bool:
         """Whether the position is equivalent to a new one."""
-        numbers = (self.quantity, self.paid, self.cost, self.located, self.traded_qty)
-        return not (any(numbers) or self.open_buy or self.open_sell or self.sold_short)
+        if self.quantity or self.open_buy or self.open_sell or self.traded_qty:
+            return False
+        return not (self.paid or self.cost or self.located or self.sold_short)
 
 
 @dataclass(slots=True, eq=False)
@@ -994,6 +1003,14 @@ class Ledger:
             values = security.long_value, security.short_value
             if (mark, close, values) != (before.mark, before.close, before.credit_values):
                 security.before = before
+
+    def swept_symbols(self) -> set[str]:
+        """At least the instruments whose positions the present revaluation changes."""
+        sweep = self.sweep
+        assert sweep is not None, "no revaluation is under way"
+        if sweep.symbols is None:
+            sweep.symbols = {name for name, each in self.securities.items() if each.before}
+        return sweep.symbols
 
     def end_sweep(self) -> None:
         """End a revaluation, and have the losses of firms read, which have waited for it."""

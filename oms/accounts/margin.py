@@ -145,5 +145,7 @@ class Rates:
 
     def _of_short(self, shares: int, value: int, rate_bps: int) -> int:
         """Below the minimum per share, a share needs its whole price or the lower minimum."""
-        least = min(max(value, shares * self.low_price_minimum), shares * self.short_minimum)
-        return max(-(-value * rate_bps // BASIS_POINTS), least)
+        margin, least = -(-value * rate_bps // BASIS_POINTS), shares * self.short_minimum
+        if margin >= least:
+            return margin
+        return max(margin, min(max(value, shares * self.low_price_minimum), least))

@@ -34,10 +34,10 @@ from replicated_exchange.oms.trading.market_change_stages import (
     StageRun,
     Stages,
     batch_of,
-    next_of,
     stage,
     stage_of,
     submit,
+    visit_listings,
 )
 from replicated_exchange.oms.trading.market_changes import day_end, put
 from replicated_exchange.oms.trading.partition_cash import repeat_requests, requests_are_due
@@ -119,14 +119,20 @@ def _watch_accounts(turn: StageRun) -> Stages:
 
 @stage_of(StageKind.INDICATE_ALL)
 def _indicate_all(turn: StageRun, done: int) -> Stages:
+    return visit_listings(turn, done, _in_auctions, _indicate)
+
+
+def _in_auctions(turn: StageRun, first: int, listings: list[Listing]) -> list[tuple[int]]:
+    turn.spend(len(listings) // 8)
+    return [(at,) for at, each in enumerate(listings, first) if each.trading_state in AUCTIONS]
+
+
+def _indicate(turn: StageRun, listing: Listing) -> None:
     state = turn.state
-    for listing in next_of(turn, state.listings.values(), done):
-        done += 1
-        turn.spend(1)
-        if _indication_is_due(listing, state.last_time_ns, state.rules):
-            listing.indicated_ns = state.last_time_ns
-            turn.submit_for(listing, (stage(StageKind.INDICATE, 0),))
-    return (stage(StageKind.INDICATE_ALL, done),) if done < len(state.listings) else ()
+    turn.spend(1)
+    if _indication_is_due(listing, state.last_time_ns, state.rules):
+        listing.indicated_ns = state.last_time_ns
+        turn.submit_for(listing, (stage(StageKind.INDICATE, 0),))
 
 
 def _indication_is_due(listing: Listing, now_ns: int, rules: Rules) -> bool:

@@ -204,6 +204,7 @@ class ExchangeState:
     retired_names: deque[Names] = field(default_factory=deque)  # of past days, until they are freed
     store: Store | None = field(default_factory=_new_store)
     """The compiled core's books, names and orders. Without it they are Python objects."""
+    listing_list: list[Listing] = field(default_factory=list)  # `listings` by place
     session_list: list[Session] = field(default_factory=list)  # `sessions` by place
     client_sessions: list[Session] = field(default_factory=list)  # those that are no web session
     leaving: Leaving = field(init=False)
@@ -254,6 +255,7 @@ class ExchangeState:
 
     def add_listing(self, instrument: Instrument) -> Listing:
         self.listings[instrument.symbol] = listing = Listing(instrument, self._new_containers)
+        self.listing_list.append(listing)
         listing.busy_jobs = sum(map(self.work.has, (JobKind.START_DAY, JobKind.CHANGE_DATE)))
         self.spellings["instrument"].add(instrument.symbol)
         listing.leaving = self.leaving.everywhere

@@ -34,6 +34,8 @@ POSITION_UNITS: Final = 5
 CALL_UNITS: Final = 40
 """The cost of revaluing a position, and of a call with its events."""
 
+_MARK_UNITS: Final = 6
+_SKIPPED_PER_UNIT: Final = 4
 _MARGIN: Final = int(AccountType.MARGIN)
 _number: Final = attrgetter("number")
 
@@ -74,6 +76,8 @@ def revalue(state: ExchangeState) -> list[Event]:
     units = sum(map(position_units, held))
     if units + CALL_UNITS * sum(each.account.is_called for each in held) > room:
         ledger.start_sweep(((each, price, each.close) for each, price in due), now_ns, closes=False)
+        if state.rules.ticks_skip_the_unchanged:
+            spend(state, _MARK_UNITS * len(due))
         return start_job(state, JobKind.REVALUE)
     for security, price in due:
         security.mark, security.marked_ns = price, now_ns
@@ -149,10 +153,16 @@ def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:
     sweep, roster = ledger.sweep, ledger.roster
     assert sweep is not None, "no revaluation is under way"
     place, units = sweep.next_account, 0
+    skips = state.rules.ticks_skip_the_unchanged and not sweep.closes
+    symbols = ledger.swept_symbols() if skips else None
     while place < len(roster) and units < room:
         account = roster[place]
         place += 1
-        units += 1
+        if not (skips and place % _SKIPPED_PER_UNIT):
+            units += 1
+        if symbols is not None and account.positions.keys().isdisjoint(symbols):
+            continue
+        units_before = units
         has_changed = sweep.closes
         for position in account.positions.values():
             is_behind = position.security.before is not None
@@ -171,6 +181,8 @@ def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:
                     state.closes.held_in(symbol)[account.name] = position.quantity
         if has_changed:
             units += _look_at(state, ledger, account, 0 if sweep.closes else sweep.started_ns)
+        elif skips:  # a snapshot would have left out the empty positions that have led here
+            units = units_before
     sweep.next_account = place
     spend(state, units)
     if place < len(roster):

@@ -6,10 +6,13 @@ Each tick of the clock looks at the books, so this costs orders nothing.
 
 from __future__ import annotations
 
+from array import array
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from itertools import islice
+from itertools import count, islice
+from operator import itemgetter
+from struct import iter_unpack
 from typing import Final, NamedTuple
 
 from replicated_exchange.matching.types import BUY, SELL
@@ -30,9 +33,9 @@ from replicated_exchange.oms.trading.market_change_stages import (
     StageKind,
     StageRun,
     Stages,
-    next_of,
     stage,
     stage_of,
+    visit_listings,
 )
 from replicated_exchange.oms.trading.routing_protection import round_lot
 
@@ -46,7 +49,10 @@ STANDING_NS: Final = QUOTE_S_MAX * _SECOND_NS
 TRUSTED_NS: Final = 15 * 60 * _SECOND_NS
 """A quote that has stood so long is as good as a trade for a liquidation."""
 _BOOK_UNITS: Final = 6
+_LOOK_UNITS: Final = 9
 _NOTHING: Final = (Quote(),)
+_BID: Final = itemgetter(1)
+_OFFER: Final = itemgetter(2)
 
 
 class _Look(NamedTuple):
@@ -67,9 +73,13 @@ def quote_stages(state: ExchangeState) -> Stages:
 
 def quotes_are_due(state: ExchangeState, now_ns: int) -> bool:
     """Whether a tick would change the quotes of an instrument, or their effect. O(instruments)."""
-    return bool(quote_stages(state)) and any(
-        _is_due(state, each, now_ns) for each in state.listings.values() if _has_quotes(state, each)
-    )
+    if not quote_stages(state):
+        return False
+    listings: Iterable[Listing] = state.listing_list
+    if state.rules.quotes_move_marks:
+        found = _unsteady(state, 0, state.listing_list, now_ns)
+        listings = (state.listing_list[place] for place, _ in found)
+    return any(_is_due(state, each, now_ns) for each in listings if _has_quotes(state, each))
 
 
 def times_of_looks(state: ExchangeState, now_ns: int) -> Iterator[int]:
@@ -89,16 +99,57 @@ def times_of_looks(state: ExchangeState, now_ns: int) -> Iterator[int]:
 
 @stage_of(StageKind.WATCH_QUOTES)
 def _watch_quotes(turn: StageRun, done: int) -> Stages:
+    return visit_listings(turn, done, _to_look_at, _take_look)
+
+
+def _to_look_at(
+    turn: StageRun, first: int, listings: list[Listing]
+) -> Iterator[tuple[int, tuple[int, int]]]:
+    turn.spend(len(listings))
+    return _unsteady(turn.state, first, listings, turn.state.last_time_ns)
+
+
+def _unsteady(
+    state: ExchangeState, first: int, listings: list[Listing], now_ns: int
+) -> Iterator[tuple[int, tuple[int, int]]]:
+    """The screen of `_look_at`: places, each with its `_book_prices`. A look changes nothing while
+    the last quote stands, is the range of the mark, and encloses all prices that it could move."""
+    assert state.ledger is not None, "nobody counts"
+    rules, securities = state.mark_rules, state.ledger.securities
+    marks = [securities[each.symbol].mark for each in listings]
+    old_ns, oldest_ns = now_ns - rules.quote_s * _SECOND_NS, now_ns - STANDING_NS
+    books = _all_book_prices(state, first, [mark or 1 for mark in marks])
+    for place, listing, mark, book in zip(count(first), listings, marks, books):
+        if listing.trading_state != TRADING:
+            continue
+        quotes, pull, (bid, offer) = listing.quotes, listing.pull, book
+        if not quotes:
+            stands = book == ANY_PRICE
+        elif len(quotes) == 1:
+            stands = quotes[0][1:] == book != ANY_PRICE
+        else:
+            stands = quotes[-1][1:] == book and quotes[-1][0] <= old_ns and quotes[1][0] > oldest_ns
+        if not (
+            stands
+            and listing.mark_range == book
+            and bid <= mark <= offer
+            and bid <= listing.traded_price <= offer
+            and (pull is None or (bid <= pull.trusted <= offer and not any(pull[2:])))
+            and (not listing.self_trade_mark or _near_the_mark(listing, *book) == book)
+            and not (listing.away_bid or listing.move or (quotes and not rules.quote_s))
+        ):
+            yield place, book
+
+
+def _take_look(turn: StageRun, listing: Listing, book: tuple[int, int] | None = None) -> None:
     state = turn.state
-    for listing in next_of(turn, state.listings.values(), done):
-        done += 1
-        if _has_quotes(state, listing):
-            look = _look_at(state, listing, state.last_time_ns)
-            price, listing.quotes, listing.mark_range, listing.pull, listing.move = look
-            if price != listing.traded_price:
-                listing.kept_price = price
-            turn.spend(_BOOK_UNITS + len(listing.quotes) // 2)
-    return (stage(StageKind.WATCH_QUOTES, done),) if done < len(state.listings) else ()
+    if _has_quotes(state, listing):
+        look = _look_at(state, listing, state.last_time_ns, book)
+        price, listing.quotes, listing.mark_range, listing.pull, listing.move = look
+        if price != listing.traded_price:
+            listing.kept_price = price
+        is_screened = state.rules.ticks_skip_the_unchanged
+        turn.spend(_LOOK_UNITS if is_screened else _BOOK_UNITS + len(listing.quotes) // 2)
 
 
 @contextmanager
@@ -131,13 +182,17 @@ def _is_due(state: ExchangeState, listing: Listing, now_ns: int) -> bool:
     return _look_at(state, listing, now_ns) != present
 
 
-def _look_at(state: ExchangeState, listing: Listing, now_ns: int) -> _Look:
+def _look_at(
+    state: ExchangeState, listing: Listing, now_ns: int, book: tuple[int, int] | None = None
+) -> _Look:
+    """`book` has the `_book_prices`, if the caller knows them."""
     assert state.ledger is not None, "nobody counts"
     rules, mark = state.mark_rules, state.ledger.securities[listing.symbol].mark
     traded = listing.traded_price
     if not rules.quote_s:
         return _Look(traded, (), ANY_PRICE)
-    present = _present_quote(state, listing, -(-rules.min_value // mark), now_ns)
+    shares = -(-rules.min_value // mark)
+    present = _present_quote(state, listing, book or _book_prices(listing, shares), shares, now_ns)
     quotes = listing.quotes or _NOTHING
     if quotes[-1][1:] != present[1:]:
         quotes = (*quotes, present)[-_QUOTES_KEPT:]
@@ -148,19 +203,20 @@ def _look_at(state: ExchangeState, listing: Listing, now_ns: int) -> _Look:
         return _Look(move.stepped if move else traded, _unless_empty(recent), allowed, None, move)
 
     quotes, price = _since(quotes, now_ns - STANDING_NS), traded
-    if quotes[0].since_ns <= now_ns - STANDING_NS:
-        _, bids, offers = zip(*quotes, strict=True)
-        bid, offer = min(bids), max(offers)
+    _, bid, offer = present
+    may_pull = not (bid <= traded <= offer and bid <= mark <= offer)
+    if may_pull and quotes[0].since_ns <= now_ns - STANDING_NS:
+        bid, offer = min(map(_BID, quotes)), max(map(_OFFER, quotes))
         price, mark = middle(bid, traded, offer), middle(bid, mark, offer)
     pull = listing.pull or (Pull(traded, listing.mark_price) if price != traded else None)
-    _, bids, offers = zip(*recent, strict=True)
-    allowed = min(max(bids), mark), max(min(offers), mark)
+    bid, offer = max(map(_BID, recent)), min(map(_OFFER, recent))
+    allowed = bid if bid < mark else mark, offer if offer > mark else mark
     return _Look(price, _unless_empty(quotes), allowed, pull and _with_trust(pull, present))
 
 
 def _since(quotes: tuple[Quote, ...], time_ns: int) -> tuple[Quote, ...]:
     """The quote of that time, and all later ones."""
-    return quotes[max(bisect_left(quotes, (time_ns + 1,)) - 1, 0) :]
+    return quotes[bisect_left(quotes, (time_ns + 1,), 1) - 1 :]
 
 
 def _unless_empty(quotes: tuple[Quote, ...]) -> tuple[Quote, ...]:
@@ -177,13 +233,35 @@ def _with_trust(pull: Pull, present: Quote) -> Pull:
     return Pull(pull.traded, pull.trusted, since_ns, reached)
 
 
-def _present_quote(state: ExchangeState, listing: Listing, shares: int, now_ns: int) -> Quote:
+def _book_prices(listing: Listing, shares: int) -> tuple[int, int]:
+    """The displayed bid and offer for so many shares."""
+    levels = listing.book.levels
+    return _price_of(levels(BUY), shares), _price_of(levels(SELL), shares) or NO_OFFER
+
+
+def _all_book_prices(
+    state: ExchangeState, first: int, marks: list[int]
+) -> Iterable[tuple[int, int]]:
+    """The `_book_prices` of the instruments from a place on, which have these marks."""
+    value = state.mark_rules.min_value
+    if state.store is None:
+        listings = state.listing_list[first : first + len(marks)]
+        return map(_book_prices, listings, [-(-value // mark) for mark in marks])
+    packed = array("Q", marks).tobytes()
+    return iter_unpack("II", state.store.book_prices(first, packed, value, _LEVELS))
+
+
+def _near_the_mark(listing: Listing, bid: int, offer: int) -> tuple[int, int]:
+    """One account may have led the band to these prices."""
+    low, high = price_band(listing.self_trade_mark, listing.instrument.price_band_bps)
+    return min(bid, high), max(offer, low)
+
+
+def _present_quote(
+    state: ExchangeState, listing: Listing, book: tuple[int, int], shares: int, now_ns: int
+) -> Quote:
     """The bid and the offer for so many shares. Venues narrow them, but pass neither."""
-    bid = _price_of(listing.book.levels(BUY), shares)
-    offer = _price_of(listing.book.levels(SELL), shares) or NO_OFFER
-    if listing.self_trade_mark:  # one account may have led the band to these prices
-        low, high = price_band(listing.self_trade_mark, listing.instrument.price_band_bps)
-        bid, offer = min(bid, high), max(offer, low)
+    bid, offer = _near_the_mark(listing, *book) if listing.self_trade_mark else book
     if listing.away_bid and state.rules.quotes_move_marks:
         away_bid, away_offer = _at_venues(state, listing, shares, now_ns)
         if 0 < away_bid <= away_offer < NO_OFFER:

@@ -45,6 +45,7 @@ _INSTRUMENT_SHARE: Final = 3
 """An instrument that a turn reaches gets at least this fraction of an entry's budget."""
 _STAGE_UNITS: Final = 5
 _COPIED_TOGETHER: Final = 32
+_SCREENED_TOGETHER: Final = 64
 
 Stage: TypeAlias = tuple[Any, ...]
 Stages: TypeAlias = Sequence[Stage]
@@ -400,6 +401,31 @@ def next_of(turn: StageRun, items: Iterable[T], done: int) -> Iterator[T]:
         yield item
         if not turn.has_room:
             return
+
+
+def visit_listings(
+    turn: StageRun,
+    done: int,
+    screen: Callable[[StageRun, int, list[Listing]], Iterable[tuple[Any, ...]]],
+    visit: Callable[..., None],
+) -> Stages:
+    """Perform the current stage of a tick for the instruments after the first `done`.
+
+    `screen(turn, first place, listings)` returns (place, *findings) for each one that a visit could
+    change, and `visit(turn, listing, *findings)` follows. Both spend their units. A screen reads
+    only the replicated state, so no command has to report a change to it.
+    """
+    listings, skips = turn.state.listing_list, turn.state.rules.ticks_skip_the_unchanged
+    while some := listings[done : done + _SCREENED_TOGETHER]:
+        first, done = done, done + len(some)
+        for place, *findings in screen(turn, first, some) if skips else zip(range(first, done)):
+            visit(turn, listings[place], *findings)
+            if not turn.has_room:
+                done = place + 1
+                break
+        if not turn.has_room:
+            break
+    return (stage(turn.current[0], done),) if done < len(listings) else ()
 
 
 def batch_of(turn: StageRun, items: Iterable[T], done: int, units_each: int) -> list[T]:

@@ -130,6 +130,7 @@ def far_marks(state: ExchangeState) -> list[str]:
         if symbol in left
         or (
             (each.kept_price != each.last_price or each.quotes or each.move)
+            and each.mark_price != each.auction_reference
             and _distance_bps(each, each.auction_reference) > FAR_BPS
             and symbol not in state.ended
             and not _is_near_venues(state, each)

@@ -8,6 +8,8 @@ moves too far needs an immediate reaction, so the trade itself detects it
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
+from itertools import chain
 from operator import attrgetter
 from typing import Any, Final
 
@@ -27,6 +29,7 @@ from replicated_exchange.oms.trading.market_change_stages import (
     next_of,
     stage,
     stage_of,
+    visit_listings,
 )
 from replicated_exchange.oms.trading.partition_circuit_breakers import (
     note_trip,
@@ -175,40 +178,84 @@ def breaker_levels(state: ExchangeState) -> tuple[int, ...]:
 
 @stage_of(StageKind.WATCH)
 def _watch(turn: StageRun, done: int) -> Stages:
+    return visit_listings(turn, done, partial(_to_watch, _with_edges(turn.state)), _watch_listing)
+
+
+def _with_edges(state: ExchangeState) -> set[str]:
+    """The instruments for which the state remembers something about the edge of their band."""
+    edges = state.stop_edges
+    symbols = {symbol for symbol, _ in chain(edges.prices, edges.reaches)}
+    return symbols.union(edges.confirmed, state.band_interest.stops, state.routing.beyond_band)
+
+
+def _to_watch(
+    with_edges: set[str], turn: StageRun, first: int, listings: list[Listing]
+) -> list[tuple[int]]:
+    """The screen of `_watch_listing`. A new duty of that function needs a condition here."""
+    state, now_ns = turn.state, turn.state.last_time_ns
+    width, restricts = 1 + state.bands_are_wide(now_ns), state.protection.short_sale_decline
+    found, units = [], len(listings) // 4
+    for place, listing in enumerate(listings, first):
+        if (
+            listing.phase_ends_ns
+            or (with_edges and listing.symbol in with_edges)
+            or (restricts and _has_fallen(state, listing))
+        ):
+            found.append((place,))
+        elif not listing.is_plain:
+            units += 1
+            protection = listing.protection
+            if listing.away_bid or listing.away_ask or listing.routed or listing.collected:
+                found.append((place,))
+            elif protection is not None and listing.trading_state == TRADING:
+                band = listing.band_low, listing.band_high
+                if not protection.is_steady(now_ns, band, width, listing.tick_size):
+                    found.append((place,))
+                elif listing.special:
+                    units += 3
+                    if _may_be_unsettled(listing):
+                        found.append((place,))
+    turn.spend(units)
+    return found
+
+
+def _may_be_unsettled(listing: Listing) -> bool:
+    """Whether a special order could get a turn although no command has reached its instrument.
+    Pegged orders can be a round behind, and time frees the prices of a volatility range."""
+    book = listing.book
+    if listing.pegged_to != (book.best_bid, book.best_ask) and listing.pegs:
+        return True
+    return listing.has_range and listing.books.has_waiting_orders()
+
+
+def _watch_listing(turn: StageRun, listing: Listing) -> None:
     """A busy instrument is left to the next tick."""
     state, beyond_band = turn.state, turn.state.routing.beyond_band
-    for listing in next_of(turn, state.listings.values(), done):
-        done += 1
-        turn.spend(1)
-        if listing.is_busy:
-            continue
-        if listing.phase_ends_ns:
-            if state.last_time_ns >= listing.phase_ends_ns:
-                _start_reopening(turn, listing)
-        elif listing.protection is not None and listing.trading_state == TRADING:
-            turn.submit_for(listing, (stage(StageKind.WATCH_PRICES),))
-        has_venues = listing.away_bid or listing.away_ask or listing.symbol in beyond_band
-        if not listing.is_busy and (
-            stop_losses.need_a_tick(state, listing)
-            or (has_venues and routing_price_moves.band_is_behind(state, listing))
-        ):
-            turn.submit_for(listing, (stage(StageKind.FOLLOW_BAND),))
-        if (
-            has_venues
-            and not listing.is_busy
-            and routing_price_moves.has_passed_orders(state, listing)
-        ):
-            turn.submit_for(listing, routing_price_moves.ROUTE_PASSED)
-        if (
-            has_venues
-            and not listing.is_busy
-            and any(routing_price_moves.reached_stop_losses(state, listing))
-        ):
-            turn.submit_for(listing, routing_price_moves.TRIGGER_STOP_LOSSES)
-        if _has_fallen(state, listing) and not listing.is_busy:
-            turn.spend(_CHANGE_UNITS)
-            turn.events += restrict_short_sales(state, listing, _DAYS_OF_RESTRICTION)
-    return (stage(StageKind.WATCH, done),) if done < len(state.listings) else ()
+    turn.spend(1)
+    if listing.is_busy:
+        return
+    if listing.phase_ends_ns:
+        if state.last_time_ns >= listing.phase_ends_ns:
+            _start_reopening(turn, listing)
+    elif listing.protection is not None and listing.trading_state == TRADING:
+        turn.submit_for(listing, (stage(StageKind.WATCH_PRICES),))
+    has_venues = listing.away_bid or listing.away_ask or listing.symbol in beyond_band
+    if not listing.is_busy and (
+        stop_losses.need_a_tick(state, listing)
+        or (has_venues and routing_price_moves.band_is_behind(state, listing))
+    ):
+        turn.submit_for(listing, (stage(StageKind.FOLLOW_BAND),))
+    if has_venues and not listing.is_busy and routing_price_moves.has_passed_orders(state, listing):
+        turn.submit_for(listing, routing_price_moves.ROUTE_PASSED)
+    if (
+        has_venues
+        and not listing.is_busy
+        and any(routing_price_moves.reached_stop_losses(state, listing))
+    ):
+        turn.submit_for(listing, routing_price_moves.TRIGGER_STOP_LOSSES)
+    if _has_fallen(state, listing) and not listing.is_busy:
+        turn.spend(_CHANGE_UNITS)
+        turn.events += restrict_short_sales(state, listing, _DAYS_OF_RESTRICTION)
 
 
 @stage_of(StageKind.FOLLOW_BAND)
@@ -364,7 +411,12 @@ def _watch_prices(turn: StageRun) -> Stages:
         turn.trading().pause(BAND_PAUSE)
     else:
         protection.update_reference(state.last_time_ns)
-        if not _band_moves(state, listing, protection, state.last_time_ns) and not listing.special:
+        settles = bool(listing.special)
+        if state.rules.ticks_skip_the_unchanged:
+            turn.spend(_CHANGE_UNITS)
+            if settles and not (listing.is_routing or listing.collected):
+                settles = _may_be_unsettled(listing)
+        if not (settles or _band_moves(state, listing, protection, state.last_time_ns)):
             return ()
     turn.spend(_CHANGE_UNITS)
     return (*(set_band(turn) if listing.trading_state == TRADING else ()), SETTLE)

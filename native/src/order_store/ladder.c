@@ -142,3 +142,17 @@ Totals ladder_totals(const Ladder *ladder, const Levels *levels, uint32_t worst_
     }
     return totals;
 }
+
+uint32_t ladder_price_for(const Ladder *ladder, const Levels *levels, uint64_t shares, size_t depth)
+{
+    for (size_t place = ladder->count; depth > 0 && place-- > 0;) {
+        const Block *block = ladder->blocks[place];
+        for (size_t at = block->count; depth > 0 && at-- > 0; depth--) {
+            const Level *level = &levels->all[block->levels[at]];
+            if (level->quantity >= shares)
+                return level->price;
+            shares -= level->quantity;
+        }
+    }
+    return 0;
+}

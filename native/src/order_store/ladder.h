@@ -81,6 +81,10 @@ typedef struct {
 Totals ladder_totals(const Ladder *ladder, const Levels *levels, uint32_t worst_rank,
                      uint64_t enough);
 
+/* The best price up to which the first `depth` levels have so many shares, or 0. */
+uint32_t ladder_price_for(const Ladder *ladder, const Levels *levels, uint64_t shares,
+                          size_t depth);
+
 /* The level of a price; an empty one is made if there is none. `levels->all` may move. */
 uint32_t ladder_get(Ladder *ladder, Levels *levels, bool is_buy, uint32_t price);
 

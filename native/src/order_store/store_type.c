@@ -566,6 +566,37 @@ OF_POOL(shares_within, 3)
     return Py_BuildValue("Kn", (unsigned long long)totals.shares, (Py_ssize_t)totals.levels);
 }
 
+/* oms.trading.mark_quotes._all_book_prices */
+static PyObject *book_prices(Store *store, PyObject *const *args, Py_ssize_t count)
+{
+    uint64_t first, value, depth, mark;
+    if (!has_arguments(count, 4) || !as_number(args[0], store->symbols.count + 1, &first) ||
+        !as_number(args[2], UINT64_MAX, &value) || !as_number(args[3], UINT32_MAX, &depth))
+        return NULL;
+    if (!PyBytes_Check(args[1]))
+        return BROKEN("the marks are no bytes");
+    Text marks = text_of_bytes(args[1]);
+    size_t books = marks.size / sizeof mark;
+    if (marks.size % sizeof mark || books > store->symbols.count - first)
+        return BROKEN("%zu bytes are not the marks of books", marks.size);
+    uint32_t prices[2];
+    PyObject *all = allocated(PyBytes_FromStringAndSize(NULL, (Py_ssize_t)(books * sizeof prices)));
+    for (size_t i = 0; i < books; i++) {
+        memcpy(&mark, marks.at + i * sizeof mark, sizeof mark);
+        if (mark == 0) {
+            Py_DECREF(all);
+            return BROKEN("a mark is 0");
+        }
+        uint64_t shares = value / mark + (value % mark > 0);
+        const Ladder *sides = store->books[first + i]->pools[false].sides;
+        prices[0] = ladder_price_for(&sides[true], &store->levels, shares, depth);
+        prices[1] = ladder_price_for(&sides[false], &store->levels, shares, depth);
+        prices[1] = prices[1] ? prices[1] : HIGHEST_PRICE + 1;
+        memcpy(PyBytes_AS_STRING(all) + i * sizeof prices, prices, sizeof prices);
+    }
+    return all;
+}
+
 OF_POOL(level_behind, 2)
 {
     uint32_t level;
@@ -956,7 +987,7 @@ PyTypeObject StoreType = {
         FAST(closed_count),
         FAST(rest), FAST(take_out), FAST(lower), FAST(rests), FAST(resting_count), FAST(best_price),
         FAST(level_behind), FAST(first_order), FAST(order_behind), FAST(slots_by_arrival),
-        FAST(resting_order), FAST(shares_within),
+        FAST(resting_order), FAST(shares_within), FAST(book_prices),
         FAST(join), FAST(leave), FAST(is_member), FAST(members), FAST(member_count),
         FAST(resting_parts), FAST(closed_parts), FAST(load_resting), FAST(load_closed),
         {"end_load", METHOD(end_load), METH_NOARGS, NULL},

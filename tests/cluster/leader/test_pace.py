@@ -8,7 +8,7 @@ from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.state.work import JobKind
 
 TICK, CONTINUE = (Kind.CLOCK_TICK,), (Kind.CONTINUE_WORK,)
-SMALL_TICK, SMALL_PIECE = (Kind.WORK_BRIEFLY, True, 400), (Kind.WORK_BRIEFLY, False, 400)
+SMALL_TICK, SMALL_PIECE = (Kind.WORK_BRIEFLY, True, 300), (Kind.WORK_BRIEFLY, False, 300)
 MS = 1_000_000
 
 

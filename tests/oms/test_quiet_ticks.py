@@ -1,0 +1,191 @@
+"""A tick skips what has not changed, with the result of a tick that visits everything."""
+
+from array import array
+from copy import copy
+from itertools import islice
+from random import Random
+from unittest.mock import Mock
+
+import pytest
+import random_lists
+from mixed_commands import MixedCommands
+from random_commands import INSTRUMENTS
+from random_routing import VENUES, WEB, around_lists
+from support.driver import SECOND_NS, Driver, of_kind
+from support.seeds import seeds
+from support.twins import in_a_log
+
+from replicated_exchange import native
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.handlers import market
+from replicated_exchange.oms.state import work
+from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION
+from replicated_exchange.oms.trading import mark_quotes, market_change_stages, price_protection
+from replicated_exchange.oms.version import CURRENT_RULES
+
+BUY, SELL = 1, 2
+TICK = (Kind.CLOCK_TICK,)
+VISITS_ALL = copy(CURRENT_RULES)
+VISITS_ALL.ticks_skip_the_unchanged = False
+
+
+def opening(instruments: int, accounts: int, rules=NO_PROTECTION, protections=((500, 1_000),)):
+    symbols, names = [f"S{n}" for n in range(instruments)], [f"A{n}" for n in range(accounts)]
+    listed = tuple((each, at, 100, 1, 100_0000, 1_000, 10**6) for at, each in enumerate(symbols, 1))
+    owners = tuple((name, name, 10**6, 2**62) for name in names)
+    rows = ((each, *protections[at % len(protections)], 0) for at, each in enumerate(symbols))
+    yield Kind.LOAD_REFERENCE_DATA, listed, owners, tuple((name, name) for name in names)
+    yield Kind.START_LEDGER, 0, ()
+    yield Kind.SET_PROTECTION, tuple(rules), tuple(rows)
+    yield Kind.SET_TRADING_STATE, "", 2, ""
+
+
+def thin_market(seed: int, count: int):
+    """Few orders and much time, so that quotes stand, bands move and trades leave the window."""
+    random, names, now_ns = Random(seed), Driver(twins=False), 0
+    rules = NO_PROTECTION._replace(pause_ns=SECOND_NS, call_ns=SECOND_NS, short_sale_decline=200)
+    rules = rules._replace(wide_until_ns=600 * SECOND_NS)
+    for command in opening(6, 9, rules, ((0, 0), (200, 0), (0, 250))):
+        yield now_ns, command
+    for _ in range(count):
+        now_ns += random.choice((0, 1, 1, 3, 10, 50)) * SECOND_NS
+        who, symbol = f"A{random.randrange(random.choice((1, 9)))}", f"S{random.randrange(6)}"
+        asked = random.choice((BUY, SELL)), random.choice((1, 100, 300))
+        terms = random.choice((*[{}] * 4, {"instructions": 4}, {"kind": 80, "peg": 3}))
+        order = names.new_order(who, *asked, random.randint(97, 103) * 1_0000, symbol, **terms)
+        cancel = Kind.CANCEL_ORDERS, who, 0, names.name, symbol, 0
+        yield now_ns, random.choice((order, order, order, cancel, TICK))
+
+
+def routed_market(seed: int, count: int):
+    """Exits that wait, beside the protected prices of venues."""
+    random, lab = Random(seed), Driver(twins=False, step_ns=SECOND_NS // 2)
+    start = [
+        (Kind.LOAD_REFERENCE_DATA, INSTRUMENTS[:1], (("A", "F", 999, 10**15),), ((WEB, "A"),)),
+        (Kind.START_LEDGER, 0, ()),
+        (Kind.SET_MARK_RULES, 1),
+        (Kind.SET_ROUTING, True, 5_000, VENUES),
+        (Kind.RESUME_TRADING, "", ""),
+    ]
+    for number in range(count):
+        command = start.pop(0) if start else in_a_log(around_lists(random, lab.state, number))
+        lab.apply(command, TICK)
+        yield lab.now_ns, command
+
+
+SCRIPTS = {
+    "thin": thin_market,
+    "lively": lambda seed, count: islice(MixedCommands(seed), count),
+    "linked": random_lists.script_of,
+    "routed": routed_market,
+}
+
+
+def run_at(lab: Driver, now_ns: int, command: tuple) -> list:
+    """Complete a command at one time, and forget its units, in which alone the rules differ."""
+    lab.now_ns, events = now_ns, []
+    for _ in range(100):
+        events += lab.entry(command)
+        for state in lab.states:
+            state.work = work.Work([(0, 0, 0), *islice(state.work.rows(), 1, None)])
+        if not lab.state.work.waiting:
+            break
+        command = (Kind.CONTINUE_WORK,)
+    return events
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("script", SCRIPTS)
+@pytest.mark.parametrize("seed", seeds(range(6), in_ci=1))
+def test_skipping_gives_the_events_and_the_state_of_visiting_everything(monkeypatch, seed, script):
+    skipping, visiting = Driver(), Driver(twins=False)
+    visiting.follow(VISITS_ALL)
+    monkeypatch.setattr(market_change_stages, "_SCREENED_TOGETHER", 2)
+    tick = TICK
+    if script == "thin":
+        monkeypatch.setattr(market_change_stages, "SMALL_MARKET", 0)
+        tick = Kind.WORK_BRIEFLY, True, 10
+    for number, (now_ns, command) in enumerate(SCRIPTS[script](seed, 500)):
+        for each in (in_a_log(command), tick):
+            assert run_at(skipping, now_ns, each) == run_at(visiting, now_ns, each), each
+        for state in (*skipping.states, visiting.state) if tick != TICK else ():
+            state.trades.forget()  # they are grouped by the pieces in which they were made
+        if number % 3 == 0:
+            assert [*skipping.machine.snapshot_parts()] == [*visiting.machine.snapshot_parts()]
+
+
+def quiet_market(instruments: int, accounts: int) -> Driver:
+    """Each instrument has bands, a trade, a quote that has stood, and a pegged order."""
+    lab = Driver(now_ns=SECOND_NS)
+    for command in opening(instruments, accounts):
+        lab.run(command)
+    for symbol in lab.state.listings:
+        orders = (
+            ("A0", BUY, 200, 100_0000),
+            ("A1", SELL, 100, 100_0000),
+            ("A1", SELL, 200, 103_0000),
+        )
+        lab.run(*(lab.new_order(*each, symbol) for each in orders))
+        lab.run(lab.new_order("A0", BUY, 100, 0, symbol, kind=80, peg=1))
+    for _ in range(2):
+        lab.run(TICK)
+        lab.now_ns += 61 * SECOND_NS
+    return lab
+
+
+def test_a_tick_visits_only_the_instrument_that_has_changed(monkeypatch):
+    lab, visits = quiet_market(100, 2), []
+    for module, name in (
+        (price_protection, "_watch_listing"),
+        (mark_quotes, "_look_at"),
+        (market, "_indicate"),
+    ):
+        visits.append(Mock(wraps=getattr(module, name)))
+        monkeypatch.setattr(module, name, visits[-1])
+
+    def visited() -> list[set[str]]:
+        return [{call.args[1].symbol for call in each.call_args_list} for each in visits]
+
+    assert not mark_quotes.quotes_are_due(lab.state, lab.now_ns)
+    assert lab.apply(TICK) == []
+    assert not lab.has_work
+    assert visited() == [set(), set(), set()]
+    lab.run(lab.new_order("A0", BUY, 200, 103_0000, "S70"))
+    assert len(of_kind(lab.run(TICK), "PRICE_BAND_SET")) == 1
+    assert visited() == [{"S70"}, {"S70"}, set()]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_revaluation_passes_the_accounts_without_a_new_mark(restarts):
+    """A9 and its followers have an empty position in S0, which no snapshot keeps."""
+    lab, small_piece = quiet_market(2, 120), (Kind.WORK_BRIEFLY, False, 5)
+    for name in list(lab.state.accounts)[9:]:
+        lab.run(*(lab.new_order(name, BUY, 1, 99_0000, f"S{n}", tif=3 - 3 * n) for n in (0, 1)))
+    lab.run(lab.new_order("A0", BUY, 100, 103_0000, "S0"))
+    if restarts:
+        lab.restart()
+    lab.apply((Kind.WORK_BRIEFLY, True, 5))
+    places = set()
+    while lab.has_work:
+        lab.apply(small_piece)
+        places |= {sweep.next_account} if (sweep := lab.state.ledger.sweep) else set()
+    assert sorted(places) == [0, 1, 2, 20, 40, 60, 80, 100]
+    holders = lab.state.ledger.securities["S0"].positions.values()
+    assert {each.mark for each in holders} == {103_0000}
+
+
+@pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
+def test_the_core_reads_the_quotes_of_python_and_refuses_damaged_marks():
+    lab = quiet_market(2, 2)
+    lab.run(*(lab.new_order("A0", BUY, 10, 99_0000 - 100 * n, "S1") for n in range(35)))
+    found = set()
+    for shares in range(1, 300):
+        marks = [lab.state.mark_rules.min_value // shares] * 2
+        expected, prices = ([*mark_quotes._all_book_prices(each, 0, marks)] for each in lab.states)
+        assert prices == expected
+        found.add(prices[1][0])
+    assert len(found) == 1 + mark_quotes._LEVELS
+    one = array("Q", [1]).tobytes()
+    for first, marks in (3, b""), (-1, one), (1, 2 * one), (0, one[1:]), (0, bytes(8)), (0, None):
+        with pytest.raises(AssertionError):
+            lab.states[1].store.book_prices(first, marks, 1, 10)
